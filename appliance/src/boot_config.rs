@@ -2,26 +2,26 @@
 //! file on a USB drive, and from the `answers` file on the state disk, which the installer and the status
 //! screen write.
 
-use crate::encryption::Unlock;
-use crate::identity::is_name;
-use crate::install_target::{Choice, choice_of};
-use elpis_node_api::Chosen;
+use crate::encryption::UnlockMethod;
+use crate::identity::is_valid_name;
+use crate::install_target::{InstallTarget, parse_install_target};
+use elpis_node_api::RoleSelection;
 use std::net::{IpAddr, Ipv4Addr};
 
 mod servers;
 mod ssh;
-pub use servers::{LogServer, TimeServer, time_sources};
+pub use servers::{LogServer, TimeServer, chrony_sources};
 pub use ssh::{SshKey, authorized_keys};
 
 /// Boot configuration of the machine. Every option is optional, so the first boot never prompts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answers {
+pub struct BootConfig {
     /// `elpis.name=`: the node name.
     pub name: Option<String>,
     /// `elpis.address=10.0.0.1/24`: static address of the first wired interface, instead of DHCP; `dhcp`
     /// reverts to DHCP. `elpis.gateway=10.0.0.254` sets the gateway, which is needed to reach other networks,
     /// and `elpis.dns=10.0.0.53,10.0.0.54` the DNS servers.
-    pub address: Option<Address>,
+    pub address: Option<StaticAddress>,
     /// `elpis.timezone=Europe/Berlin`: time zone for agents' local timestamps and for cron expressions.
     /// Defaults to UTC.
     pub timezone: Option<String>,
@@ -42,20 +42,20 @@ pub struct Answers {
     pub ssh: Vec<SshKey>,
     /// `elpis.join=HOST:PORT` and `elpis.words=a-b-c-d-e-f`: the cluster to join. Without these options, the
     /// node forms its own cluster.
-    pub join: Option<Join>,
+    pub join: Option<JoinTarget>,
     /// `elpis.roles=data-server,console`: roles that the node requests when it becomes a member; `all` is the
     /// default. Later role changes in the cluster take precedence.
-    pub roles: Option<Chosen>,
+    pub roles: Option<RoleSelection>,
     /// `elpis.install=vda`, `elpis.install=vda,erase` or `elpis.install=auto`: the disk to install on. The
     /// machine powers off afterwards. Adding `elpis.encrypt=tpm` encrypts the state on the disk.
     /// `elpis.encrypt=passphrase` needs interactive input, so the screen explains how to enter the
     /// passphrase.
-    pub install: Option<Choice>,
+    pub install: Option<InstallTarget>,
 }
 
 /// Static network configuration of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Address {
+pub struct StaticAddress {
     pub ip: Ipv4Addr,
     /// Prefix length, 1 to 30.
     pub prefix: u8,
@@ -64,14 +64,14 @@ pub struct Address {
     pub dns: [Option<IpAddr>; 3],
 }
 
-impl Address {
+impl StaticAddress {
     /// Returns the systemd-networkd configuration for the named interface.
     #[must_use]
-    pub fn network_file(&self, card: &str) -> String {
+    pub fn networkd_config(&self, interface: &str) -> String {
         let gateway = self.gateway.map(|gateway| format!("Gateway={gateway}\n")).unwrap_or_default();
         let dns: String = self.dns.iter().flatten().map(|server| format!("DNS={server}\n")).collect();
         format!(
-            "[Match]\nName={card}\n\n[Network]\nAddress={}/{}\n{gateway}{dns}LinkLocalAddressing=ipv6\n",
+            "[Match]\nName={interface}\n\n[Network]\nAddress={}/{}\n{gateway}{dns}LinkLocalAddressing=ipv6\n",
             self.ip, self.prefix
         )
     }
@@ -79,14 +79,14 @@ impl Address {
 
 /// A cluster to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Join {
+pub struct JoinTarget {
     /// Host and port of a cluster member.
     pub address: String,
     /// The join code: six words, separated by spaces.
-    pub words: String,
+    pub code: String,
 }
 
-const KNOWN: [&str; 15] = [
+const KNOWN_OPTIONS: [&str; 15] = [
     "elpis.name",
     "elpis.address",
     "elpis.gateway",
@@ -104,27 +104,27 @@ const KNOWN: [&str; 15] = [
     "elpis.encrypt",
 ];
 /// Maximum size of a user-supplied configuration file, in bytes.
-pub const FILE_MOST: usize = 16 << 10;
+pub const MAX_FILE_BYTES: usize = 16 << 10;
 /// Options that the initrd and the kernel consume, and that are ignored here.
-const OTHERS: [&str; 4] = ["elpis.roothash", "elpis.offset", "elpis.from", "elpis.test"];
+const IGNORED_OPTIONS: [&str; 4] = ["elpis.roothash", "elpis.offset", "elpis.from", "elpis.test"];
 
 /// An unvalidated option with its source location, which is used as the prefix of error messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
-    place: String,
+pub struct RawOption {
+    location: String,
     key: String,
     value: String,
 }
 
 /// Extracts the `elpis.*` options from a kernel command line, or from a file in the same format.
 #[must_use]
-pub fn on_line(text: &str) -> Vec<Said> {
+pub fn parse_command_line(text: &str) -> Vec<RawOption> {
     let options = text.split_whitespace().filter(|option| option.starts_with("elpis."));
-    let said = |option: &str| {
+    let parse_option = |option: &str| {
         let (key, value) = option.split_once('=').unwrap_or((option, ""));
-        Said { place: String::new(), key: key.to_owned(), value: value.to_owned() }
+        RawOption { location: String::new(), key: key.to_owned(), value: value.to_owned() }
     };
-    options.map(said).collect()
+    options.map(parse_option).collect()
 }
 
 /// Extracts the options from the user-written file called `name`, which has one option per line, such as
@@ -132,15 +132,15 @@ pub fn on_line(text: &str) -> Vec<Said> {
 ///
 /// # Errors
 /// If the file is too large or is not UTF-8.
-pub fn in_file(name: &str, bytes: &[u8]) -> Result<Vec<Said>, String> {
-    if bytes.len() > FILE_MOST {
-        return Err(format!("{name} is larger than {FILE_MOST} bytes and was ignored"));
+pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Vec<RawOption>, String> {
+    if bytes.len() > MAX_FILE_BYTES {
+        return Err(format!("{name} is larger than {MAX_FILE_BYTES} bytes and was ignored"));
     }
     let text = std::str::from_utf8(bytes)
         .map_err(|_| format!("{name} is not UTF-8 text and was ignored: save it as UTF-8"))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let lines = (1..).zip(text.lines().map(str::trim));
-    let said = |(number, line): (usize, &str)| {
+    let parse_line = |(number, line): (usize, &str)| {
         let (key, value) = line.split_once('=').unwrap_or((line, ""));
         let key = key.trim();
         let key = key.strip_prefix("elpis.").unwrap_or(key);
@@ -152,31 +152,31 @@ pub fn in_file(name: &str, bytes: &[u8]) -> Result<Vec<Said>, String> {
             }
             _ => words.join(" "),
         };
-        Said { place: format!("{name}, line {number}: "), key: format!("elpis.{key}"), value }
+        RawOption { location: format!("{name}, line {number}: "), key: format!("elpis.{key}"), value }
     };
-    Ok(lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(said).collect())
+    Ok(lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(parse_line).collect())
 }
 
-impl Answers {
+impl BootConfig {
     /// Parses a kernel command line. Invalid options are skipped and returned as error messages.
     #[must_use]
-    pub fn parse(line: &str) -> (Answers, Vec<String>) {
-        Answers::read(&on_line(line))
+    pub fn parse(line: &str) -> (BootConfig, Vec<String>) {
+        BootConfig::from_options(&parse_command_line(line))
     }
 
     /// Builds the configuration from options. If an option is repeated, the last one wins. Invalid options
     /// are skipped and returned as error messages.
     #[must_use]
-    pub fn read(said: &[Said]) -> (Answers, Vec<String>) {
-        let (mut answers, mut wrong) = (Answers::default(), Vec::new());
-        let (mut address, mut words, mut gateway, mut dns) = (None, None, None, None);
-        let (mut encrypt, mut unclear) = (None, false);
-        for Said { place, key, value } in said {
+    pub fn from_options(options: &[RawOption]) -> (BootConfig, Vec<String>) {
+        let (mut config, mut errors) = (BootConfig::default(), Vec::new());
+        let (mut address, mut code, mut gateway, mut dns) = (None, None, None, None);
+        let (mut encrypt, mut invalid_encrypt) = (None, false);
+        for RawOption { location, key, value } in options {
             let value = value.as_str();
-            let before = wrong.len();
+            let before = errors.len();
             match key.as_str() {
-                "elpis.name" if is_name(value) => answers.name = Some(value.to_owned()),
-                "elpis.name" => wrong.push(format!(
+                "elpis.name" if is_valid_name(value) => config.name = Some(value.to_owned()),
+                "elpis.name" => errors.push(format!(
                     "elpis.name={value}: a name may contain only lowercase letters, digits and \
                      hyphens; using a generated name"
                 )),
@@ -190,107 +190,107 @@ impl Answers {
                     address = Some(value.to_owned());
                 }
                 "elpis.join" => {
-                    wrong.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member"))
+                    errors.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member"))
                 }
-                "elpis.address" if value == "dhcp" => (answers.address, gateway, dns) = (None, None, None),
-                "elpis.address" => match of_machine(value) {
-                    Some(address) => answers.address = Some(address),
-                    None => wrong.push(format!(
+                "elpis.address" if value == "dhcp" => (config.address, gateway, dns) = (None, None, None),
+                "elpis.address" => match parse_static_address(value) {
+                    Some(address) => config.address = Some(address),
+                    None => errors.push(format!(
                         "elpis.address={value}: expected an IP address with prefix length, such as \
                          10.0.0.1/24; using DHCP"
                     )),
                 },
                 "elpis.gateway" => match value.parse() {
                     Ok(ip) => gateway = Some(ip),
-                    Err(_) => wrong.push(format!("elpis.gateway={value}: expected an IPv4 address")),
+                    Err(_) => errors.push(format!("elpis.gateway={value}: expected an IPv4 address")),
                 },
-                "elpis.dns" => match name_servers(value) {
+                "elpis.dns" => match parse_dns_servers(value) {
                     Some(servers) => dns = Some(servers),
-                    None => wrong.push(format!(
+                    None => errors.push(format!(
                         "elpis.dns={value}: expected up to three IP addresses, such as \
                          10.0.0.53,10.0.0.54"
                     )),
                 },
-                "elpis.timezone" if value == "UTC" => answers.timezone = None,
-                "elpis.timezone" if is_zone(value) => answers.timezone = Some(value.to_owned()),
-                "elpis.timezone" => wrong.push(format!(
+                "elpis.timezone" if value == "UTC" => config.timezone = None,
+                "elpis.timezone" if is_timezone_name(value) => config.timezone = Some(value.to_owned()),
+                "elpis.timezone" => errors.push(format!(
                     "elpis.timezone={value}: expected a time zone name, such as Europe/Berlin; using \
                      UTC"
                 )),
-                "elpis.plain" if value == "none" => answers.plain = None,
-                "elpis.plain" if value.split(',').all(|part| network(part).is_some()) => {
-                    answers.plain = Some(value.to_owned())
+                "elpis.plain" if value == "none" => config.plain = None,
+                "elpis.plain" if value.split(',').all(|part| parse_network(part).is_some()) => {
+                    config.plain = Some(value.to_owned())
                 }
                 "elpis.plain" => {
-                    wrong.push(format!(
+                    errors.push(format!(
                         "elpis.plain={value}: expected a list of networks, such as \
                      10.0.0.0/8,192.168.1.0/24"
                     ));
                 }
-                "elpis.ntp" if value == "none" => answers.ntp = Vec::new(),
-                "elpis.ntp" => match TimeServer::list(value) {
-                    Some(servers) => answers.ntp = servers,
-                    None => wrong.push(format!(
+                "elpis.ntp" if value == "none" => config.ntp = Vec::new(),
+                "elpis.ntp" => match TimeServer::parse_list(value) {
+                    Some(servers) => config.ntp = servers,
+                    None => errors.push(format!(
                         "elpis.ntp={value}: expected names or IP addresses of up to {} servers, such \
                          as 10.0.0.1,nts:time.example.org; using Debian's pool",
-                        TimeServer::MOST
+                        TimeServer::MAX_COUNT
                     )),
                 },
-                "elpis.logs" if value == "none" => answers.logs = None,
+                "elpis.logs" if value == "none" => config.logs = None,
                 "elpis.logs" => match value.parse() {
-                    Ok(server) => answers.logs = Some(server),
-                    Err(why) => wrong.push(format!("elpis.logs={value}: {why}")),
+                    Ok(server) => config.logs = Some(server),
+                    Err(why) => errors.push(format!("elpis.logs={value}: {why}")),
                 },
-                "elpis.updates" if value == "none" => answers.updates = None,
-                "elpis.updates" if servers::is_place(value) => answers.updates = Some(value.to_owned()),
-                "elpis.updates" => wrong.push(format!(
+                "elpis.updates" if value == "none" => config.updates = None,
+                "elpis.updates" if servers::is_update_url(value) => config.updates = Some(value.to_owned()),
+                "elpis.updates" => errors.push(format!(
                     "elpis.updates={value}: expected an image URL without a user name or password, \
                      such as https://HOST/elpis.iso"
                 )),
-                "elpis.ssh" => match SshKey::list(value) {
-                    Ok(keys) => answers.ssh = keys,
-                    Err(why) => wrong.push(format!("elpis.ssh: {why}")),
+                "elpis.ssh" => match SshKey::parse_list(value) {
+                    Ok(keys) => config.ssh = keys,
+                    Err(why) => errors.push(format!("elpis.ssh: {why}")),
                 },
-                "elpis.roles" => match value.parse::<Chosen>() {
-                    Ok(chosen) => answers.roles = Some(chosen).filter(|chosen| !chosen.is_all()),
-                    Err(why) => wrong.push(format!("elpis.roles={value}: {why}; using all roles")),
+                "elpis.roles" => match value.parse::<RoleSelection>() {
+                    Ok(selection) => config.roles = Some(selection).filter(|selection| !selection.is_all()),
+                    Err(why) => errors.push(format!("elpis.roles={value}: {why}; using all roles")),
                 },
-                "elpis.install" => match choice_of(&value.replace(',', " ")) {
-                    Ok(choice) => answers.install = Some(choice),
-                    Err(_) => wrong.push(format!(
+                "elpis.install" => match parse_install_target(&value.replace(',', " ")) {
+                    Ok(choice) => config.install = Some(choice),
+                    Err(_) => errors.push(format!(
                         "elpis.install={value}: expected a disk, such as vda or vda,erase, or auto"
                     )),
                 },
-                "elpis.encrypt" if value == "tpm" => encrypt = Some(Unlock::Tpm),
-                "elpis.encrypt" if value == "passphrase" => encrypt = Some(Unlock::Passphrase),
+                "elpis.encrypt" if value == "tpm" => encrypt = Some(UnlockMethod::Tpm),
+                "elpis.encrypt" if value == "passphrase" => encrypt = Some(UnlockMethod::Passphrase),
                 "elpis.encrypt" => {
-                    unclear = true;
-                    wrong.push(format!(
+                    invalid_encrypt = true;
+                    errors.push(format!(
                         "elpis.encrypt={value}: expected tpm or passphrase; installation skipped"
                     ));
                 }
-                "elpis.words" => words = Some(value.replace(['-', '_', ','], " ")),
-                other if OTHERS.contains(&other) => {}
-                other => wrong.push(format!("{other}: unknown option; valid: {}", KNOWN.join(", "))),
+                "elpis.words" => code = Some(value.replace(['-', '_', ','], " ")),
+                other if IGNORED_OPTIONS.contains(&other) => {}
+                other => errors.push(format!("{other}: unknown option; valid: {}", KNOWN_OPTIONS.join(", "))),
             }
-            wrong[before..].iter_mut().for_each(|text| text.insert_str(0, place));
+            errors[before..].iter_mut().for_each(|text| text.insert_str(0, location));
         }
-        match (&mut answers.address, gateway) {
+        match (&mut config.address, gateway) {
             (Some(address), gateway) => (address.gateway, address.dns) = (gateway, dns.unwrap_or_default()),
             (None, Some(_)) => {
-                wrong.push("elpis.gateway without elpis.address: DHCP provides the gateway".to_owned());
+                errors.push("elpis.gateway without elpis.address: DHCP provides the gateway".to_owned());
             }
             (None, None) => {}
         }
-        if dns.is_some() && answers.address.is_none() {
-            wrong.push("elpis.dns without elpis.address: DHCP provides the DNS servers".to_owned());
+        if dns.is_some() && config.address.is_none() {
+            errors.push("elpis.dns without elpis.address: DHCP provides the DNS servers".to_owned());
         }
-        match (&mut answers.install, encrypt) {
+        match (&mut config.install, encrypt) {
             // Never install unencrypted if encryption was requested with an invalid value.
-            (install, _) if unclear => *install = None,
-            (Some(install), Some(by)) => install.encrypt = Some(by),
+            (install, _) if invalid_encrypt => *install = None,
+            (Some(install), Some(unlock)) => install.encrypt = Some(unlock),
             (None, Some(_)) => {
-                wrong.push(
+                errors.push(
                     "elpis.encrypt without elpis.install: encryption can only be enabled during \
                  installation"
                         .to_owned(),
@@ -298,23 +298,23 @@ impl Answers {
             }
             (_, None) => {}
         }
-        match (address, words) {
-            (Some(address), Some(words)) => answers.join = Some(Join { address, words }),
+        match (address, code) {
+            (Some(address), Some(code)) => config.join = Some(JoinTarget { address, code }),
             (Some(_), None) => {
-                wrong.push("elpis.join without elpis.words: both are required to join a cluster".to_owned());
+                errors.push("elpis.join without elpis.words: both are required to join a cluster".to_owned());
             }
             (None, Some(_)) => {
-                wrong.push("elpis.words without elpis.join: both are required to join a cluster".to_owned());
+                errors.push("elpis.words without elpis.join: both are required to join a cluster".to_owned());
             }
             (None, None) => {}
         }
-        (answers, wrong)
+        (config, errors)
     }
 
     /// Formats the configuration as options, one per line, for the `answers` file. The install target and the
     /// SSH keys are omitted.
     #[must_use]
-    pub fn options(&self) -> String {
+    pub fn to_options(&self) -> String {
         let mut lines = Vec::new();
         if let Some(name) = &self.name {
             lines.push(format!("elpis.name={name}"));
@@ -332,15 +332,15 @@ impl Answers {
             lines.push(format!("elpis.plain={plain}"));
         }
         if !self.ntp.is_empty() {
-            let servers: Vec<String> = self.ntp.iter().map(TimeServer::option).collect();
+            let servers: Vec<String> = self.ntp.iter().map(TimeServer::to_option).collect();
             lines.push(format!("elpis.ntp={}", servers.join(",")));
         }
         lines.extend(self.logs.as_ref().map(|server| format!("elpis.logs={server}")));
-        lines.extend(self.updates.as_ref().map(|place| format!("elpis.updates={place}")));
+        lines.extend(self.updates.as_ref().map(|url| format!("elpis.updates={url}")));
         lines.extend(self.roles.as_ref().map(|roles| format!("elpis.roles={roles}")));
         if let Some(join) = &self.join {
             lines.push(format!("elpis.join={}", join.address));
-            lines.push(format!("elpis.words={}", join.words.replace(' ', "-")));
+            lines.push(format!("elpis.words={}", join.code.replace(' ', "-")));
         }
         lines.into_iter().map(|line| line + "\n").collect()
     }
@@ -348,14 +348,14 @@ impl Answers {
 
 /// Parses a network in CIDR notation, such as `10.0.0.0/8`.
 #[must_use]
-pub fn network(text: &str) -> Option<(IpAddr, u8)> {
+pub fn parse_network(text: &str) -> Option<(IpAddr, u8)> {
     let (address, bits) = text.split_once('/')?;
     let (address, bits): (IpAddr, u8) = (address.parse().ok()?, bits.parse().ok()?);
-    let most = if address.is_ipv4() { 32 } else { 128 };
-    (bits <= most).then_some((address, bits))
+    let max_bits = if address.is_ipv4() { 32 } else { 128 };
+    (bits <= max_bits).then_some((address, bits))
 }
 
-fn name_servers(text: &str) -> Option<[Option<IpAddr>; 3]> {
+fn parse_dns_servers(text: &str) -> Option<[Option<IpAddr>; 3]> {
     let mut servers = [None; 3];
     for (n, one) in text.split(',').enumerate() {
         *servers.get_mut(n)? = Some(one.parse().ok()?);
@@ -364,7 +364,7 @@ fn name_servers(text: &str) -> Option<[Option<IpAddr>; 3]> {
 }
 
 /// Returns whether `text` has the syntax of a tz database name. Does not check that the zone is installed.
-fn is_zone(text: &str) -> bool {
+fn is_timezone_name(text: &str) -> bool {
     let part = |part: &str| {
         part.starts_with(|c: char| c.is_ascii_uppercase())
             && part.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '+'))
@@ -372,11 +372,16 @@ fn is_zone(text: &str) -> bool {
     text.len() <= 60 && text.split('/').all(part)
 }
 
-fn of_machine(text: &str) -> Option<Address> {
+fn parse_static_address(text: &str) -> Option<StaticAddress> {
     let (ip, prefix) = text.split_once('/')?;
     let (ip, prefix): (Ipv4Addr, u8) = (ip.parse().ok()?, prefix.parse().ok()?);
     let usable = !ip.is_loopback() && !ip.is_multicast() && !ip.is_unspecified() && !ip.is_broadcast();
-    ((1..=30).contains(&prefix) && usable).then_some(Address { ip, prefix, gateway: None, dns: [None; 3] })
+    ((1..=30).contains(&prefix) && usable).then_some(StaticAddress {
+        ip,
+        prefix,
+        gateway: None,
+        dns: [None; 3],
+    })
 }
 
 #[cfg(test)]
@@ -384,113 +389,113 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_is_meant_for_it() {
+    fn parses_only_elpis_options() {
         let line = "console=ttyS0 elpis.roothash=ab12 elpis.name=north elpis.join=10.0.0.1:7946 \
                     elpis.words=a-b-c-d-e-f quiet";
-        let (answers, wrong) = Answers::parse(line);
-        assert!(wrong.is_empty(), "{wrong:?}");
-        assert_eq!(answers.name.as_deref(), Some("north"));
-        let join = answers.join.unwrap_or_else(|| panic!("the join target is missing"));
-        assert_eq!((join.address.as_str(), join.words.as_str()), ("10.0.0.1:7946", "a b c d e f"));
-        assert_eq!(Answers::parse("quiet"), (Answers::default(), Vec::new()));
+        let (config, errors) = BootConfig::parse(line);
+        assert!(errors.is_empty(), "{errors:?}");
+        assert_eq!(config.name.as_deref(), Some("north"));
+        let join = config.join.unwrap_or_else(|| panic!("the join target is missing"));
+        assert_eq!((join.address.as_str(), join.code.as_str()), ("10.0.0.1:7946", "a b c d e f"));
+        assert_eq!(BootConfig::parse("quiet"), (BootConfig::default(), Vec::new()));
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn options_round_trip() {
         let line = "elpis.name=north elpis.address=10.9.0.1/24 elpis.gateway=10.9.0.254 elpis.dns=10.9.0.53,fd00::53 \
                     elpis.timezone=Europe/Berlin elpis.plain=10.0.0.0/8 elpis.roles=console,data-server \
                     elpis.ntp=10.0.0.1,nts:time.example.org elpis.logs=log.example.org:6514 elpis.join=10.0.0.1:7946 elpis.words=a-b-c-d-e-f elpis.from=disk";
-        let (answers, wrong) = Answers::parse(line);
-        assert!(wrong.is_empty(), "{wrong:?}");
-        assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
-        let (again, _) = Answers::parse(&format!("{line} elpis.install=vda,erase"));
-        assert_eq!(again.install, Some(Choice { disk: "vda".into(), erase: true, encrypt: None }));
-        assert_eq!(again.options(), answers.options(), "the install target is not persisted");
-        let (later, _) = Answers::parse(&format!("{line}\nelpis.name=south\n"));
+        let (config, errors) = BootConfig::parse(line);
+        assert!(errors.is_empty(), "{errors:?}");
+        assert_eq!(BootConfig::parse(&config.to_options()), (config.clone(), Vec::new()));
+        let (again, _) = BootConfig::parse(&format!("{line} elpis.install=vda,erase"));
+        assert_eq!(again.install, Some(InstallTarget { disk: "vda".into(), erase: true, encrypt: None }));
+        assert_eq!(again.to_options(), config.to_options(), "the install target is not persisted");
+        let (later, _) = BootConfig::parse(&format!("{line}\nelpis.name=south\n"));
         assert_eq!(later.name.as_deref(), Some("south"), "the last option wins");
     }
 
     #[test]
-    fn roles_are_chosen_and_given_back() {
-        let roles = |text: &str| Answers::read(&in_file("elpis.txt", text.as_bytes()).unwrap());
-        let (answers, wrong) = roles("roles = data-server, console");
-        assert_eq!((answers.options().as_str(), wrong), ("elpis.roles=data-server,console\n", vec![]));
-        assert_eq!(roles("roles=none").0.options(), "elpis.roles=none\n");
-        assert_eq!(roles("roles=no-database").0.options(), "elpis.roles=all,no-database\n");
-        assert_eq!(roles("roles=none\nroles=all").0, Answers::default());
-        let (answers, wrong) = roles("roles=web");
-        assert_eq!(answers.roles, None);
-        assert!(wrong[0].starts_with("elpis.txt, line 1: elpis.roles=web: \"web\" is no role"), "{wrong:?}");
+    fn parses_and_resets_roles() {
+        let roles = |text: &str| BootConfig::from_options(&parse_file("elpis.txt", text.as_bytes()).unwrap());
+        let (config, errors) = roles("roles = data-server, console");
+        assert_eq!((config.to_options().as_str(), errors), ("elpis.roles=data-server,console\n", vec![]));
+        assert_eq!(roles("roles=none").0.to_options(), "elpis.roles=none\n");
+        assert_eq!(roles("roles=no-database").0.to_options(), "elpis.roles=all,no-database\n");
+        assert_eq!(roles("roles=none\nroles=all").0, BootConfig::default());
+        let (config, errors) = roles("roles=web");
+        assert_eq!(config.roles, None);
+        assert!(
+            errors[0].starts_with("elpis.txt, line 1: elpis.roles=web: \"web\" is no role"),
+            "{errors:?}"
+        );
     }
 
     #[test]
-    fn a_disk_is_encrypted_where_that_is_said() {
-        for (line, by) in [
+    fn applies_encrypt_option_to_install_target() {
+        for (line, unlock) in [
             ("elpis.install=auto", None),
-            ("elpis.encrypt=tpm elpis.install=auto", Some(Unlock::Tpm)),
-            ("elpis.install=auto elpis.encrypt=passphrase", Some(Unlock::Passphrase)),
+            ("elpis.encrypt=tpm elpis.install=auto", Some(UnlockMethod::Tpm)),
+            ("elpis.install=auto elpis.encrypt=passphrase", Some(UnlockMethod::Passphrase)),
         ] {
-            let (answers, wrong) = Answers::parse(line);
-            assert!(wrong.is_empty(), "{wrong:?}");
-            assert_eq!(answers.install.map(|choice| choice.encrypt), Some(by), "{line}");
+            let (config, errors) = BootConfig::parse(line);
+            assert!(errors.is_empty(), "{errors:?}");
+            assert_eq!(config.install.map(|choice| choice.encrypt), Some(unlock), "{line}");
         }
     }
 
     #[test]
-    fn a_person_writes_a_file() {
+    fn parses_user_written_file() {
         let file = b"\xef\xbb\xbf# north\r\nname = north\r\n\r\nelpis.address=10.9.0.1/24\r\ncolour = blue\r\n\
                      words = a b c d e f\r\njoin=10.0.0.1:7946\nplain = 10.0.0.0/8, 192.168.0.0/16\nntp=here there\nname";
-        let said = in_file("elpis.txt", file).unwrap();
-        let (answers, wrong) = Answers::read(&said);
-        let known = KNOWN.join(", ");
-        assert_eq!(wrong.len(), 3, "{wrong:?}");
-        assert_eq!(wrong[0], format!("elpis.txt, line 5: elpis.colour: unknown option; valid: {known}"));
-        assert!(wrong[1].starts_with("elpis.txt, line 9: elpis.ntp=here there: "), "{wrong:?}");
-        assert!(wrong[2].starts_with("elpis.txt, line 10: elpis.name=: a name"), "{wrong:?}");
-        assert_eq!(answers.name.as_deref(), Some("north"));
-        assert_eq!(answers.join.map(|join| join.words).as_deref(), Some("a b c d e f"));
-        assert_eq!(answers.plain.as_deref(), Some("10.0.0.0/8,192.168.0.0/16"));
-        assert!(answers.address.is_some() && answers.ntp.is_empty());
-        let back = on_line(
+        let options = parse_file("elpis.txt", file).unwrap();
+        let (config, errors) = BootConfig::from_options(&options);
+        let known = KNOWN_OPTIONS.join(", ");
+        assert_eq!(errors.len(), 3, "{errors:?}");
+        assert_eq!(errors[0], format!("elpis.txt, line 5: elpis.colour: unknown option; valid: {known}"));
+        assert!(errors[1].starts_with("elpis.txt, line 9: elpis.ntp=here there: "), "{errors:?}");
+        assert!(errors[2].starts_with("elpis.txt, line 10: elpis.name=: a name"), "{errors:?}");
+        assert_eq!(config.name.as_deref(), Some("north"));
+        assert_eq!(config.join.map(|join| join.code).as_deref(), Some("a b c d e f"));
+        assert_eq!(config.plain.as_deref(), Some("10.0.0.0/8,192.168.0.0/16"));
+        assert!(config.address.is_some() && config.ntp.is_empty());
+        let resets = parse_command_line(
             "elpis.gateway=10.9.0.254 elpis.address=dhcp elpis.plain=none elpis.ntp=a elpis.ntp=none",
         );
-        let (taken_back, wrong) = Answers::read(&[said.clone(), back].concat());
-        assert_eq!(
-            (wrong.len(), taken_back.address, taken_back.plain, taken_back.ntp),
-            (3, None, None, vec![])
-        );
-        let all = [said, on_line("elpis.name=south quiet")].concat();
-        assert_eq!(Answers::read(&all).0.name.as_deref(), Some("south"), "the last option wins");
-        assert!(in_file("elpis.txt", &[0xff, 0xfe, b'n', 0]).unwrap_err().contains("UTF-8"));
-        assert!(in_file("elpis.txt", &[b'#'; FILE_MOST + 1]).unwrap_err().contains("larger"));
-        assert_eq!(in_file("elpis.txt", b""), Ok(Vec::new()));
+        let (cleared, errors) = BootConfig::from_options(&[options.clone(), resets].concat());
+        assert_eq!((errors.len(), cleared.address, cleared.plain, cleared.ntp), (3, None, None, vec![]));
+        let all = [options, parse_command_line("elpis.name=south quiet")].concat();
+        assert_eq!(BootConfig::from_options(&all).0.name.as_deref(), Some("south"), "the last option wins");
+        assert!(parse_file("elpis.txt", &[0xff, 0xfe, b'n', 0]).unwrap_err().contains("UTF-8"));
+        assert!(parse_file("elpis.txt", &[b'#'; MAX_FILE_BYTES + 1]).unwrap_err().contains("larger"));
+        assert_eq!(parse_file("elpis.txt", b""), Ok(Vec::new()));
     }
 
     #[test]
-    fn an_address_becomes_settings_of_the_network() {
-        let (answers, wrong) =
-            Answers::parse("elpis.address=10.9.0.1/24 elpis.gateway=10.9.0.254 elpis.dns=10.9.0.53");
-        assert!(wrong.is_empty(), "{wrong:?}");
-        let file = answers.address.map(|address| address.network_file("enp0s2")).unwrap_or_default();
+    fn static_address_generates_networkd_config() {
+        let (config, errors) =
+            BootConfig::parse("elpis.address=10.9.0.1/24 elpis.gateway=10.9.0.254 elpis.dns=10.9.0.53");
+        assert!(errors.is_empty(), "{errors:?}");
+        let file = config.address.map(|address| address.networkd_config("enp0s2")).unwrap_or_default();
         assert!(file.contains("Name=enp0s2\n") && file.contains("Address=10.9.0.1/24\n"), "{file}");
         assert!(file.contains("DNS=10.9.0.53\n"), "{file}");
         assert!(file.contains("Gateway=10.9.0.254\n") && !file.contains("DHCP"), "{file}");
     }
 
     #[test]
-    fn time_servers_become_sources() {
-        let (answers, wrong) = Answers::parse("elpis.ntp=10.0.0.1,nts:time.example.org,fd00::1");
-        assert!(wrong.is_empty(), "{wrong:?}");
+    fn time_servers_generate_chrony_sources() {
+        let (config, errors) = BootConfig::parse("elpis.ntp=10.0.0.1,nts:time.example.org,fd00::1");
+        assert!(errors.is_empty(), "{errors:?}");
         assert_eq!(
-            time_sources(&answers.ntp),
+            chrony_sources(&config.ntp),
             "server 10.0.0.1 iburst\nserver time.example.org iburst nts\nserver fd00::1 iburst\n"
         );
-        assert!(time_sources(&[]).starts_with("pool "));
+        assert!(chrony_sources(&[]).starts_with("pool "));
     }
 
     #[test]
-    fn mistakes_are_said() {
-        for (line, why) in [
+    fn reports_invalid_options() {
+        for (line, expected) in [
             ("elpis.name=No", "lowercase letters"),
             ("elpis.join=10.0.0.1", "HOST:PORT"),
             ("elpis.join=10.0.0.1:0 elpis.words=a", "HOST:PORT"),
@@ -517,9 +522,9 @@ mod tests {
             ("elpis.install=auto elpis.encrypt=yes", "installation skipped"),
             ("elpis.other=a", "unknown option"),
         ] {
-            let (answers, wrong) = Answers::parse(line);
-            assert!(wrong.iter().any(|text| text.contains(why)), "{line}: {wrong:?}");
-            assert_eq!(answers, Answers::default(), "{line}");
+            let (config, errors) = BootConfig::parse(line);
+            assert!(errors.iter().any(|text| text.contains(expected)), "{line}: {errors:?}");
+            assert_eq!(config, BootConfig::default(), "{line}");
         }
     }
 }

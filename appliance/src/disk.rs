@@ -1,38 +1,38 @@
 //! Disk selection, partition layout and boot sectors for the installer. Performs no I/O.
 
-use crate::install_target::Choice;
+use crate::install_target::InstallTarget;
 use serde::Deserialize;
 
 const MIB: u64 = 1_048_576;
 /// Sector size that partition tables use, in bytes.
-pub const SECTOR: u64 = 512;
+pub const SECTOR_BYTES: u64 = 512;
 /// Minimum disk size, in bytes: two root partitions of 1 GiB, 2 GiB of state, and space for a database.
-pub const SMALLEST_BYTES: u64 = 11 * 1_000_000_000;
+pub const MIN_DISK_BYTES: u64 = 11 * 1_000_000_000;
 /// Maximum number of disks that fit on the screen.
-const MOST: usize = 8;
+const MAX_LISTED_DISKS: usize = 8;
 
 /// A partition of an installed disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct Partition {
     /// Partition number, starting at 1. `iso/init` and `iso/disk.cfg` rely on these numbers too.
     pub number: u32,
     pub label: &'static str,
     /// Size in MiB, or `None` for all remaining space.
-    pub mib: Option<u64>,
+    pub size_mib: Option<u64>,
     /// Partition type code for sgdisk.
-    pub kind: &'static str,
+    pub type_code: &'static str,
 }
 
 /// Partition layout of an installed disk. There are two root partitions, so that an update can write the
 /// inactive one. The identity, keys and Raft log are on a separate state partition, so that their writes do
 /// not queue behind database writes.
-pub const LAYOUT: [Part; 6] = [
-    Part { number: 1, label: "elpis-bios", mib: Some(1), kind: "ef02" },
-    Part { number: 2, label: "elpis-boot", mib: Some(512), kind: "ef00" },
-    Part { number: 3, label: "elpis-root-a", mib: Some(1_024), kind: "8300" },
-    Part { number: 4, label: "elpis-root-b", mib: Some(1_024), kind: "8300" },
-    Part { number: 5, label: "elpis-state", mib: Some(2_048), kind: "8300" },
-    Part { number: 6, label: "elpis-data", mib: None, kind: "8300" },
+pub const LAYOUT: [Partition; 6] = [
+    Partition { number: 1, label: "elpis-bios", size_mib: Some(1), type_code: "ef02" },
+    Partition { number: 2, label: "elpis-boot", size_mib: Some(512), type_code: "ef00" },
+    Partition { number: 3, label: "elpis-root-a", size_mib: Some(1_024), type_code: "8300" },
+    Partition { number: 4, label: "elpis-root-b", size_mib: Some(1_024), type_code: "8300" },
+    Partition { number: 5, label: "elpis-state", size_mib: Some(2_048), type_code: "8300" },
+    Partition { number: 6, label: "elpis-data", size_mib: None, type_code: "8300" },
 ];
 
 /// Returns the sgdisk arguments that create the whole layout.
@@ -40,9 +40,9 @@ pub const LAYOUT: [Part; 6] = [
 pub fn sgdisk_arguments() -> Vec<String> {
     let mut arguments = vec!["--clear".to_owned()];
     for part in LAYOUT {
-        let end = part.mib.map_or_else(|| "0".to_owned(), |mib| format!("+{mib}M"));
+        let end = part.size_mib.map_or_else(|| "0".to_owned(), |mib| format!("+{mib}M"));
         arguments.push(format!("--new={}:0:{end}", part.number));
-        arguments.push(format!("--typecode={}:{}", part.number, part.kind));
+        arguments.push(format!("--typecode={}:{}", part.number, part.type_code));
         arguments.push(format!("--change-name={}:{}", part.number, part.label));
     }
     arguments
@@ -50,9 +50,9 @@ pub fn sgdisk_arguments() -> Vec<String> {
 
 /// Returns the device path of a partition, such as `/dev/vda3` or `/dev/nvme0n1p3`.
 #[must_use]
-pub fn part_device(disk: &str, number: u32) -> String {
-    let between = if disk.ends_with(|c: char| c.is_ascii_digit()) { "p" } else { "" };
-    format!("/dev/{disk}{between}{number}")
+pub fn partition_device(disk: &str, number: u32) -> String {
+    let separator = if disk.ends_with(|c: char| c.is_ascii_digit()) { "p" } else { "" };
+    format!("/dev/{disk}{separator}{number}")
 }
 
 /// A disk of this machine.
@@ -63,31 +63,34 @@ pub struct Disk {
     pub bytes: u64,
     pub model: String,
     /// Description of the contents, or `None` if the disk is empty.
-    pub holds: Option<String>,
+    pub contents: Option<String>,
     /// Whether Elpis is installed on the disk.
-    pub elpis: bool,
+    pub has_elpis: bool,
     /// Reason why the disk cannot be used for installation, if any.
-    pub unfit: Option<String>,
+    pub unusable_reason: Option<String>,
 }
 
 impl Disk {
     /// Formats the disk as one line of the selection list.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub fn summary(&self) -> String {
         let gigabytes = self.bytes / 1_000_000_000;
-        let holds = self.holds.as_ref().map_or_else(|| "empty".to_owned(), |what| format!("has {what}"));
-        let tail = self.unfit.as_ref().unwrap_or(&holds);
+        let contents = self
+            .contents
+            .as_ref()
+            .map_or_else(|| "empty".to_owned(), |description| format!("has {description}"));
+        let tail = self.unusable_reason.as_ref().unwrap_or(&contents);
         format!("{:<9} {gigabytes:>6} GB  {:<24} {tail}", self.name, self.model)
     }
 }
 
 #[derive(Deserialize)]
-struct Listed {
-    blockdevices: Vec<Device>,
+struct LsblkOutput {
+    blockdevices: Vec<BlockDevice>,
 }
 
 #[derive(Deserialize)]
-struct Device {
+struct BlockDevice {
     name: String,
     #[serde(rename = "type")]
     kind: String,
@@ -101,42 +104,44 @@ struct Device {
     #[serde(default)]
     mountpoints: Vec<Option<String>>,
     #[serde(default)]
-    children: Vec<Device>,
+    children: Vec<BlockDevice>,
 }
 
 /// Arguments for `lsblk`; see [`candidate_disks`].
-pub const LSBLK: [&str; 4] =
+pub const LSBLK_ARGS: [&str; 4] =
     ["--json", "--bytes", "--output", "NAME,TYPE,SIZE,RO,MODEL,PTTYPE,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS"];
 
 /// Returns the machine's disks from the output of `lsblk`, excluding the boot medium.
 ///
 /// # Errors
 /// If the input is not valid `lsblk` JSON.
-pub fn disks(listed: &str, medium: Option<&str>) -> Result<Vec<Disk>, serde_json::Error> {
-    let listed: Listed = serde_json::from_str(listed)?;
-    let fits =
-        |device: &Device| device.kind == "disk" && device.size > 0 && Some(device.name.as_str()) != medium;
-    let disks = listed.blockdevices.iter().filter(|device| fits(device)).take(MOST);
-    Ok(disks.map(disk).collect())
+pub fn candidate_disks(output: &str, medium: Option<&str>) -> Result<Vec<Disk>, serde_json::Error> {
+    let output: LsblkOutput = serde_json::from_str(output)?;
+    let is_candidate = |device: &BlockDevice| {
+        device.kind == "disk" && device.size > 0 && Some(device.name.as_str()) != medium
+    };
+    let candidate_disks =
+        output.blockdevices.iter().filter(|device| is_candidate(device)).take(MAX_LISTED_DISKS);
+    Ok(candidate_disks.map(disk).collect())
 }
 
-fn disk(device: &Device) -> Disk {
-    let mut holds: Vec<String> = Vec::new();
-    let elpis = device.children.iter().any(|part| part.partlabel.as_deref() == Some("elpis-state"));
-    if elpis {
-        holds.push("Elpis".to_owned());
+fn disk(device: &BlockDevice) -> Disk {
+    let mut contents: Vec<String> = Vec::new();
+    let has_elpis = device.children.iter().any(|part| part.partlabel.as_deref() == Some("elpis-state"));
+    if has_elpis {
+        contents.push("Elpis".to_owned());
     } else if device.fstype.is_some() || device.pttype.is_some() || !device.children.is_empty() {
         let parts = device.children.len();
-        let own = device.fstype.iter().cloned();
+        let fs_type = device.fstype.iter().cloned();
         let names = device.children.iter().filter_map(|part| part.label.clone().or(part.fstype.clone()));
-        holds.extend(own.chain(names).take(3));
-        holds.push(format!("{parts} partitions"));
+        contents.extend(fs_type.chain(names).take(3));
+        contents.push(format!("{parts} partitions"));
     }
-    let used = in_use(device);
-    let unfit = if device.ro {
+    let used = find_usage(device);
+    let unusable_reason = if device.ro {
         Some("is write-protected".to_owned())
-    } else if device.size < SMALLEST_BYTES {
-        Some(format!("is too small: {} GB required", SMALLEST_BYTES / 1_000_000_000))
+    } else if device.size < MIN_DISK_BYTES {
+        Some(format!("is too small: {} GB required", MIN_DISK_BYTES / 1_000_000_000))
     } else {
         used.map(|point| format!("is in use: {point}"))
     };
@@ -144,18 +149,18 @@ fn disk(device: &Device) -> Disk {
         name: device.name.clone(),
         bytes: device.size,
         model: device.model.as_deref().unwrap_or_default().trim().to_owned(),
-        holds: (!holds.is_empty()).then(|| holds.join(", ")),
-        elpis,
-        unfit,
+        contents: (!contents.is_empty()).then(|| contents.join(", ")),
+        has_elpis,
+        unusable_reason,
     }
 }
 
 /// Returns the mount point of the device, or the name of a device that is stacked on it.
-fn in_use(device: &Device) -> Option<String> {
-    let own = device.mountpoints.iter().flatten().next().cloned();
+fn find_usage(device: &BlockDevice) -> Option<String> {
+    let mount_point = device.mountpoints.iter().flatten().next().cloned();
     let layered =
         (device.kind == "part").then(|| device.children.first().map(|upper| upper.name.clone())).flatten();
-    own.or(layered).or_else(|| device.children.iter().find_map(in_use))
+    mount_point.or(layered).or_else(|| device.children.iter().find_map(find_usage))
 }
 
 /// Returns the requested disk if it can be used for installation. `auto` selects the only usable empty disk.
@@ -163,9 +168,9 @@ fn in_use(device: &Device) -> Option<String> {
 /// # Errors
 /// If the disk is missing, unusable or ambiguous, is not empty and `erase` was not given, or if another disk
 /// already contains Elpis.
-pub fn choose<'a>(disks: &'a [Disk], choice: &Choice) -> Result<&'a Disk, String> {
-    let chosen = if choice.disk == "auto" {
-        let mut empty = disks.iter().filter(|disk| disk.unfit.is_none() && disk.holds.is_none());
+pub fn select_disk<'a>(disks: &'a [Disk], target: &InstallTarget) -> Result<&'a Disk, String> {
+    let selected = if target.disk == "auto" {
+        let mut empty = disks.iter().filter(|disk| disk.unusable_reason.is_none() && disk.contents.is_none());
         match (empty.next(), empty.next()) {
             (Some(only), None) => only,
             (None, _) => return Err("no empty disk is large enough: specify a disk".to_owned()),
@@ -176,47 +181,47 @@ pub fn choose<'a>(disks: &'a [Disk], choice: &Choice) -> Result<&'a Disk, String
     } else {
         disks
             .iter()
-            .find(|disk| disk.name == choice.disk)
-            .ok_or_else(|| format!("disk {} not found", choice.disk))?
+            .find(|disk| disk.name == target.disk)
+            .ok_or_else(|| format!("disk {} not found", target.disk))?
     };
-    let name = &chosen.name;
-    if let Some(why) = &chosen.unfit {
+    let name = &selected.name;
+    if let Some(why) = &selected.unusable_reason {
         return Err(format!("{name} {why}"));
     }
     // With two installations, it would be ambiguous which one the machine boots.
-    if let Some(other) = disks.iter().find(|disk| disk.elpis && disk.name != *name) {
+    if let Some(other) = disks.iter().find(|disk| disk.has_elpis && disk.name != *name) {
         return Err(format!("{} already contains Elpis: remove that disk, or install on it", other.name));
     }
-    if let Some(what) = &chosen.holds
-        && !choice.erase
+    if let Some(contents) = &selected.contents
+        && !target.erase
     {
-        return Err(format!("{name} contains {what}: type `{name} erase` to erase it"));
+        return Err(format!("{name} contains {contents}: type `{name} erase` to erase it"));
     }
-    Ok(chosen)
+    Ok(selected)
 }
 
 /// Returns the `(offset, length)` in bytes of partition 2 of a hybrid ISO, the UEFI boot partition, given the
 /// first sector of the image.
 #[must_use]
-pub fn medium_boot_part(sector: &[u8]) -> Option<(u64, u64)> {
-    const ENTRY: usize = 446 + 16;
-    if sector.get(510..512) != Some(&[0x55, 0xaa]) || sector.get(ENTRY + 4) != Some(&0xef) {
+pub fn find_efi_partition(sector: &[u8]) -> Option<(u64, u64)> {
+    const ENTRY_OFFSET: usize = 446 + 16;
+    if sector.get(510..512) != Some(&[0x55, 0xaa]) || sector.get(ENTRY_OFFSET + 4) != Some(&0xef) {
         return None;
     }
     let number = |at: usize| sector.get(at..at + 4).and_then(|b| b.try_into().ok()).map(u32::from_le_bytes);
-    let (start, sectors) = (number(ENTRY + 8)?, number(ENTRY + 12)?);
-    (start > 0 && sectors > 0).then(|| (u64::from(start) * SECTOR, u64::from(sectors) * SECTOR))
+    let (start, sectors) = (number(ENTRY_OFFSET + 8)?, number(ENTRY_OFFSET + 12)?);
+    (start > 0 && sectors > 0).then(|| (u64::from(start) * SECTOR_BYTES, u64::from(sectors) * SECTOR_BYTES))
 }
 
 /// Returns the disk's first sector with GRUB's boot code, preserving the partition table. `core` is the
 /// sector at which the GRUB core image starts.
 #[must_use]
 pub fn boot_sector(grub: &[u8], disk: &[u8], core: u64) -> Option<Vec<u8>> {
-    const CODE: usize = 440;
-    const CORE_AT: usize = 0x5c;
+    const BOOT_CODE_BYTES: usize = 440;
+    const CORE_SECTOR_OFFSET: usize = 0x5c;
     let mut sector = disk.get(..512)?.to_vec();
-    sector[..CODE].copy_from_slice(grub.get(..CODE)?);
-    sector[CORE_AT..CORE_AT + 8].copy_from_slice(&core.to_le_bytes());
+    sector[..BOOT_CODE_BYTES].copy_from_slice(grub.get(..BOOT_CODE_BYTES)?);
+    sector[CORE_SECTOR_OFFSET..CORE_SECTOR_OFFSET + 8].copy_from_slice(&core.to_le_bytes());
     sector[510..512].copy_from_slice(&[0x55, 0xaa]);
     Some(sector)
 }
@@ -225,28 +230,28 @@ pub fn boot_sector(grub: &[u8], disk: &[u8], core: u64) -> Option<Vec<u8>> {
 /// is truncated or does not fit its partition.
 #[must_use]
 pub fn boot_core(grub: &[u8], core: u64) -> Option<Vec<u8>> {
-    const REST_AT: usize = 0x1f4;
+    const BLOCKLIST_OFFSET: usize = 0x1f4;
     let mut bytes = grub.to_vec();
     if bytes.len() < 1_024 || bytes.len() as u64 > MIB {
         return None;
     }
-    bytes[REST_AT..REST_AT + 8].copy_from_slice(&(core + 1).to_le_bytes());
+    bytes[BLOCKLIST_OFFSET..BLOCKLIST_OFFSET + 8].copy_from_slice(&(core + 1).to_le_bytes());
     Some(bytes)
 }
 
 /// Size of the GRUB environment block, in bytes.
-const GRUB_VARIABLES: usize = 1_024;
+const GRUB_ENV_BYTES: usize = 1_024;
 
 /// Returns a GRUB environment block. The names and values come from this program and are short, so they
 /// always fit.
 #[must_use]
-pub fn grub_variables(pairs: &[(&str, &str)]) -> Vec<u8> {
+pub fn grub_env_block(pairs: &[(&str, &str)]) -> Vec<u8> {
     let mut text = "# GRUB Environment Block\n".to_owned();
     for (name, value) in pairs {
         text.push_str(&format!("{name}={value}\n"));
     }
     let mut bytes = text.into_bytes();
-    bytes.resize(GRUB_VARIABLES, b'#');
+    bytes.resize(GRUB_ENV_BYTES, b'#');
     bytes
 }
 
@@ -254,9 +259,9 @@ pub fn grub_variables(pairs: &[(&str, &str)]) -> Vec<u8> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::install_target::choice_of;
+    use crate::install_target::parse_install_target;
 
-    const LISTED: &str = r#"{"blockdevices": [
+    const LSBLK_OUTPUT: &str = r#"{"blockdevices": [
       {"name":"loop0","type":"loop","size":111,"ro":true,"model":null,"pttype":null,"fstype":"squashfs","label":null,
        "partlabel":null,"mountpoints":[null],"children":[{"name":"root","type":"crypt","size":1,"ro":true,"model":null,
        "pttype":null,"fstype":"squashfs","label":null,"partlabel":null,"mountpoints":["/"]}]},
@@ -278,20 +283,22 @@ mod tests {
        "partlabel":null,"mountpoints":[null]}
     ]}"#;
 
-    fn listed() -> Vec<Disk> {
-        disks(LISTED, Some("sda")).unwrap()
+    fn sample_disks() -> Vec<Disk> {
+        candidate_disks(LSBLK_OUTPUT, Some("sda")).unwrap()
     }
 
-    fn why(disks: &[Disk], line: &str) -> String {
-        match choice_of(line).and_then(|choice| choose(disks, &choice).map(|disk| disk.name.clone())) {
+    fn outcome(disks: &[Disk], line: &str) -> String {
+        match parse_install_target(line)
+            .and_then(|target| select_disk(disks, &target).map(|disk| disk.name.clone()))
+        {
             Ok(name) => format!("chosen: {name}"),
-            Err(why) => why,
+            Err(outcome) => outcome,
         }
     }
 
     #[test]
-    fn disks_are_told_apart() {
-        let disks = listed();
+    fn classifies_and_selects_disks() {
+        let disks = sample_disks();
         let names: Vec<&str> = disks.iter().map(|disk| disk.name.as_str()).collect();
         assert_eq!(
             names,
@@ -299,12 +306,12 @@ mod tests {
             "the boot medium, loop devices and CD drives are excluded"
         );
         assert!(
-            disks[0].line().contains("12 GB") && disks[0].line().ends_with("empty"),
+            disks[0].summary().contains("12 GB") && disks[0].summary().ends_with("empty"),
             "{}",
-            disks[0].line()
+            disks[0].summary()
         );
-        assert_eq!(disks[1].holds.as_deref(), Some("Windows, 1 partitions"));
-        for (line, says) in [
+        assert_eq!(disks[1].contents.as_deref(), Some("Windows, 1 partitions"));
+        for (line, expected) in [
             ("vda", "chosen: vda"),
             ("auto", "chosen: vda"),
             ("vdb", "type `vdb erase`"),
@@ -315,37 +322,37 @@ mod tests {
             ("", "expected a disk name"),
             ("vda now", "expected a disk name"),
         ] {
-            assert!(why(&disks, line).contains(says), "{line}: {}", why(&disks, line));
+            assert!(outcome(&disks, line).contains(expected), "{line}: {}", outcome(&disks, line));
         }
     }
 
     #[test]
-    fn auto_wants_one_empty_disk_and_a_second_elpis_is_refused() {
-        let mut disks = listed();
-        disks[3].unfit = None;
-        assert!(why(&disks, "auto").contains("both empty"));
+    fn auto_requires_one_empty_disk_and_second_installation_is_rejected() {
+        let mut disks = sample_disks();
+        disks[3].unusable_reason = None;
+        assert!(outcome(&disks, "auto").contains("both empty"));
         disks.truncate(2);
-        disks[0].holds = Some("ext4".into());
-        assert!(why(&disks, "auto").contains("no empty disk"));
-        disks[1].elpis = true;
-        assert!(why(&disks, "vda erase").contains("vdb already contains Elpis"));
-        assert_eq!(why(&disks, "vdb erase"), "chosen: vdb");
+        disks[0].contents = Some("ext4".into());
+        assert!(outcome(&disks, "auto").contains("no empty disk"));
+        disks[1].has_elpis = true;
+        assert!(outcome(&disks, "vda erase").contains("vdb already contains Elpis"));
+        assert_eq!(outcome(&disks, "vdb erase"), "chosen: vdb");
     }
 
     #[test]
-    fn parts_have_names_and_fit_the_smallest_disk() {
+    fn partitions_have_device_names_and_fit_the_minimum_disk() {
         assert_eq!(
-            (part_device("vda", 3), part_device("nvme0n1", 3)),
+            (partition_device("vda", 3), partition_device("nvme0n1", 3)),
             ("/dev/vda3".into(), "/dev/nvme0n1p3".into())
         );
-        let fixed: u64 = LAYOUT.iter().filter_map(|part| part.mib).sum();
-        assert!(SMALLEST_BYTES > fixed * MIB + 4_000_000_000, "4 GB must remain for the database");
+        let fixed: u64 = LAYOUT.iter().filter_map(|part| part.size_mib).sum();
+        assert!(MIN_DISK_BYTES > fixed * MIB + 4_000_000_000, "4 GB must remain for the database");
         assert!(LAYOUT.iter().zip(1..).all(|(part, number)| part.number == number));
         assert_eq!(sgdisk_arguments().len(), 1 + 3 * LAYOUT.len());
     }
 
     #[test]
-    fn boot_sectors_name_each_other_and_keep_the_table() {
+    fn boot_sectors_are_linked_and_preserve_the_partition_table() {
         let (grub, disk) = (vec![7; 512], vec![9; 512]);
         let sector = boot_sector(&grub, &disk, 2_048).unwrap();
         assert_eq!(sector[0x5c..0x64], 2_048_u64.to_le_bytes());
@@ -356,21 +363,21 @@ mod tests {
             assert!(boot_sector(grub, disk, 1).is_none());
         }
         assert!(boot_core(&[1; 100], 1).is_none() && boot_core(&vec![1; 2_000_000], 1).is_none());
-        let variables = grub_variables(&[("good", "a")]);
-        assert_eq!(variables.len(), GRUB_VARIABLES);
+        let variables = grub_env_block(&[("good", "a")]);
+        assert_eq!(variables.len(), GRUB_ENV_BYTES);
         assert!(variables.starts_with(b"# GRUB Environment Block\ngood=a\n####"));
     }
 
     #[test]
-    fn the_part_of_the_medium_is_found() {
+    fn finds_efi_partition_of_the_medium() {
         let mut sector = vec![0; 512];
-        assert_eq!(medium_boot_part(&sector), None);
+        assert_eq!(find_efi_partition(&sector), None);
         sector[510..].copy_from_slice(&[0x55, 0xaa]);
         sector[462 + 4] = 0xef;
         sector[470..474].copy_from_slice(&100_u32.to_le_bytes());
-        assert_eq!(medium_boot_part(&sector), None, "the partition has no length");
+        assert_eq!(find_efi_partition(&sector), None, "the partition has no length");
         sector[474..478].copy_from_slice(&8_u32.to_le_bytes());
-        assert_eq!(medium_boot_part(&sector), Some((51_200, 4_096)));
-        assert_eq!(medium_boot_part(&sector[..300]), None);
+        assert_eq!(find_efi_partition(&sector), Some((51_200, 4_096)));
+        assert_eq!(find_efi_partition(&sector[..300]), None);
     }
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// How the disk is unlocked at boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Unlock {
+pub enum UnlockMethod {
     /// Automatically by the machine's TPM, as long as the Secure Boot keys and settings are unchanged.
     Tpm,
     /// By a passphrase that is entered at every boot.
@@ -14,34 +14,34 @@ pub enum Unlock {
 
 /// Alphabet of recovery keys, one letter per 4-bit value. These letters are in the same position on most
 /// keyboard layouts.
-const LETTERS: [char; 16] = ['c', 'b', 'd', 'e', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'n', 'r', 't', 'u', 'v'];
+const ALPHABET: [char; 16] = ['c', 'b', 'd', 'e', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'n', 'r', 't', 'u', 'v'];
 /// Number of letters between two dashes of a recovery key.
-const GROUP: usize = 4;
+const GROUP_LEN: usize = 4;
 /// Number of random bytes in a recovery key.
 pub const RECOVERY_BYTES: usize = 16;
 /// Minimum passphrase length, in characters.
-const SHORTEST: usize = 12;
+const MIN_PASSPHRASE_CHARS: usize = 12;
 
 /// Formats a recovery key as eight groups of four letters: `cbde-fghi-…`.
 #[must_use]
 pub fn recovery_key(random: &[u8; RECOVERY_BYTES]) -> String {
     let letters = random.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    grouped(&letters.map(|four| LETTERS[usize::from(four)]).collect::<Vec<_>>())
+    format_groups(&letters.map(|nibble| ALPHABET[usize::from(nibble)]).collect::<Vec<_>>())
 }
 
-fn grouped(letters: &[char]) -> String {
-    letters.chunks(GROUP).map(|group| group.iter().collect::<String>()).collect::<Vec<_>>().join("-")
+fn format_groups(letters: &[char]) -> String {
+    letters.chunks(GROUP_LEN).map(|group| group.iter().collect::<String>()).collect::<Vec<_>>().join("-")
 }
 
 /// Returns the keys to try for the user's input: the normalized recovery key if the input can be one,
 /// whatever its case and separators, and the input verbatim as a passphrase.
 #[must_use]
-pub fn meant(typed: &str) -> Vec<String> {
-    let parts = |c: &char| !matches!(c, ' ' | '-' | '_' | '.');
-    let letters: Vec<char> = typed.to_lowercase().chars().filter(parts).collect();
-    let mut keys = vec![typed.to_owned()];
-    if letters.len() == 2 * RECOVERY_BYTES && letters.iter().all(|letter| LETTERS.contains(letter)) {
-        keys.insert(0, grouped(&letters));
+pub fn candidate_keys(input: &str) -> Vec<String> {
+    let is_not_separator = |c: &char| !matches!(c, ' ' | '-' | '_' | '.');
+    let letters: Vec<char> = input.to_lowercase().chars().filter(is_not_separator).collect();
+    let mut keys = vec![input.to_owned()];
+    if letters.len() == 2 * RECOVERY_BYTES && letters.iter().all(|letter| ALPHABET.contains(letter)) {
+        keys.insert(0, format_groups(&letters));
         keys.dedup();
     }
     keys
@@ -51,9 +51,11 @@ pub fn meant(typed: &str) -> Vec<String> {
 ///
 /// # Errors
 /// If the passphrase is too short or contains anything other than printable ASCII.
-pub fn fits(passphrase: &str) -> Result<(), String> {
-    if passphrase.chars().count() < SHORTEST {
-        return Err(format!("nothing was changed: the passphrase has fewer than {SHORTEST} characters"));
+pub fn validate_passphrase(passphrase: &str) -> Result<(), String> {
+    if passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
+        return Err(format!(
+            "nothing was changed: the passphrase has fewer than {MIN_PASSPHRASE_CHARS} characters"
+        ));
     }
     // Keyboards and terminals differ, and a passphrase that cannot be retyped would lock the user out.
     if !passphrase.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
@@ -66,19 +68,20 @@ pub fn fits(passphrase: &str) -> Result<(), String> {
 
 /// State of a disk that is still locked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Locked {
-    pub by: Unlock,
+pub struct LockedDisk {
+    #[serde(rename = "by")]
+    pub method: UnlockMethod,
     /// Reason why the TPM or the entered key failed to unlock the disk.
     pub why: Option<String>,
 }
 
-impl Locked {
+impl LockedDisk {
     /// Returns the screen headline with instructions for unlocking.
     #[must_use]
     pub fn headline(&self) -> &'static str {
-        match self.by {
-            Unlock::Tpm => "The disk is locked: press o and type its recovery key",
-            Unlock::Passphrase => "The disk is locked: press o and type its passphrase",
+        match self.method {
+            UnlockMethod::Tpm => "The disk is locked: press o and type its recovery key",
+            UnlockMethod::Passphrase => "The disk is locked: press o and type its passphrase",
         }
     }
 }
@@ -88,24 +91,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recovery_key_is_typed_in_many_ways() {
+    fn recovery_key_ignores_case_and_separators() {
         let random = std::array::from_fn(|at| u8::try_from(at * 17).unwrap());
         let key = recovery_key(&random);
         assert_eq!(key, "ccbb-ddee-ffgg-hhii-jjkk-llnn-rrtt-uuvv");
         let (spaces, plain) = (key.replace('-', " "), key.replace('-', ""));
-        for typed in [&key, &key.to_uppercase(), &spaces, &plain, &format!(" {key}")] {
-            assert_eq!(meant(typed)[0], key, "{typed}");
+        for input in [&key, &key.to_uppercase(), &spaces, &plain, &format!(" {key}")] {
+            assert_eq!(candidate_keys(input)[0], key, "{input}");
         }
-        assert_eq!(meant(&key).len(), 1);
-        for typed in ["", "correct horse", &key[1..], &key.replace('c', "a")] {
-            assert_eq!(meant(typed), [typed], "not a recovery key");
+        assert_eq!(candidate_keys(&key).len(), 1);
+        for input in ["", "correct horse", &key[1..], &key.replace('c', "a")] {
+            assert_eq!(candidate_keys(input), [input], "not a recovery key");
         }
     }
 
     #[test]
-    fn a_passphrase_can_be_typed_again() {
-        assert!(fits("correct horse").is_ok());
-        assert!(fits("short").unwrap_err().contains("fewer than 12"));
-        assert!(fits("sch\u{f6}ne Gr\u{fc}\u{df}e").unwrap_err().contains("ASCII"));
+    fn passphrase_must_be_long_and_ascii() {
+        assert!(validate_passphrase("correct horse").is_ok());
+        assert!(validate_passphrase("short").unwrap_err().contains("fewer than 12"));
+        assert!(validate_passphrase("sch\u{f6}ne Gr\u{fc}\u{df}e").unwrap_err().contains("ASCII"));
     }
 }

@@ -1,6 +1,6 @@
 //! The node name, which is generated once and stored on the state disk.
 
-use elpis_node_api::atomic_file::write_whole;
+use elpis_node_api::atomic_file::write_atomic;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, Read};
@@ -21,7 +21,7 @@ pub enum IdentityError {
     #[error("{0}: {1}; is the state disk mounted and writable?")]
     File(String, #[source] io::Error),
     #[error("{0} is not a valid identity file: {1}; remove it to generate a new name")]
-    Unreadable(String, String),
+    Invalid(String, String),
 }
 
 /// Persistent identity of this machine.
@@ -29,6 +29,7 @@ pub enum IdentityError {
 pub struct Identity {
     version: u32,
     /// Node name, also used as the hostname. A generated name consists of a bird and four digits.
+    #[serde(rename = "name")]
     pub name: String,
 }
 
@@ -36,8 +37,8 @@ impl Identity {
     /// Reads the identity file. Returns `None` if it is missing, unreadable or invalid.
     #[must_use]
     pub fn read(file: &Path) -> Option<Identity> {
-        let held: Identity = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
-        (held.version == VERSION && is_name(&held.name)).then_some(held)
+        let stored: Identity = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
+        (stored.version == VERSION && is_valid_name(&stored.name)).then_some(stored)
     }
 
     /// Reads the identity file. If the file does not exist, creates it with `requested`, or else with a
@@ -45,39 +46,39 @@ impl Identity {
     ///
     /// # Errors
     /// If the file cannot be read or written, or is invalid.
-    pub fn read_or_make(file: &Path, wanted: Option<&str>) -> Result<Identity, IdentityError> {
-        let failed = |e| IdentityError::File(file.display().to_string(), e);
+    pub fn read_or_create(file: &Path, requested: Option<&str>) -> Result<Identity, IdentityError> {
+        let io_error = |e| IdentityError::File(file.display().to_string(), e);
         match fs::read(file) {
             Ok(bytes) => {
-                let strange = |why: String| IdentityError::Unreadable(file.display().to_string(), why);
-                let held: Identity = serde_json::from_slice(&bytes).map_err(|e| strange(e.to_string()))?;
-                if held.version != VERSION || !is_name(&held.name) {
-                    return Err(strange(format!("version {}, name {:?}", held.version, held.name)));
+                let invalid = |why: String| IdentityError::Invalid(file.display().to_string(), why);
+                let stored: Identity = serde_json::from_slice(&bytes).map_err(|e| invalid(e.to_string()))?;
+                if stored.version != VERSION || !is_valid_name(&stored.name) {
+                    return Err(invalid(format!("version {}, name {:?}", stored.version, stored.name)));
                 }
-                return Ok(held);
+                return Ok(stored);
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(io_error(error)),
         }
-        let name = match wanted {
+        let name = match requested {
             Some(name) => name.to_owned(),
             None => {
                 let mut random = [0; 4];
                 fs::File::open("/dev/urandom")
-                    .and_then(|mut from| from.read_exact(&mut random))
-                    .map_err(failed)?;
-                name(u32::from_le_bytes(random))
+                    .and_then(|mut source| source.read_exact(&mut random))
+                    .map_err(io_error)?;
+                generate_name(u32::from_le_bytes(random))
             }
         };
-        let made = Identity { version: VERSION, name };
-        let bytes = serde_json::to_vec(&made).map_err(|e| failed(e.into()))?;
-        write_whole(file, &bytes, 0o644).map_err(failed)?;
-        Ok(made)
+        let created = Identity { version: VERSION, name };
+        let bytes = serde_json::to_vec(&created).map_err(|e| io_error(e.into()))?;
+        write_atomic(file, &bytes, 0o644).map_err(io_error)?;
+        Ok(created)
     }
 }
 
 /// Generates a name from a random number.
-fn name(random: u32) -> String {
+fn generate_name(random: u32) -> String {
     let bird = BIRDS[random as usize % BIRDS.len()];
     format!("{bird}-{:04}", random / 32 % 10_000)
 }
@@ -85,10 +86,10 @@ fn name(random: u32) -> String {
 /// Returns whether `text` is a valid hostname: 1 to 63 lowercase letters, digits and hyphens, with no hyphen
 /// at either end.
 #[must_use]
-pub fn is_name(text: &str) -> bool {
-    let plain = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
+pub fn is_valid_name(text: &str) -> bool {
+    let is_allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
     (1..=63).contains(&text.len())
-        && text.bytes().all(plain)
+        && text.bytes().all(is_allowed)
         && !text.starts_with('-')
         && !text.ends_with('-')
 }
@@ -99,31 +100,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_made_once() {
+    fn name_is_generated_once() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("identity.json");
-        let made = Identity::read_or_make(&file, None).unwrap();
-        assert!(is_name(&made.name), "{}", made.name);
-        assert_eq!(Identity::read_or_make(&file, Some("other")).unwrap(), made);
+        let created = Identity::read_or_create(&file, None).unwrap();
+        assert!(is_valid_name(&created.name), "{}", created.name);
+        assert_eq!(Identity::read_or_create(&file, Some("other")).unwrap(), created);
     }
 
     #[test]
-    fn a_wanted_name_is_taken_and_a_strange_file_is_not() {
+    fn uses_requested_name_and_rejects_invalid_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("identity.json");
-        assert_eq!(Identity::read_or_make(&file, Some("north")).unwrap().name, "north");
-        for strange in ["", "{}", r#"{"version":2,"name":"north"}"#, r#"{"version":1,"name":"No rth"}"#] {
-            fs::write(&file, strange).unwrap();
-            let why = Identity::read_or_make(&file, None).unwrap_err().to_string();
+        assert_eq!(Identity::read_or_create(&file, Some("north")).unwrap().name, "north");
+        for invalid in ["", "{}", r#"{"version":2,"name":"north"}"#, r#"{"version":1,"name":"No rth"}"#] {
+            fs::write(&file, invalid).unwrap();
+            let why = Identity::read_or_create(&file, None).unwrap_err().to_string();
             assert!(why.contains("remove it"), "{why}");
         }
     }
 
     #[test]
-    fn every_number_gives_a_name() {
+    fn generated_names_are_valid() {
         for random in (0..u32::MAX).step_by(9_999_991) {
-            assert!(is_name(&name(random)));
+            assert!(is_valid_name(&generate_name(random)));
         }
-        assert_eq!(name(32 * 4412 + 16), "kite-4412");
+        assert_eq!(generate_name(32 * 4412 + 16), "kite-4412");
     }
 }

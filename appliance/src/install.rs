@@ -7,20 +7,21 @@ const VERSION: u32 = 1;
 /// An operation that writes to a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Work {
+pub enum DiskOperation {
     Install,
     Update,
     /// Rollback to the version in the other slot.
-    Previous,
+    #[serde(rename = "previous")]
+    Rollback,
 }
 
-impl Work {
+impl DiskOperation {
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
-            Work::Install => "Install",
-            Work::Update => "Update",
-            Work::Previous => "Rollback",
+            DiskOperation::Install => "Install",
+            DiskOperation::Update => "Update",
+            DiskOperation::Rollback => "Rollback",
         }
     }
 
@@ -28,9 +29,9 @@ impl Work {
     #[must_use]
     pub fn steps(self) -> u32 {
         match self {
-            Work::Install => 5,
-            Work::Update => 4,
-            Work::Previous => 3,
+            DiskOperation::Install => 5,
+            DiskOperation::Update => 4,
+            DiskOperation::Rollback => 3,
         }
     }
 }
@@ -39,7 +40,8 @@ impl Work {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     version: u32,
-    pub work: Work,
+    #[serde(rename = "work")]
+    pub operation: DiskOperation,
     /// Name of the disk.
     pub disk: String,
     /// Current step, or 0 before the first one.
@@ -50,26 +52,28 @@ pub struct Progress {
     error: Option<String>,
     /// For an update, the version that runs after the next boot.
     #[serde(default)]
-    pub to: Option<String>,
+    #[serde(rename = "to")]
+    pub target_version: Option<String>,
     /// ID of the node daemon's request that started the operation, if any.
     #[serde(default)]
-    pub order: Option<i64>,
+    #[serde(rename = "order")]
+    pub request_id: Option<i64>,
 }
 
 impl Progress {
     #[must_use]
-    pub fn new(work: Work, disk: &str) -> Progress {
+    pub fn new(operation: DiskOperation, disk: &str) -> Progress {
         Progress {
             version: VERSION,
-            work,
+            operation,
             disk: disk.to_owned(),
             step: 0,
             what: String::new(),
             percent: None,
             done: false,
             error: None,
-            to: None,
-            order: None,
+            target_version: None,
+            request_id: None,
         }
     }
 
@@ -80,7 +84,7 @@ impl Progress {
     }
 
     /// Sets the percentage of the current step and returns whether it changed.
-    pub fn at(&mut self, percent: u64) -> bool {
+    pub fn set_percent(&mut self, percent: u64) -> bool {
         self.percent.replace(percent) != Some(percent)
     }
 
@@ -88,13 +92,13 @@ impl Progress {
         self.done = true;
     }
 
-    pub fn fail(&mut self, why: &str) {
-        self.error = Some(why.to_owned());
+    pub fn fail(&mut self, reason: &str) {
+        self.error = Some(reason.to_owned());
     }
 
     /// Returns whether the operation is still running.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         !self.done && self.error.is_none()
     }
 
@@ -112,23 +116,23 @@ impl Progress {
 
     /// Formats the progress as one line for the user.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub fn summary(&self) -> String {
         let disk = &self.disk;
-        if let Some(why) = &self.error {
-            return format!("on {disk} failed: {why}");
+        if let Some(reason) = &self.error {
+            return format!("on {disk} failed: {reason}");
         }
         if self.done {
-            return match self.work {
-                Work::Install => {
+            return match self.operation {
+                DiskOperation::Install => {
                     format!("on {disk} done: remove the medium and restart; in-memory state is not kept")
                 }
-                Work::Update | Work::Previous => {
+                DiskOperation::Update | DiskOperation::Rollback => {
                     format!("on {disk} done: restart; if the boot fails, this version starts again")
                 }
             };
         }
         let percent = self.percent.map(|percent| format!(", {percent} %")).unwrap_or_default();
-        format!("on {disk}, step {} of {}: {}{percent}", self.step, self.work.steps(), self.what)
+        format!("on {disk}, step {} of {}: {}{percent}", self.step, self.operation.steps(), self.what)
     }
 }
 
@@ -137,16 +141,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tells_how_far_it_is() {
-        let mut progress = Progress::new(Work::Install, "vda");
+    fn reports_progress() {
+        let mut progress = Progress::new(DiskOperation::Install, "vda");
         progress.step("parts");
         progress.step("the root");
-        assert!(progress.at(45) && !progress.at(45) && progress.runs());
-        assert_eq!(progress.line(), "on vda, step 2 of 5: the root, 45 %");
+        assert!(progress.set_percent(45) && !progress.set_percent(45) && progress.is_running());
+        assert_eq!(progress.summary(), "on vda, step 2 of 5: the root, 45 %");
         let mut failed = progress.clone();
         failed.fail("no space");
-        assert!(!failed.runs() && failed.line() == "on vda failed: no space");
+        assert!(!failed.is_running() && failed.summary() == "on vda failed: no space");
         progress.finish();
-        assert!(!progress.runs() && progress.line().contains("done"));
+        assert!(!progress.is_running() && progress.summary().contains("done"));
     }
 }

@@ -4,21 +4,21 @@
 
 use std::io::{Error, ErrorKind, Read, Result, Seek, SeekFrom};
 
-const SECTOR: u64 = 2_048;
+const SECTOR_BYTES: u64 = 2_048;
 /// Byte offset of the primary volume descriptor.
-const VOLUME_AT: u64 = 16 * SECTOR;
+const VOLUME_DESCRIPTOR_OFFSET: u64 = 16 * SECTOR_BYTES;
 /// Offset of the root directory record in the volume descriptor.
-const ROOT: usize = 156;
+const ROOT_RECORD_OFFSET: usize = 156;
 /// Maximum size of a directory that is read, in bytes. Elpis images have only a few files per directory.
-const LARGEST_FOLDER: u64 = 1 << 20;
+const MAX_DIRECTORY_BYTES: u64 = 1 << 20;
 /// Offset of the file name in a directory record.
-const NAME: usize = 33;
+const NAME_OFFSET: usize = 33;
 
 /// Location of a file in the image, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    pub at: u64,
-    pub bytes: u64,
+    pub offset: u64,
+    pub len: u64,
 }
 
 /// Locates the file at `path`, such as `live/root.img`.
@@ -26,47 +26,48 @@ pub struct Extent {
 /// # Errors
 /// If the image is not ISO 9660 or cannot be read, or if the file is missing or has several extents.
 pub fn find(image: &mut (impl Read + Seek), path: &str) -> Result<Extent> {
-    let volume = read(image, Extent { at: VOLUME_AT, bytes: SECTOR })?;
+    let volume = read(image, Extent { offset: VOLUME_DESCRIPTOR_OFFSET, len: SECTOR_BYTES })?;
     if volume.first() != Some(&1) || volume.get(1..6) != Some(b"CD001") {
         return Err(Error::new(ErrorKind::InvalidData, "not an ISO 9660 image"));
     }
-    let odd = || Error::new(ErrorKind::InvalidData, "cannot read the directories of the image");
-    let mut found = extent(volume.get(ROOT..).ok_or_else(odd)?).ok_or_else(odd)?;
+    let corrupt = || Error::new(ErrorKind::InvalidData, "cannot read the directories of the image");
+    let mut found = extent(volume.get(ROOT_RECORD_OFFSET..).ok_or_else(corrupt)?).ok_or_else(corrupt)?;
     let mut names = path.split('/').peekable();
     while let Some(name) = names.next() {
-        if found.bytes > LARGEST_FOLDER {
-            return Err(odd());
+        if found.len > MAX_DIRECTORY_BYTES {
+            return Err(corrupt());
         }
-        let folder = read(image, found)?;
-        let record = records(&folder).find(|record| name_of(record).as_deref() == Some(name.as_bytes()));
+        let directory = read(image, found)?;
+        let record =
+            records(&directory).find(|record| rock_ridge_name(record).as_deref() == Some(name.as_bytes()));
         let record = record.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("{path} not found")))?;
         // Intermediate components must be directories, and multi-extent files are not supported.
-        let (flags, wanted) =
+        let (flags, expected_flags) =
             (record.get(25).copied().unwrap_or(0), if names.peek().is_some() { 2 } else { 0 });
-        if flags & 0x82 != wanted {
+        if flags & 0x82 != expected_flags {
             return Err(Error::new(ErrorKind::InvalidData, format!("{path} has an unexpected file type")));
         }
-        found = extent(record).ok_or_else(odd)?;
+        found = extent(record).ok_or_else(corrupt)?;
     }
     Ok(found)
 }
 
 fn read(image: &mut (impl Read + Seek), extent: Extent) -> Result<Vec<u8>> {
-    image.seek(SeekFrom::Start(extent.at))?;
-    let mut bytes = vec![0; usize::try_from(extent.bytes).map_err(Error::other)?];
+    image.seek(SeekFrom::Start(extent.offset))?;
+    let mut bytes = vec![0; usize::try_from(extent.len).map_err(Error::other)?];
     image.read_exact(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Iterates over the records of a directory. Records never cross a sector boundary, and the rest of a sector
 /// is zero-filled.
-fn records(folder: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn records(directory: &[u8]) -> impl Iterator<Item = &[u8]> {
     #[allow(clippy::cast_possible_truncation)] // 2,048
-    folder.chunks(SECTOR as usize).flat_map(|sector| {
+    directory.chunks(SECTOR_BYTES as usize).flat_map(|sector| {
         let mut rest = sector;
         std::iter::from_fn(move || {
             let length = usize::from(*rest.first()?);
-            let (record, after) = rest.split_at_checked(length).filter(|_| length > NAME)?;
+            let (record, after) = rest.split_at_checked(length).filter(|_| length > NAME_OFFSET)?;
             rest = after;
             Some(record)
         })
@@ -75,13 +76,13 @@ fn records(folder: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 fn extent(record: &[u8]) -> Option<Extent> {
     let number = |at: usize| Some(u32::from_le_bytes(record.get(at..at + 4)?.try_into().ok()?));
-    Some(Extent { at: u64::from(number(2)?) * SECTOR, bytes: u64::from(number(10)?) })
+    Some(Extent { offset: u64::from(number(2)?) * SECTOR_BYTES, len: u64::from(number(10)?) })
 }
 
 /// Returns the Rock Ridge name: the concatenated `NM` entries that follow the short name.
-fn name_of(record: &[u8]) -> Option<Vec<u8>> {
+fn rock_ridge_name(record: &[u8]) -> Option<Vec<u8>> {
     let short = usize::from(*record.get(32)?);
-    let mut rest = record.get(NAME + short + usize::from(short.is_multiple_of(2))..)?;
+    let mut rest = record.get(NAME_OFFSET + short + usize::from(short.is_multiple_of(2))..)?;
     let mut name = Vec::new();
     while let Some((head, _)) = rest.split_at_checked(4) {
         let length = usize::from(head[2]);
@@ -101,7 +102,7 @@ mod tests {
     use std::io::Cursor;
 
     fn record(name: &str, flags: u8, sector: u32, bytes: u32) -> Vec<u8> {
-        let mut record = vec![0; NAME];
+        let mut record = vec![0; NAME_OFFSET];
         record[2..6].copy_from_slice(&sector.to_le_bytes());
         record[10..14].copy_from_slice(&bytes.to_le_bytes());
         (record[25], record[32]) = (flags, 4);
@@ -113,11 +114,11 @@ mod tests {
         record
     }
 
-    fn image(folder: &[u8]) -> Vec<u8> {
+    fn image(directory: &[u8]) -> Vec<u8> {
         let mut image = vec![0; 20 * 2048];
         let volume = 16 * 2048;
         image[volume..volume + 6].copy_from_slice(b"\x01CD001");
-        image[volume + ROOT..volume + ROOT + 34].copy_from_slice(&{
+        image[volume + ROOT_RECORD_OFFSET..volume + ROOT_RECORD_OFFSET + 34].copy_from_slice(&{
             let mut root = vec![0; 34];
             root[2..6].copy_from_slice(&17u32.to_le_bytes());
             root[10..14].copy_from_slice(&2048u32.to_le_bytes());
@@ -125,22 +126,22 @@ mod tests {
         });
         let top = [record("boot", 2, 18, 2048), record("live", 2, 19, 2048)].concat();
         image[17 * 2048..17 * 2048 + top.len()].copy_from_slice(&top);
-        image[19 * 2048..19 * 2048 + folder.len()].copy_from_slice(folder);
+        image[19 * 2048..19 * 2048 + directory.len()].copy_from_slice(directory);
         image
     }
 
     #[test]
-    fn files_are_found_by_their_long_names() {
-        let folder = [record("manifest", 0, 30, 7), record("manifest.sig", 0, 31, 64)].concat();
-        let mut image = Cursor::new(image(&folder));
-        assert_eq!(find(&mut image, "live/manifest.sig").unwrap(), Extent { at: 31 * 2048, bytes: 64 });
+    fn finds_files_by_rock_ridge_name() {
+        let directory = [record("manifest", 0, 30, 7), record("manifest.sig", 0, 31, 64)].concat();
+        let mut image = Cursor::new(image(&directory));
+        assert_eq!(find(&mut image, "live/manifest.sig").unwrap(), Extent { offset: 31 * 2048, len: 64 });
         assert_eq!(find(&mut image, "live/other").unwrap_err().kind(), ErrorKind::NotFound);
         assert_eq!(find(&mut image, "live").unwrap_err().kind(), ErrorKind::InvalidData);
         assert_eq!(find(&mut image, "live/manifest/x").unwrap_err().kind(), ErrorKind::InvalidData);
     }
 
     #[test]
-    fn hostile_bytes_are_refused_and_nothing_panics() {
+    fn malformed_images_never_panic() {
         let good = image(&record("root.img", 0, 30, 7));
         for at in (0..good.len()).filter(|at| good[*at] != 0) {
             for byte in [0, 1, 33, 255] {

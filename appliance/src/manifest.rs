@@ -4,13 +4,13 @@ use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use std::collections::BTreeMap;
 
 /// First line of the manifest: the format name and version.
-const HEAD: &str = "elpis-medium 1";
+const HEADER: &str = "elpis-medium 1";
 /// Maximum size of a manifest, in bytes.
-pub const LONGEST: u64 = 65_536;
+pub const MAX_MANIFEST_BYTES: u64 = 65_536;
 
 /// Reason for rejecting an image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MediumError {
+pub enum ManifestError {
     #[error("the image was rejected: it is not signed by the publisher of this machine's image")]
     Signature,
     #[error("cannot read the image manifest: {0}")]
@@ -19,7 +19,7 @@ pub enum MediumError {
 
 /// Expected hash and size of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct FileEntry {
     /// SHA-256, in hex.
     pub hash: String,
     pub bytes: u64,
@@ -30,8 +30,8 @@ pub struct Wanted {
 pub struct Manifest {
     pub version: String,
     /// Version of the inter-node protocol that the image uses.
-    pub speaks: u16,
-    files: BTreeMap<String, Wanted>,
+    pub protocol_version: u16,
+    files: BTreeMap<String, FileEntry>,
 }
 
 impl Manifest {
@@ -39,49 +39,52 @@ impl Manifest {
     ///
     /// # Errors
     /// If the signature is invalid, or the manifest is malformed or has an unsupported format.
-    pub fn read(text: &[u8], signature: &[u8], key: &[u8]) -> Result<Manifest, MediumError> {
-        UnparsedPublicKey::new(&ED25519, key).verify(text, signature).map_err(|_| MediumError::Signature)?;
-        let strange = |what: &str| MediumError::Unreadable(what.chars().take(80).collect());
-        let text = std::str::from_utf8(text).map_err(|_| strange("not UTF-8 text"))?;
+    pub fn read(text: &[u8], signature: &[u8], key: &[u8]) -> Result<Manifest, ManifestError> {
+        UnparsedPublicKey::new(&ED25519, key)
+            .verify(text, signature)
+            .map_err(|_| ManifestError::Signature)?;
+        let malformed = |reason: &str| ManifestError::Unreadable(reason.chars().take(80).collect());
+        let text = std::str::from_utf8(text).map_err(|_| malformed("not UTF-8 text"))?;
         let mut lines = text.lines();
-        if lines.next() != Some(HEAD) {
-            return Err(strange("unsupported format: update to an intermediate version first"));
+        if lines.next() != Some(HEADER) {
+            return Err(malformed("unsupported format: update to an intermediate version first"));
         }
         let version = lines.next().and_then(|line| line.strip_prefix("version ")).filter(|v| is_version(v));
-        let version = version.ok_or_else(|| strange("the version is missing"))?.to_owned();
-        let speaks = lines.next().and_then(|line| line.strip_prefix("speaks "));
-        let speaks = speaks.and_then(|number| number.parse().ok());
-        let speaks = speaks.ok_or_else(|| strange("the protocol version is missing"))?;
+        let version = version.ok_or_else(|| malformed("the version is missing"))?.to_owned();
+        let protocol_version = lines.next().and_then(|line| line.strip_prefix("speaks "));
+        let protocol_version = protocol_version.and_then(|number| number.parse().ok());
+        let protocol_version =
+            protocol_version.ok_or_else(|| malformed("the protocol version is missing"))?;
         let mut files = BTreeMap::new();
         for line in lines {
-            let words: Vec<&str> = line.split(' ').collect();
-            let ["file", hash, bytes, name] = words[..] else { return Err(strange(line)) };
-            let bytes = bytes.parse().map_err(|_| strange(line))?;
-            files.insert(name.to_owned(), Wanted { hash: hash.to_owned(), bytes });
+            let fields: Vec<&str> = line.split(' ').collect();
+            let ["file", hash, bytes, name] = fields[..] else { return Err(malformed(line)) };
+            let bytes = bytes.parse().map_err(|_| malformed(line))?;
+            files.insert(name.to_owned(), FileEntry { hash: hash.to_owned(), bytes });
         }
-        Ok(Manifest { version, speaks, files })
+        Ok(Manifest { version, protocol_version, files })
     }
 
     /// Returns all files, ordered by name.
-    pub fn files(&self) -> impl Iterator<Item = (&str, &Wanted)> {
-        self.files.iter().map(|(name, wanted)| (name.as_str(), wanted))
+    pub fn files(&self) -> impl Iterator<Item = (&str, &FileEntry)> {
+        self.files.iter().map(|(name, entry)| (name.as_str(), entry))
     }
 
     /// Returns the expected hash and size of a file.
     ///
     /// # Errors
     /// If the manifest does not list the file.
-    pub fn wanted(&self, name: &str) -> Result<&Wanted, MediumError> {
-        self.files.get(name).ok_or_else(|| MediumError::Unreadable(format!("{name} is not listed")))
+    pub fn entry(&self, name: &str) -> Result<&FileEntry, ManifestError> {
+        self.files.get(name).ok_or_else(|| ManifestError::Unreadable(format!("{name} is not listed")))
     }
 }
 
 /// Returns whether `text` is a valid version: it starts with a digit and is safe to use in file names.
 fn is_version(text: &str) -> bool {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '~');
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '~');
     !text.is_empty()
         && text.len() < 32
-        && text.chars().all(plain)
+        && text.chars().all(is_allowed)
         && text.starts_with(|c: char| c.is_ascii_digit())
 }
 
@@ -91,35 +94,38 @@ mod tests {
     use super::*;
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
-    const LIST: &str = "elpis-medium 1\nversion 0.2.0\nspeaks 1\nfile ab12 100 live/root.img\n";
+    const MANIFEST: &str = "elpis-medium 1\nversion 0.2.0\nspeaks 1\nfile ab12 100 live/root.img\n";
 
-    fn signed(text: &str) -> Result<Manifest, MediumError> {
+    fn signed(text: &str) -> Result<Manifest, ManifestError> {
         let key = Ed25519KeyPair::generate().unwrap();
         Manifest::read(text.as_bytes(), key.sign(text.as_bytes()).as_ref(), key.public_key().as_ref())
     }
 
     #[test]
-    fn what_is_signed_is_read() {
-        let list = signed(LIST).unwrap();
-        assert_eq!((list.version.as_str(), list.speaks, list.files().count()), ("0.2.0", 1, 1));
-        assert_eq!(list.wanted("live/root.img").unwrap(), &Wanted { hash: "ab12".into(), bytes: 100 });
-        assert!(list.wanted("live/other").is_err());
+    fn reads_signed_manifest() {
+        let manifest = signed(MANIFEST).unwrap();
+        assert_eq!(
+            (manifest.version.as_str(), manifest.protocol_version, manifest.files().count()),
+            ("0.2.0", 1, 1)
+        );
+        assert_eq!(manifest.entry("live/root.img").unwrap(), &FileEntry { hash: "ab12".into(), bytes: 100 });
+        assert!(manifest.entry("live/other").is_err());
     }
 
     #[test]
-    fn what_is_not_signed_or_strange_is_refused() {
+    fn rejects_unsigned_or_malformed_manifest() {
         let (key, other) = (Ed25519KeyPair::generate().unwrap(), Ed25519KeyPair::generate().unwrap());
-        let signature = key.sign(LIST.as_bytes());
+        let signature = key.sign(MANIFEST.as_bytes());
         let public = key.public_key().as_ref();
-        let changed = LIST.replace("100", "101");
+        let changed = MANIFEST.replace("100", "101");
         for (text, signature, key) in [
             (changed.as_bytes(), signature.as_ref(), public),
-            (LIST.as_bytes(), other.sign(LIST.as_bytes()).as_ref(), public),
-            (LIST.as_bytes(), signature.as_ref(), other.public_key().as_ref()),
-            (LIST.as_bytes(), &[][..], public),
-            (LIST.as_bytes(), signature.as_ref(), &[][..]),
+            (MANIFEST.as_bytes(), other.sign(MANIFEST.as_bytes()).as_ref(), public),
+            (MANIFEST.as_bytes(), signature.as_ref(), other.public_key().as_ref()),
+            (MANIFEST.as_bytes(), &[][..], public),
+            (MANIFEST.as_bytes(), signature.as_ref(), &[][..]),
         ] {
-            assert_eq!(Manifest::read(text, signature, key), Err(MediumError::Signature));
+            assert_eq!(Manifest::read(text, signature, key), Err(ManifestError::Signature));
         }
         for text in [
             "",
@@ -130,7 +136,7 @@ mod tests {
             "elpis-medium 1\nversion 1\nspeaks 1\nfile ab 1\n",
             "elpis-medium 1\nversion 1\nspeaks 1\nfile ab x live/root.img\n",
         ] {
-            assert!(matches!(signed(text), Err(MediumError::Unreadable(_))), "{text:?}");
+            assert!(matches!(signed(text), Err(ManifestError::Unreadable(_))), "{text:?}");
         }
     }
 }

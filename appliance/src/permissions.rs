@@ -6,7 +6,7 @@
 
 /// Required ownership and permissions of a directory in the state directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct DirSpec {
     /// Path relative to the state directory; empty for the state directory itself.
     pub path: &'static str,
     pub user: &'static str,
@@ -15,52 +15,76 @@ pub struct Place {
     pub mode: u32,
     /// Permission bits of all files in and below the directory, which then also get the directory's owner and
     /// group. `None` leaves the contents unchanged.
-    pub files: Option<u32>,
+    pub file_mode: Option<u32>,
 }
 
 /// All managed directories, parents before their children.
-pub const PLACES: [Place; 15] = [
-    own("", "elpis", "elpis-node"),
+pub const DIRECTORIES: [DirSpec; 15] = [
+    private_dir("", "elpis", "elpis-node"),
     // node.sock: accessible to all services.
-    Place { path: "run", user: "elpis", group: "elpis-servers", mode: 0o2750, files: None },
+    DirSpec { path: "run", user: "elpis", group: "elpis-servers", mode: 0o2750, file_mode: None },
     // db.sock: accessible to the services that have a database account.
-    Place { path: "run/gate", user: "elpis-db-gate", group: "elpis-database", mode: 0o2750, files: None },
+    DirSpec {
+        path: "run/gate",
+        user: "elpis-db-gate",
+        group: "elpis-database",
+        mode: 0o2750,
+        file_mode: None,
+    },
     // Sockets on which other services submit readings, and the relay to the data servers of other nodes.
-    Place { path: "run/judge", user: "elpis-data-server", group: "elpis-servers", mode: 0o2750, files: None },
-    Place {
+    DirSpec {
+        path: "run/judge",
+        user: "elpis-data-server",
+        group: "elpis-servers",
+        mode: 0o2750,
+        file_mode: None,
+    },
+    DirSpec {
         path: "run/relay",
         user: "elpis-tentacle-server",
         group: "elpis-servers",
         mode: 0o2750,
-        files: None,
+        file_mode: None,
     },
-    own("database", "elpis", "elpis-node"),
+    private_dir("database", "elpis", "elpis-node"),
     // Sockets of both sides. The sticky bit stops either from removing the other's, except for the node
     // daemon, which owns the directory.
-    Place { path: "database/gate", user: "elpis", group: "elpis-db-gate", mode: 0o3770, files: None },
+    DirSpec { path: "database/gate", user: "elpis", group: "elpis-db-gate", mode: 0o3770, file_mode: None },
     // The same for the history database, which has its own disk if one is mounted there.
-    own("database/history", "elpis", "elpis-node"),
-    Place { path: "database/history/gate", user: "elpis", group: "elpis-db-gate", mode: 0o3770, files: None },
+    private_dir("database/history", "elpis", "elpis-node"),
+    DirSpec {
+        path: "database/history/gate",
+        user: "elpis",
+        group: "elpis-db-gate",
+        mode: 0o3770,
+        file_mode: None,
+    },
     // Update images.
-    own("update", "elpis", "elpis-node"),
-    own("console", "elpis-console", "elpis-console"),
-    own("log-forwarder", "elpis-log-forwarder", "elpis-log-forwarder"),
+    private_dir("update", "elpis", "elpis-node"),
+    private_dir("console", "elpis-console", "elpis-console"),
+    private_dir("log-forwarder", "elpis-log-forwarder", "elpis-log-forwarder"),
     // The operator's custom certificate: the console writes it and the Tentacle server reads it.
-    Place {
+    DirSpec {
         path: "certificate",
         user: "elpis-console",
         group: "elpis-tentacle-server",
         mode: 0o2750,
-        files: Some(0o640),
+        file_mode: Some(0o640),
     },
-    own("tentacle", "elpis-tentacle-server", "elpis-tentacle-server"),
+    private_dir("tentacle", "elpis-tentacle-server", "elpis-tentacle-server"),
     // The group is the one that all files had in earlier versions, so that the spool still works after a
     // fallback to such a version.
-    Place { path: "spool", user: "elpis-tentacle-server", group: "elpis", mode: 0o2770, files: Some(0o660) },
+    DirSpec {
+        path: "spool",
+        user: "elpis-tentacle-server",
+        group: "elpis",
+        mode: 0o2770,
+        file_mode: Some(0o660),
+    },
 ];
 
-const fn own(path: &'static str, user: &'static str, group: &'static str) -> Place {
-    Place { path, user, group, mode: 0o700, files: None }
+const fn private_dir(path: &'static str, user: &'static str, group: &'static str) -> DirSpec {
+    DirSpec { path, user, group, mode: 0o700, file_mode: None }
 }
 
 /// Keys, passwords and tokens: the file, and the only user who may access it.
@@ -77,7 +101,7 @@ pub const SECRETS: [(&str, &str); 7] = [
 /// Files that earlier versions stored directly in the state directory: the name, the new directory, and
 /// whether the original is kept in case of a fallback. Keys come before their certificates, because either
 /// one is regenerated if the other is missing.
-pub const MOVED: [(&str, &str, bool); 6] = [
+pub const MIGRATED_FILES: [(&str, &str, bool); 6] = [
     ("tentacle.key", "tentacle", true),
     ("tentacle.crt", "tentacle", true),
     ("console.key", "console", true),
@@ -88,8 +112,8 @@ pub const MOVED: [(&str, &str, bool); 6] = [
 
 /// Returns the entry for the directory at `path`.
 #[must_use]
-pub fn place(path: &str) -> Option<&'static Place> {
-    PLACES.iter().find(|place| place.path == path)
+pub fn dir_spec(path: &str) -> Option<&'static DirSpec> {
+    DIRECTORIES.iter().find(|dir_spec| dir_spec.path == path)
 }
 
 #[cfg(test)]
@@ -97,20 +121,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_else_gets_in_and_parents_come_first() {
-        for (number, place) in PLACES.iter().enumerate() {
-            assert_eq!(place.mode & 0o007, 0, "{}", place.path);
-            assert_eq!(place.files.unwrap_or(0) & 0o007, 0, "{}", place.path);
-            if let Some((parent, _)) = place.path.rsplit_once('/') {
-                assert!(PLACES[..number].iter().any(|other| other.path == parent), "{}", place.path);
+    fn others_have_no_access_and_parents_come_first() {
+        for (number, spec) in DIRECTORIES.iter().enumerate() {
+            assert_eq!(spec.mode & 0o007, 0, "{}", spec.path);
+            assert_eq!(spec.file_mode.unwrap_or(0) & 0o007, 0, "{}", spec.path);
+            if let Some((parent, _)) = spec.path.rsplit_once('/') {
+                assert!(DIRECTORIES[..number].iter().any(|other| other.path == parent), "{}", spec.path);
             }
         }
-        for (_, folder, _) in MOVED {
-            assert_eq!(place(folder).map(|place| place.mode), Some(0o700), "{folder}");
+        for (_, folder, _) in MIGRATED_FILES {
+            assert_eq!(dir_spec(folder).map(|spec| spec.mode), Some(0o700), "{folder}");
         }
         for (file, user) in SECRETS {
             let folder = file.rsplit_once('/').map_or("", |(folder, _)| folder);
-            assert_eq!(place(folder).map(|place| place.user), Some(user), "{file}");
+            assert_eq!(dir_spec(folder).map(|spec| spec.user), Some(user), "{file}");
         }
     }
 }

@@ -12,17 +12,17 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 /// Multicast destination of beacons: a local-scope group (RFC 2365) with the number of the cluster port.
 pub const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 79, 46), 7946);
 /// Interval between two beacons of a machine, in milliseconds.
-pub const PACE_MS: i64 = 5_000;
+pub const INTERVAL_MS: i64 = 5_000;
 /// Time without a beacon after which a machine is no longer listed, in milliseconds.
-const SILENT_MS: i64 = 4 * PACE_MS;
+const EXPIRY_MS: i64 = 4 * INTERVAL_MS;
 /// Maximum size of a datagram, in bytes.
-pub const LONGEST: usize = 256;
+pub const MAX_DATAGRAM_BYTES: usize = 256;
 /// Maximum number of listed machines. Others appear once there is room, or can be added by their address.
-const MOST: usize = 16;
+const MAX_MACHINES: usize = 16;
 /// Version of the datagram format.
 const VERSION: u16 = 1;
 /// Maximum length of a machine name, in bytes.
-const NAME: usize = 64;
+const MAX_NAME_LEN: usize = 64;
 
 /// The datagram that a waiting machine sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub struct Beacon {
 
 /// A waiting machine, as described by its own beacon.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WaitingLine {
+pub struct WaitingMachine {
     pub name: String,
     /// Address of its cluster port, as `host:port`.
     pub address: String,
@@ -59,49 +59,51 @@ impl Beacon {
 
     /// Encodes the beacon as a datagram.
     #[must_use]
-    pub fn bytes(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
     /// Decodes a datagram. Returns `None` if it is malformed, too long, of another version, or has an invalid
     /// name or port.
     #[must_use]
-    pub fn read(bytes: &[u8]) -> Option<Beacon> {
-        if bytes.len() > LONGEST {
+    pub fn decode(bytes: &[u8]) -> Option<Beacon> {
+        if bytes.len() > MAX_DATAGRAM_BYTES {
             return None;
         }
         let beacon: Beacon = serde_json::from_slice(bytes).ok()?;
-        let well = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-        let named = !beacon.name.is_empty() && beacon.name.len() <= NAME && beacon.name.chars().all(well);
-        (named && beacon.elpis == VERSION && beacon.port > 0).then_some(beacon)
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+        let name_is_valid = !beacon.name.is_empty()
+            && beacon.name.len() <= MAX_NAME_LEN
+            && beacon.name.chars().all(is_allowed);
+        (name_is_valid && beacon.elpis == VERSION && beacon.port > 0).then_some(beacon)
     }
 }
 
 /// The machines that have recently sent a beacon.
 #[derive(Debug, Default)]
-pub struct Heard(BTreeMap<SocketAddrV4, (Beacon, i64)>);
+pub struct DiscoveredMachines(BTreeMap<SocketAddrV4, (Beacon, i64)>);
 
-impl Heard {
+impl DiscoveredMachines {
     /// Records a datagram received from `from`. Invalid datagrams are ignored.
-    pub fn take(&mut self, from: Ipv4Addr, bytes: &[u8], now_ms: i64) {
-        let Some(beacon) = Beacon::read(bytes) else { return };
+    pub fn record(&mut self, from: Ipv4Addr, bytes: &[u8], now_ms: i64) {
+        let Some(beacon) = Beacon::decode(bytes) else { return };
         if from.is_unspecified() || from.is_multicast() || from.is_broadcast() {
             return;
         }
-        self.0.retain(|_, (_, seen_ms)| now_ms - *seen_ms <= SILENT_MS);
-        let at = SocketAddrV4::new(from, beacon.port);
-        if self.0.len() < MOST || self.0.contains_key(&at) {
-            self.0.insert(at, (beacon, now_ms));
+        self.0.retain(|_, (_, seen_ms)| now_ms - *seen_ms <= EXPIRY_MS);
+        let address = SocketAddrV4::new(from, beacon.port);
+        if self.0.len() < MAX_MACHINES || self.0.contains_key(&address) {
+            self.0.insert(address, (beacon, now_ms));
         }
     }
 
     /// Returns the machines that are currently waiting.
     #[must_use]
-    pub fn waiting(&self, now_ms: i64) -> Vec<WaitingLine> {
-        let fresh = self.0.iter().filter(|(_, (_, seen_ms))| now_ms - seen_ms <= SILENT_MS);
-        let line = |(at, (beacon, _)): (&SocketAddrV4, &(Beacon, i64))| WaitingLine {
+    pub fn waiting(&self, now_ms: i64) -> Vec<WaitingMachine> {
+        let fresh = self.0.iter().filter(|(_, (_, seen_ms))| now_ms - seen_ms <= EXPIRY_MS);
+        let line = |(address, (beacon, _)): (&SocketAddrV4, &(Beacon, i64))| WaitingMachine {
             name: beacon.name.clone(),
-            address: at.to_string(),
+            address: address.to_string(),
             live: beacon.live,
         };
         fresh.map(line).collect()
@@ -112,23 +114,27 @@ impl Heard {
 mod tests {
     use super::*;
 
-    const AT: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 7);
+    const SOURCE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 7);
 
     #[test]
-    fn a_machine_is_heard_of_until_it_is_silent() {
-        let mut heard = Heard::default();
-        let longest = Beacon::new(&"n".repeat(NAME), u16::MAX, false).bytes();
-        assert!(longest.len() <= LONGEST && Beacon::read(&longest).is_some(), "{} bytes", longest.len());
-        heard.take(AT, &Beacon::new("wren-1177", 7946, true).bytes(), 0);
-        let line = WaitingLine { name: "wren-1177".into(), address: "10.0.0.7:7946".into(), live: true };
-        assert_eq!(heard.waiting(SILENT_MS), [line]);
-        assert_eq!(heard.waiting(SILENT_MS + 1), []);
+    fn lists_machine_until_its_beacon_expires() {
+        let mut discovered = DiscoveredMachines::default();
+        let longest = Beacon::new(&"n".repeat(MAX_NAME_LEN), u16::MAX, false).encode();
+        assert!(
+            longest.len() <= MAX_DATAGRAM_BYTES && Beacon::decode(&longest).is_some(),
+            "{} bytes",
+            longest.len()
+        );
+        discovered.record(SOURCE, &Beacon::new("wren-1177", 7946, true).encode(), 0);
+        let line = WaitingMachine { name: "wren-1177".into(), address: "10.0.0.7:7946".into(), live: true };
+        assert_eq!(discovered.waiting(EXPIRY_MS), [line]);
+        assert_eq!(discovered.waiting(EXPIRY_MS + 1), []);
     }
 
     #[test]
-    fn hostile_datagrams_leave_little_behind() {
-        let mut heard = Heard::default();
-        let good = Beacon::new("wren-1177", 7946, false).bytes();
+    fn ignores_invalid_datagrams_and_bounds_the_list() {
+        let mut discovered = DiscoveredMachines::default();
+        let good = Beacon::new("wren-1177", 7946, false).encode();
         let texts = [
             "",
             "{}",
@@ -143,23 +149,23 @@ mod tests {
             r#"{"elpis":1,"name":"a","port":70000}"#,
         ];
         for text in texts {
-            heard.take(AT, text.as_bytes(), 0);
+            discovered.record(SOURCE, text.as_bytes(), 0);
         }
-        heard.take(AT, &[b'{'; 70_000], 0);
-        heard.take(AT, &[good.clone(), vec![b' '; LONGEST]].concat(), 0);
-        heard.take(Ipv4Addr::BROADCAST, &good, 0);
-        heard.take(Ipv4Addr::UNSPECIFIED, &good, 0);
-        assert_eq!(heard.waiting(0), []);
-        heard.take(AT, &good, 0);
+        discovered.record(SOURCE, &[b'{'; 70_000], 0);
+        discovered.record(SOURCE, &[good.clone(), vec![b' '; MAX_DATAGRAM_BYTES]].concat(), 0);
+        discovered.record(Ipv4Addr::BROADCAST, &good, 0);
+        discovered.record(Ipv4Addr::UNSPECIFIED, &good, 0);
+        assert_eq!(discovered.waiting(0), []);
+        discovered.record(SOURCE, &good, 0);
         // A flood of beacons: the list stays bounded, existing entries are kept, and expired entries make
         // room.
         for port in 1..=1000 {
-            heard.take(AT, &Beacon::new("x", port, false).bytes(), 1);
+            discovered.record(SOURCE, &Beacon::new("x", port, false).encode(), 1);
         }
-        let kept = heard.waiting(1);
-        assert_eq!(kept.len(), MOST);
-        assert!(kept.iter().any(|line| line.name == "wren-1177"));
-        heard.take(AT, &Beacon::new("late", 2000, false).bytes(), SILENT_MS + 2);
-        assert_eq!(heard.waiting(SILENT_MS + 2).len(), 1);
+        let listed = discovered.waiting(1);
+        assert_eq!(listed.len(), MAX_MACHINES);
+        assert!(listed.iter().any(|line| line.name == "wren-1177"));
+        discovered.record(SOURCE, &Beacon::new("late", 2000, false).encode(), EXPIRY_MS + 2);
+        assert_eq!(discovered.waiting(EXPIRY_MS + 2).len(), 1);
     }
 }

@@ -25,24 +25,24 @@ mod proof;
 mod protocol;
 
 pub use accept::accept;
-pub(crate) use admission::{Door, serve};
-pub use candidate::{Guest, own_words, stop_waiting, wait};
-pub(crate) use candidate::{Waits, serve_host};
+pub(crate) use admission::{JoinLimiter, serve};
+pub use candidate::{Candidate, displayed_code, stop_waiting, wait_for_invitation};
+pub(crate) use candidate::{CandidateState, serve_invitation};
 pub use joiner::join;
-pub use leave::{against_replacement, drain, find, remove, undrain};
+pub use leave::{drain, find_member, remove, replacement_blockers, undrain};
 
-use crate::join_code::{self, BadCode};
+use crate::join_code::{self, ParseCodeError};
 use crate::raft_node::{NodeError, RaftNode};
 use crate::state::Command;
 
 /// Lifetime of a join code, in milliseconds of cluster time.
-pub const OPEN_MS: i64 = 60 * 60 * 1000;
+pub const CODE_LIFETIME_MS: i64 = 60 * 60 * 1000;
 /// Number of failed attempts after which a join code is revoked.
-pub const TRIES: u32 = 5;
+pub const MAX_ATTEMPTS: u32 = 5;
 
 /// The join code and address that an operator enters on the new node.
 #[derive(Clone, PartialEq, Eq)]
-pub struct JoinWords {
+pub struct JoinInvitation {
     /// The join code: six words separated by spaces. It is a secret.
     pub words: String,
     /// Expiry in cluster time, in Unix milliseconds.
@@ -51,7 +51,7 @@ pub struct JoinWords {
     pub address: String,
 }
 
-impl std::fmt::Debug for JoinWords {
+impl std::fmt::Debug for JoinInvitation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "JoinInvitation(.., {}, {})", self.expires_ms, self.address)
     }
@@ -103,39 +103,39 @@ pub struct Progress {
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     #[error(transparent)]
-    Words(#[from] BadCode),
+    InvalidCode(#[from] ParseCodeError),
     #[error("{}", .0.join("; "))]
     Refused(Vec<String>),
     #[error(
         "cannot reach {address}: {why}; specify the cluster port of a running node as host:port, and \
          open that port in the firewall"
     )]
-    Dial { address: String, why: String },
+    Connect { address: String, why: String },
     #[error(
         "the peer could not prove that it knows the join code: it is not the cluster that created the \
          code, or the connection was intercepted; check the address and create a new code"
     )]
-    NotTheCluster,
+    ClusterProofFailed,
     #[error(
         "the peer could not prove that it knows the join code: it is not the machine that displays the \
          code, or the connection was intercepted; compare the address with the one on that machine's \
          screen"
     )]
-    NotTheMachine,
+    MachineProofFailed,
     #[error("the peer did not respond in time; check its log and try again")]
-    Silent,
+    Timeout,
     #[error(
         "communication with the peer failed: {0}; check the address and that both sides run the same \
      version"
     )]
-    Talk(String),
+    Protocol(String),
     #[error(
         "admitted as node {0}, but the cluster state has not arrived from the master yet; restart this \
          node and the join continues automatically"
     )]
-    NotListed(u64),
+    StateNotReceived(u64),
     #[error("{0}; try again")]
-    Here(String),
+    Local(String),
     #[error(transparent)]
     Node(#[from] NodeError),
 }
@@ -156,33 +156,35 @@ impl JoinError {
 ///
 /// # Errors
 /// If the node is up, or no leader accepts the proposal.
-pub async fn replace_node(node: &RaftNode, dead: u64) -> Result<JoinWords, JoinError> {
-    open(node, Some(dead)).await
+pub async fn replace_node(node: &RaftNode, dead: u64) -> Result<JoinInvitation, JoinError> {
+    create_code(node, Some(dead)).await
 }
 
 /// Creates a join code for one node. It expires after 60 minutes of cluster time or five failed attempts.
 ///
 /// # Errors
 /// If no leader accepts the proposal.
-pub async fn add_node(node: &RaftNode) -> Result<JoinWords, JoinError> {
-    open(node, None).await
+pub async fn add_node(node: &RaftNode) -> Result<JoinInvitation, JoinError> {
+    create_code(node, None).await
 }
 
-async fn open(node: &RaftNode, replaces: Option<u64>) -> Result<JoinWords, JoinError> {
+async fn create_code(node: &RaftNode, replaces: Option<u64>) -> Result<JoinInvitation, JoinError> {
     let inner = node.inner();
-    let bits = proof::new_bits()?;
-    let key = proof::derive(bits, &inner.snapshot().uuid).await?;
+    let bits = proof::random_code_bits()?;
+    let key = proof::derive_key(bits, &inner.snapshot().uuid).await?;
     let name: String = crate::identity::new_uuid().map_err(NodeError::from)?.chars().take(8).collect();
     let now_ms = inner.cluster_time_ms().await;
-    let expires_ms = now_ms.saturating_add(OPEN_MS);
-    let place = replaces.map(|dead| format!(" to replace node {dead}")).unwrap_or_default();
-    let what = format!("join code {name} created{place}");
-    let tie = replaces.map(|node| Command::CodeReplaces { code: name.clone(), node });
-    let open = Command::OpenJoin { code: name, verifier: key.verifier(), expires_ms, tries: TRIES };
+    let expires_ms = now_ms.saturating_add(CODE_LIFETIME_MS);
+    let replacement_note = replaces.map(|dead| format!(" to replace node {dead}")).unwrap_or_default();
+    let what = format!("join code {name} created{replacement_note}");
+    let replacement = replaces.map(|node| Command::CodeReplaces { code: name.clone(), node });
+    let create_code =
+        Command::OpenJoin { code: name, verifier: key.verifier(), expires_ms, tries: MAX_ATTEMPTS };
     let audit = Command::Audit { at_ms: now_ms, who: format!("node {}", node.id()), what };
-    node.propose(Command::Batch([open].into_iter().chain(tie).chain([audit]).collect())).await?;
+    node.propose(Command::Batch([create_code].into_iter().chain(replacement).chain([audit]).collect()))
+        .await?;
     // Prefer the address in the replicated state: it is the current one, which the other nodes use.
-    let known = inner.snapshot().nodes.get(&node.id()).map(|node| node.address.clone());
-    let address = known.unwrap_or_else(|| node.config().advertise.clone());
-    Ok(JoinWords { words: join_code::encode(bits), expires_ms, address })
+    let known_address = inner.snapshot().nodes.get(&node.id()).map(|node| node.address.clone());
+    let address = known_address.unwrap_or_else(|| node.config().advertise.clone());
+    Ok(JoinInvitation { words: join_code::encode(bits), expires_ms, address })
 }

@@ -2,7 +2,7 @@
 //! in a cluster.
 
 use crate::key::ClusterKey;
-use crate::profile::Kept;
+use crate::profile::SavedProfile;
 use crate::types::hex;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Format version of `node.json`.
-const FILE: u16 = 1;
+const FILE_VERSION: u16 = 1;
 /// File name of the cluster key.
-const CLUSTER_KEY: &str = "cluster.key";
+const CLUSTER_KEY_FILE: &str = "cluster.key";
 
 /// An error in loading or storing the identity.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +24,7 @@ pub enum IdentityError {
         "cannot read {path}: {why}; remove this node from the cluster, empty its data directory and \
          join again"
     )]
-    Damaged { path: PathBuf, why: String },
+    Corrupt { path: PathBuf, why: String },
     #[error("cannot generate a key: {0}")]
     Key(#[from] rcgen::Error),
     #[error("cannot generate a key: the system's random number generator failed")]
@@ -34,7 +34,7 @@ pub enum IdentityError {
 /// This node's enrollment in its cluster (`node.json`). Written on admission, and when the generation or the
 /// timing profile changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct Enrollment {
     pub version: u16,
     pub node: u64,
     /// UUID of this node.
@@ -47,7 +47,7 @@ pub struct Place {
     /// The timing profile that Raft starts with. `None` if the file was written by a version without
     /// profiles.
     #[serde(default)]
-    pub profile: Option<Kept>,
+    pub profile: Option<SavedProfile>,
 }
 
 /// A member as it was known when this node joined.
@@ -63,14 +63,14 @@ pub struct Identity {
     /// Pin of this node's key, in hex.
     pub spki: String,
     /// `None` until the node belongs to a cluster.
-    pub place: Option<Place>,
+    pub enrollment: Option<Enrollment>,
     /// The kernel's boot ID, which distinguishes a restarted process from a cloned machine.
     pub boot_id: String,
     pub(crate) certificate: CertificateDer<'static>,
     pub(crate) key: Arc<PrivateKeyDer<'static>>,
     /// `None` until the node belongs to a cluster.
     pub(crate) cluster_key: Option<ClusterKey>,
-    folder: PathBuf,
+    data_dir: PathBuf,
 }
 
 impl Identity {
@@ -78,58 +78,59 @@ impl Identity {
     ///
     /// # Errors
     /// If the directory or a file in it is inaccessible or corrupt.
-    pub fn open(folder: &Path) -> Result<Self, IdentityError> {
-        let at = |path: &Path| {
+    pub fn open(data_dir: &Path) -> Result<Self, IdentityError> {
+        let file_error = |path: &Path| {
             let path = path.to_owned();
             move |source| IdentityError::File { path, source }
         };
-        std::fs::create_dir_all(folder).map_err(at(folder))?;
-        let path = folder.join("node.key");
+        std::fs::create_dir_all(data_dir).map_err(file_error(data_dir))?;
+        let path = data_dir.join("node.key");
         let pair = match std::fs::read_to_string(&path) {
             Ok(pem) => rcgen::KeyPair::from_pem(&pem)
-                .map_err(|e| IdentityError::Damaged { path: path.clone(), why: e.to_string() })?,
+                .map_err(|e| IdentityError::Corrupt { path: path.clone(), why: e.to_string() })?,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
                 let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-                write_whole(&path, pair.serialize_pem().as_bytes()).map_err(at(&path))?;
+                write_private_file(&path, pair.serialize_pem().as_bytes()).map_err(file_error(&path))?;
                 pair
             }
-            Err(e) => return Err(at(&path)(e)),
+            Err(e) => return Err(file_error(&path)(e)),
         };
-        let certificate = elpis_tls::carrying(&pair)?;
-        let spki = elpis_tls::spki_pin(&certificate).ok_or_else(|| IdentityError::Damaged {
+        let certificate = elpis_tls::certificate_for_key(&pair)?;
+        let spki = elpis_tls::spki_pin(&certificate).ok_or_else(|| IdentityError::Corrupt {
             path: path.clone(),
             why: "the certificate for this key is invalid".to_owned(),
         })?;
-        let place_path = folder.join("node.json");
-        let place = match std::fs::read(&place_path) {
-            Ok(body) => Some(read_place(&place_path, &body)?),
+        let enrollment_path = data_dir.join("node.json");
+        let enrollment = match std::fs::read(&enrollment_path) {
+            Ok(body) => Some(parse_enrollment(&enrollment_path, &body)?),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => None,
-            Err(e) => return Err(at(&place_path)(e)),
+            Err(e) => return Err(file_error(&enrollment_path)(e)),
         };
-        let cluster_key = read_cluster_key(&folder.join(CLUSTER_KEY))?;
+        let cluster_key = read_cluster_key(&data_dir.join(CLUSTER_KEY_FILE))?;
         let boot_id =
             std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
         Ok(Identity {
             spki,
-            place,
+            enrollment,
             boot_id,
             certificate,
             key: Arc::new(PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialize_der()))),
             cluster_key,
-            folder: folder.to_owned(),
+            data_dir: data_dir.to_owned(),
         })
     }
 
     /// Generates and stores the key of a new cluster.
-    pub(crate) fn make_cluster_key(&mut self) -> Result<(), IdentityError> {
-        self.keep_cluster_key(ClusterKey::random().ok_or(IdentityError::Randomness)?)
+    pub(crate) fn generate_cluster_key(&mut self) -> Result<(), IdentityError> {
+        self.save_cluster_key(ClusterKey::random().ok_or(IdentityError::Randomness)?)
     }
 
     /// Stores the cluster key. Call this before saving the enrollment, so that an enrolled node always has
     /// the key.
-    pub(crate) fn keep_cluster_key(&mut self, key: ClusterKey) -> Result<(), IdentityError> {
-        let path = self.folder.join(CLUSTER_KEY);
-        write_whole(&path, key.text().as_bytes()).map_err(|source| IdentityError::File { path, source })?;
+    pub(crate) fn save_cluster_key(&mut self, key: ClusterKey) -> Result<(), IdentityError> {
+        let path = self.data_dir.join(CLUSTER_KEY_FILE);
+        write_private_file(&path, key.text().as_bytes())
+            .map_err(|source| IdentityError::File { path, source })?;
         self.cluster_key = Some(key);
         Ok(())
     }
@@ -138,13 +139,13 @@ impl Identity {
     ///
     /// # Errors
     /// If `node.json` cannot be written.
-    pub fn settle(&mut self, mut place: Place) -> Result<(), IdentityError> {
-        place.version = FILE;
-        let path = self.folder.join("node.json");
-        let body = serde_json::to_vec_pretty(&place)
-            .map_err(|e| IdentityError::Damaged { path: path.clone(), why: e.to_string() })?;
-        write_whole(&path, &body).map_err(|source| IdentityError::File { path, source })?;
-        self.place = Some(place);
+    pub fn save_enrollment(&mut self, mut enrollment: Enrollment) -> Result<(), IdentityError> {
+        enrollment.version = FILE_VERSION;
+        let path = self.data_dir.join("node.json");
+        let body = serde_json::to_vec_pretty(&enrollment)
+            .map_err(|e| IdentityError::Corrupt { path: path.clone(), why: e.to_string() })?;
+        write_private_file(&path, &body).map_err(|source| IdentityError::File { path, source })?;
+        self.enrollment = Some(enrollment);
         Ok(())
     }
 
@@ -156,16 +157,16 @@ impl Identity {
 
     /// Returns the data directory, which holds the key, the enrollment and the Raft log.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn data_dir(&self) -> &Path {
+        &self.data_dir
     }
 }
 
 fn read_cluster_key(path: &Path) -> Result<Option<ClusterKey>, IdentityError> {
     match std::fs::read_to_string(path) {
-        Ok(text) => match ClusterKey::read(&text) {
+        Ok(text) => match ClusterKey::from_hex(&text) {
             Some(key) => Ok(Some(key)),
-            None => Err(IdentityError::Damaged {
+            None => Err(IdentityError::Corrupt {
                 path: path.to_owned(),
                 why: "the file does not contain a valid key".to_owned(),
             }),
@@ -175,21 +176,21 @@ fn read_cluster_key(path: &Path) -> Result<Option<ClusterKey>, IdentityError> {
     }
 }
 
-fn read_place(path: &Path, body: &[u8]) -> Result<Place, IdentityError> {
-    let damaged = |why: String| IdentityError::Damaged { path: path.to_owned(), why };
-    let place: Place = serde_json::from_slice(body).map_err(|e| damaged(e.to_string()))?;
-    if place.version != FILE {
-        return Err(damaged(format!(
-            "the file has format version {}, but this version of Elpis supports {FILE}",
-            place.version
+fn parse_enrollment(path: &Path, body: &[u8]) -> Result<Enrollment, IdentityError> {
+    let corrupt = |why: String| IdentityError::Corrupt { path: path.to_owned(), why };
+    let enrollment: Enrollment = serde_json::from_slice(body).map_err(|e| corrupt(e.to_string()))?;
+    if enrollment.version != FILE_VERSION {
+        return Err(corrupt(format!(
+            "the file has format version {}, but this version of Elpis supports {FILE_VERSION}",
+            enrollment.version
         )));
     }
-    Ok(place)
+    Ok(enrollment)
 }
 
 /// Writes a file atomically, accessible only to its owner.
-pub(crate) fn write_whole(path: &Path, body: &[u8]) -> std::io::Result<()> {
-    elpis_node_api::atomic_file::write_whole(path, body, 0o600)
+pub(crate) fn write_private_file(path: &Path, body: &[u8]) -> std::io::Result<()> {
+    elpis_node_api::atomic_file::write_atomic(path, body, 0o600)
 }
 
 /// Generates a random (version 4) UUID.

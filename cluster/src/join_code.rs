@@ -10,25 +10,25 @@ use aws_lc_rs::digest::{SHA256, digest};
 const CONSONANTS: &[u8; 16] = b"bdfghjklmnprstvz";
 const VOWELS: &[u8; 4] = b"aeio";
 /// Number of words in a code.
-pub const WORDS: usize = 6;
+pub const WORD_COUNT: usize = 6;
 /// Number of words in the word list.
-pub const LIST: u16 = 2048;
+pub const WORD_LIST_LEN: u16 = 2048;
 
 /// An error in parsing a join code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadCode {
+pub enum ParseCodeError {
     #[error("a join code has six words, but this one has {0}; enter all six words as shown")]
-    Count(usize),
+    WordCount(usize),
     #[error("{0:?} is not a valid word in a join code; compare it with the code that was shown")]
-    Word(String),
+    UnknownWord(String),
     #[error("the join code's checksum does not match; a word is mistyped or two words are swapped")]
-    Check,
+    Checksum,
 }
 
 /// Returns the word for the low 11 bits of `number`.
 #[must_use]
 pub fn word(number: u16) -> String {
-    let number = number % LIST;
+    let number = number % WORD_LIST_LEN;
     let mut word = String::with_capacity(4);
     for syllable in [number / 64, number % 64] {
         word.push(char::from(CONSONANTS[usize::from(syllable % 16)]));
@@ -39,16 +39,16 @@ pub fn word(number: u16) -> String {
 
 fn number(word: &str) -> Option<u16> {
     let bytes: &[u8; 4] = word.as_bytes().try_into().ok()?;
-    let place =
+    let index_of =
         |list: &[u8], byte: u8| list.iter().position(|b| *b == byte).and_then(|n| u16::try_from(n).ok());
     let mut number = 0;
     for pair in bytes.chunks(2) {
-        number = number * 64 + place(VOWELS, pair[1])? * 16 + place(CONSONANTS, pair[0])?;
+        number = number * 64 + index_of(VOWELS, pair[1])? * 16 + index_of(CONSONANTS, pair[0])?;
     }
-    (number < LIST).then_some(number)
+    (number < WORD_LIST_LEN).then_some(number)
 }
 
-fn check(bits: u64) -> u128 {
+fn checksum(bits: u64) -> u128 {
     u128::from(digest(&SHA256, &bits.to_be_bytes()).as_ref()[0] >> 2)
 }
 
@@ -56,10 +56,10 @@ fn check(bits: u64) -> u128 {
 #[must_use]
 pub fn encode(bits: u64) -> String {
     let bits = bits & ((1 << 60) - 1);
-    let all = (u128::from(bits) << 6) | check(bits);
-    let words: Vec<String> = (0..WORDS)
+    let all = (u128::from(bits) << 6) | checksum(bits);
+    let words: Vec<String> = (0..WORD_COUNT)
         .rev()
-        .map(|place| word(u16::try_from((all >> (11 * place)) & 2047).unwrap_or(0)))
+        .map(|position| word(u16::try_from((all >> (11 * position)) & 2047).unwrap_or(0)))
         .collect();
     words.join(" ")
 }
@@ -68,21 +68,22 @@ pub fn encode(bits: u64) -> String {
 ///
 /// # Errors
 /// If the number of words is wrong, a word is unknown or the checksum does not match.
-pub fn decode(text: &str) -> Result<u64, BadCode> {
+pub fn decode(text: &str) -> Result<u64, ParseCodeError> {
     let words: Vec<String> = text
         .split(|c: char| !c.is_ascii_alphabetic())
         .filter(|w| !w.is_empty())
         .map(str::to_ascii_lowercase)
         .collect();
-    if words.len() != WORDS {
-        return Err(BadCode::Count(words.len()));
+    if words.len() != WORD_COUNT {
+        return Err(ParseCodeError::WordCount(words.len()));
     }
     let mut all = 0u128;
     for word in &words {
-        all = (all << 11) | u128::from(number(word).ok_or_else(|| BadCode::Word(word.clone()))?);
+        all =
+            (all << 11) | u128::from(number(word).ok_or_else(|| ParseCodeError::UnknownWord(word.clone()))?);
     }
-    let bits = u64::try_from(all >> 6).map_err(|_| BadCode::Check)?;
-    if check(bits) == all & 63 { Ok(bits) } else { Err(BadCode::Check) }
+    let bits = u64::try_from(all >> 6).map_err(|_| ParseCodeError::Checksum)?;
+    if checksum(bits) == all & 63 { Ok(bits) } else { Err(ParseCodeError::Checksum) }
 }
 
 #[cfg(test)]
@@ -91,14 +92,14 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_list_has_2048_different_words_and_each_is_found_again() {
-        let words: BTreeSet<String> = (0..LIST).map(word).collect();
+    fn all_2048_words_are_distinct_and_round_trip() {
+        let words: BTreeSet<String> = (0..WORD_LIST_LEN).map(word).collect();
         assert_eq!(words.len(), 2048);
-        assert!((0..LIST).all(|n| number(&word(n)) == Some(n)));
+        assert!((0..WORD_LIST_LEN).all(|n| number(&word(n)) == Some(n)));
     }
 
     #[test]
-    fn a_code_survives_case_and_dashes_and_a_wrong_word_is_seen() {
+    fn decode_ignores_case_and_hyphens_and_detects_errors() {
         for bits in [0, 1, 0x0123_4567_89ab_cdef, (1 << 60) - 1] {
             let text = encode(bits);
             assert_eq!(decode(&text), Ok(bits));
@@ -106,8 +107,8 @@ mod tests {
         }
         let text = encode(42);
         let swapped: Vec<&str> = text.split(' ').rev().collect();
-        assert_eq!(decode(&swapped.join(" ")), Err(BadCode::Check));
-        assert_eq!(decode("ba ba"), Err(BadCode::Count(2)));
-        assert!(matches!(decode("xxxx baba baba baba baba baba"), Err(BadCode::Word(_))));
+        assert_eq!(decode(&swapped.join(" ")), Err(ParseCodeError::Checksum));
+        assert_eq!(decode("ba ba"), Err(ParseCodeError::WordCount(2)));
+        assert!(matches!(decode("xxxx baba baba baba baba baba"), Err(ParseCodeError::UnknownWord(_))));
     }
 }

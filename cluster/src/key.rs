@@ -11,7 +11,7 @@ use elpis_node_api::{NodeId, Role};
 use std::fmt;
 
 /// Prefix of an encrypted value. The digit is the format version.
-const SEALED: &str = "sealed1:";
+const ENCRYPTED_PREFIX: &str = "sealed1:";
 
 /// The secret that all members of a cluster share.
 #[derive(Clone, PartialEq, Eq)]
@@ -38,74 +38,75 @@ impl ClusterKey {
     }
 
     /// Parses a key from hex. Returns `None` if the text is not a valid key.
-    pub(crate) fn read(text: &str) -> Option<ClusterKey> {
+    pub(crate) fn from_hex(text: &str) -> Option<ClusterKey> {
         unhex(text.trim())?.try_into().ok().map(ClusterKey)
     }
 
     /// Derives a subkey for one purpose.
-    fn purpose(&self, purpose: &str) -> [u8; 32] {
+    fn subkey(&self, purpose: &str) -> [u8; 32] {
         mac(&self.0, purpose.as_bytes())
     }
 
     /// Encrypts a text for the field of the state that `context` names. The nonce is derived from both
     /// arguments, so encryption is deterministic and a repeated command is recognized as a duplicate.
     #[must_use]
-    pub fn seal(&self, place: &str, text: &str) -> Option<String> {
-        let message = [&(place.len() as u64).to_be_bytes()[..], place.as_bytes(), text.as_bytes()].concat();
+    pub fn encrypt(&self, context: &str, text: &str) -> Option<String> {
+        let message =
+            [&(context.len() as u64).to_be_bytes()[..], context.as_bytes(), text.as_bytes()].concat();
         let mut nonce = [0; NONCE_LEN];
-        nonce.copy_from_slice(&mac(&self.purpose("seal nonce"), &message)[..NONCE_LEN]);
-        let mut sealed = text.as_bytes().to_vec();
+        nonce.copy_from_slice(&mac(&self.subkey("seal nonce"), &message)[..NONCE_LEN]);
+        let mut encrypted = text.as_bytes().to_vec();
         self.aead()?
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
-                Aad::from(place.as_bytes()),
-                &mut sealed,
+                Aad::from(context.as_bytes()),
+                &mut encrypted,
             )
             .ok()?;
-        Some(format!("{SEALED}{}{}", hex(&nonce), hex(&sealed)))
+        Some(format!("{ENCRYPTED_PREFIX}{}{}", hex(&nonce), hex(&encrypted)))
     }
 
     /// Decrypts a value that was encrypted for `context`. Returns `None` if it was encrypted with another key
     /// or is corrupt. An unencrypted value is returned unchanged, because earlier versions stored plain text.
     #[must_use]
-    pub fn open(&self, place: &str, sealed: &str) -> Option<String> {
-        let Some(body) = sealed.strip_prefix(SEALED) else { return Some(sealed.to_owned()) };
+    pub fn decrypt(&self, context: &str, encrypted: &str) -> Option<String> {
+        let Some(body) = encrypted.strip_prefix(ENCRYPTED_PREFIX) else { return Some(encrypted.to_owned()) };
         let mut body = unhex(body)?;
         let mut text = body.split_off(NONCE_LEN.min(body.len()));
         let nonce = Nonce::try_assume_unique_for_key(&body).ok()?;
-        let text = self.aead()?.open_in_place(nonce, Aad::from(place.as_bytes()), &mut text).ok()?;
+        let text = self.aead()?.open_in_place(nonce, Aad::from(context.as_bytes()), &mut text).ok()?;
         String::from_utf8(text.to_vec()).ok()
     }
 
     fn aead(&self) -> Option<LessSafeKey> {
-        UnboundKey::new(&AES_256_GCM, &self.purpose("seal")).ok().map(LessSafeKey::new)
+        UnboundKey::new(&AES_256_GCM, &self.subkey("seal")).ok().map(LessSafeKey::new)
     }
 
     /// Derives the key with which the cluster decrypts its own backups.
     #[must_use]
-    pub fn backup(&self) -> [u8; 32] {
-        self.purpose("backup")
+    pub fn backup_key(&self) -> [u8; 32] {
+        self.subkey("backup")
     }
 
     /// Derives the password of a node's database account.
     #[must_use]
     pub fn account_password(&self, node: NodeId, role: Role, generation: u64) -> String {
-        let whose = format!("{node}/{}/{generation}", role.as_str());
-        hex(&mac(&self.purpose("database account"), whose.as_bytes()))
+        let account = format!("{node}/{}/{generation}", role.as_str());
+        hex(&mac(&self.subkey("database account"), account.as_bytes()))
     }
 
     /// Derives the account password of the history database that the nodes run. It is also stored in the main
     /// database, and does not change when the cluster is recovered on one node.
     #[must_use]
     pub fn history_password(&self) -> String {
-        hex(&mac(&self.purpose("database account"), b"history"))
+        hex(&mac(&self.subkey("database account"), b"history"))
     }
 
     /// Derives the password of the replication account of a node's database server.
     #[must_use]
     pub fn replication_password(&self, node: NodeId, generation: u64) -> String {
-        let whose = format!("{node}/replication/{generation}");
-        hex(&mac(&self.purpose("database account"), whose.as_bytes()))
+        let account = format!("{node}/replication/{generation}");
+        hex(&mac(&self.subkey("database account"), account.as_bytes()))
     }
 }
 
@@ -127,29 +128,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_opens_at_its_place_with_its_key_only() {
+    fn decrypts_only_with_same_key_and_context() {
         let (key, other) = (ClusterKey([1; 32]), ClusterKey([2; 32]));
         for text in ["", "very secret", "pässwört \u{0}"] {
-            let sealed = key.seal("database", text).unwrap();
-            assert!(text.is_empty() || !sealed.contains(text), "{sealed}");
-            assert_eq!(key.open("database", &sealed).as_deref(), Some(text));
-            assert_eq!(key.seal("database", text).unwrap(), sealed);
-            assert_eq!(key.open("elsewhere", &sealed), None);
-            assert_eq!(other.open("database", &sealed), None);
-            let mut bent = sealed.clone();
-            let last = if bent.pop() == Some('0') { '1' } else { '0' };
-            bent.push(last);
-            assert_eq!(key.open("database", &bent), None);
+            let encrypted = key.encrypt("database", text).unwrap();
+            assert!(text.is_empty() || !encrypted.contains(text), "{encrypted}");
+            assert_eq!(key.decrypt("database", &encrypted).as_deref(), Some(text));
+            assert_eq!(key.encrypt("database", text).unwrap(), encrypted);
+            assert_eq!(key.decrypt("elsewhere", &encrypted), None);
+            assert_eq!(other.decrypt("database", &encrypted), None);
+            let mut tampered = encrypted.clone();
+            let last = if tampered.pop() == Some('0') { '1' } else { '0' };
+            tampered.push(last);
+            assert_eq!(key.decrypt("database", &tampered), None);
         }
-        assert_ne!(key.seal("database", "a"), key.seal("database", "b"));
-        for damaged in ["sealed1:", "sealed1:00", "sealed1:zz", "sealed1:ä"] {
-            assert_eq!(key.open("database", damaged), None, "{damaged}");
+        assert_ne!(key.encrypt("database", "a"), key.encrypt("database", "b"));
+        for corrupt in ["sealed1:", "sealed1:00", "sealed1:zz", "sealed1:ä"] {
+            assert_eq!(key.decrypt("database", corrupt), None, "{corrupt}");
         }
-        assert_eq!(key.open("database", "from before").as_deref(), Some("from before"));
+        assert_eq!(key.decrypt("database", "from before").as_deref(), Some("from before"));
     }
 
     #[test]
-    fn every_account_has_a_password_of_its_own_for_ever() {
+    fn account_passwords_are_distinct_and_stable() {
         let key = ClusterKey([7; 32]);
         let one = key.account_password(2, Role::DataServer, 1);
         // Existing accounts depend on this value, so it must never change.
@@ -162,16 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_opens_for_ever() {
-        let key = ClusterKey([7; 32]).backup();
+    fn backup_key_is_stable() {
+        let key = ClusterKey([7; 32]).backup_key();
         assert_eq!(hex(&key), "3a024c5efec34dd0e030a793a5f3cd25e843709ca6aeb77fa5095612a384a6a3");
     }
 
     #[test]
-    fn a_key_comes_back_and_is_never_shown() {
+    fn key_round_trips_and_is_redacted_in_debug() {
         let key = ClusterKey::random().unwrap();
-        assert_eq!(ClusterKey::read(&format!("{}\n", key.text())), Some(key.clone()));
-        assert_eq!(ClusterKey::read("abcd"), None);
+        assert_eq!(ClusterKey::from_hex(&format!("{}\n", key.text())), Some(key.clone()));
+        assert_eq!(ClusterKey::from_hex("abcd"), None);
         assert!(!format!("{key:?}").contains(&key.text()));
     }
 }

@@ -22,12 +22,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Format version of every record in the file.
-const RECORD: u8 = 1;
+const RECORD_VERSION: u8 = 1;
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log");
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta");
 
 /// How long to wait for the file's lock. If it is held for longer, the file is assumed to be in use.
-const LET_GO: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handle to the store. Clones share the same file.
 pub struct LogStore<C = TypeConfig> {
@@ -55,20 +55,20 @@ impl<C: Config> LogStore<C> {
     /// ID.
     pub async fn open(path: &Path) -> io::Result<Self> {
         let path = path.to_owned();
-        C::blocking(move || Self::check(Self::create(&path).map_err(other)?, &path.display().to_string()))
+        C::blocking(move || Self::check(Self::create(&path).map_err(io_error)?, &path.display().to_string()))
             .await
     }
 
     /// Opens the database and retries while it is locked. A node that was stopped in this process releases
     /// the file only when its last task ends, shortly after shutdown.
     fn create(path: &Path) -> Result<Database, DatabaseError> {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             match Database::create(path) {
-                Err(DatabaseError::DatabaseAlreadyOpen) if began.elapsed() < LET_GO => {
+                Err(DatabaseError::DatabaseAlreadyOpen) if started.elapsed() < LOCK_TIMEOUT => {
                     std::thread::sleep(Duration::from_millis(5));
                 }
-                answer => return answer,
+                result => return result,
             }
         }
     }
@@ -79,17 +79,17 @@ impl<C: Config> LogStore<C> {
     /// The same as for [`open`](Self::open).
     pub async fn open_backend(backend: impl StorageBackend) -> io::Result<Self> {
         C::blocking(move || {
-            let db = Database::builder().create_with_backend(backend).map_err(other)?;
+            let db = Database::builder().create_with_backend(backend).map_err(io_error)?;
             Self::check(db, "backend")
         })
         .await
     }
 
     fn check(mut db: Database, name: &str) -> io::Result<Self> {
-        if !db.check_integrity().map_err(other)? {
+        if !db.check_integrity().map_err(io_error)? {
             // redb has repaired the effects of a crash, so a second check must pass.
             tracing::warn!(name, "the Raft log was not closed cleanly and was repaired");
-            if !db.check_integrity().map_err(other)? {
+            if !db.check_integrity().map_err(io_error)? {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!(
@@ -99,10 +99,10 @@ impl<C: Config> LogStore<C> {
                 ));
             }
         }
-        let write = db.begin_write().map_err(other)?;
-        write.open_table(LOG).map_err(other)?;
-        write.open_table(META).map_err(other)?;
-        write.commit().map_err(other)?;
+        let write = db.begin_write().map_err(io_error)?;
+        write.open_table(LOG).map_err(io_error)?;
+        write.open_table(META).map_err(io_error)?;
+        write.commit().map_err(io_error)?;
         Ok(LogStore { db: Arc::new(db), config: PhantomData })
     }
 
@@ -131,10 +131,10 @@ impl<C: Config> LogStore<C> {
     ) -> io::Result<()> {
         let record = encode(value)?;
         self.run(move |db| {
-            let mut write = db.begin_write().map_err(other)?;
-            write.set_durability(durability).map_err(other)?;
-            write.open_table(META).map_err(other)?.insert(key, record.as_slice()).map_err(other)?;
-            write.commit().map_err(other)
+            let mut write = db.begin_write().map_err(io_error)?;
+            write.set_durability(durability).map_err(io_error)?;
+            write.open_table(META).map_err(io_error)?.insert(key, record.as_slice()).map_err(io_error)?;
+            write.commit().map_err(io_error)
         })
         .await
     }
@@ -143,13 +143,13 @@ impl<C: Config> LogStore<C> {
     pub(crate) async fn put_snapshot<T: Serialize>(&self, meta: &T, data: Vec<u8>) -> io::Result<()> {
         let meta = encode(meta)?;
         self.run(move |db| {
-            let write = db.begin_write().map_err(other)?;
+            let write = db.begin_write().map_err(io_error)?;
             {
-                let mut table = write.open_table(META).map_err(other)?;
-                table.insert("snapshot-meta", meta.as_slice()).map_err(other)?;
-                table.insert("snapshot-data", data.as_slice()).map_err(other)?;
+                let mut table = write.open_table(META).map_err(io_error)?;
+                table.insert("snapshot-meta", meta.as_slice()).map_err(io_error)?;
+                table.insert("snapshot-data", data.as_slice()).map_err(io_error)?;
             }
-            write.commit().map_err(other)
+            write.commit().map_err(io_error)
         })
         .await
     }
@@ -159,12 +159,12 @@ impl<C: Config> LogStore<C> {
         &self,
     ) -> io::Result<Option<(T, Vec<u8>)>> {
         self.run(|db| {
-            let read = db.begin_read().map_err(other)?;
-            let table = read.open_table(META).map_err(other)?;
-            let Some(meta) = table.get("snapshot-meta").map_err(other)? else { return Ok(None) };
+            let read = db.begin_read().map_err(io_error)?;
+            let table = read.open_table(META).map_err(io_error)?;
+            let Some(meta) = table.get("snapshot-meta").map_err(io_error)? else { return Ok(None) };
             let data = table
                 .get("snapshot-data")
-                .map_err(other)?
+                .map_err(io_error)?
                 .map(|data| data.value().to_vec())
                 .unwrap_or_default();
             Ok(Some((decode(meta.value())?, data)))
@@ -177,12 +177,12 @@ impl<C: Config> LogStore<C> {
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub async fn leader_before(&self, term: u64, me: u64) -> io::Result<Option<u64>> {
+    pub async fn previous_leader(&self, term: u64, me: u64) -> io::Result<Option<u64>> {
         self.run(move |db| {
-            let read = db.begin_read().map_err(other)?;
-            let table = read.open_table(LOG).map_err(other)?;
-            for row in table.iter().map_err(other)?.rev() {
-                let (_, record) = row.map_err(other)?;
+            let read = db.begin_read().map_err(io_error)?;
+            let table = read.open_table(LOG).map_err(io_error)?;
+            for row in table.iter().map_err(io_error)?.rev() {
+                let (_, record) = row.map_err(io_error)?;
                 let entry: EntryOf<C> = decode(record.value())?;
                 let leader = entry.log_id.leader_id;
                 if (leader.term, leader.node_id) < (term, me) {
@@ -200,29 +200,29 @@ impl<C: Config> LogStore<C> {
 }
 
 fn read_meta<T: DeserializeOwned>(db: &Database, key: &str) -> io::Result<Option<T>> {
-    let read = db.begin_read().map_err(other)?;
-    let table = read.open_table(META).map_err(other)?;
-    table.get(key).map_err(other)?.map(|record| decode(record.value())).transpose()
+    let read = db.begin_read().map_err(io_error)?;
+    let table = read.open_table(META).map_err(io_error)?;
+    table.get(key).map_err(io_error)?.map(|record| decode(record.value())).transpose()
 }
 
-fn other(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::other(error)
 }
 
 fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    let mut record = vec![RECORD];
+    let mut record = vec![RECORD_VERSION];
     serde_json::to_writer(&mut record, value).map_err(io::Error::other)?;
     Ok(record)
 }
 
 fn decode<T: DeserializeOwned>(record: &[u8]) -> io::Result<T> {
     match record.split_first() {
-        Some((&RECORD, body)) => serde_json::from_slice(body).map_err(io::Error::other),
+        Some((&RECORD_VERSION, body)) => serde_json::from_slice(body).map_err(io::Error::other),
         Some((version, _)) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
                 "a record in the Raft log has format version {version}, but this version of Elpis \
-                 supports {RECORD}; run the newer version"
+                 supports {RECORD_VERSION}; run the newer version"
             ),
         )),
         None => Err(io::Error::new(io::ErrorKind::InvalidData, "the Raft log contains an empty record")),
@@ -236,10 +236,10 @@ impl<C: Config> RaftLogReader<C> for LogStore<C> {
     ) -> Result<Vec<EntryOf<C>>, io::Error> {
         let range: (Bound<u64>, Bound<u64>) = (range.start_bound().cloned(), range.end_bound().cloned());
         self.run(move |db| {
-            let read = db.begin_read().map_err(other)?;
-            let table = read.open_table(LOG).map_err(other)?;
-            let rows = table.range::<u64>(range).map_err(other)?;
-            rows.map(|row| row.map_err(other).and_then(|(_, record)| decode(record.value()))).collect()
+            let read = db.begin_read().map_err(io_error)?;
+            let table = read.open_table(LOG).map_err(io_error)?;
+            let rows = table.range::<u64>(range).map_err(io_error)?;
+            rows.map(|row| row.map_err(io_error).and_then(|(_, record)| decode(record.value()))).collect()
         })
         .await
     }
@@ -255,9 +255,9 @@ impl<C: Config> RaftLogStorage<C> for LogStore<C> {
     async fn get_log_state(&mut self) -> Result<LogState<C>, io::Error> {
         self.run(|db| {
             let last_purged_log_id: Option<LogIdOf<C>> = read_meta(db, "purged")?;
-            let read = db.begin_read().map_err(other)?;
-            let table = read.open_table(LOG).map_err(other)?;
-            let last = match table.last().map_err(other)? {
+            let read = db.begin_read().map_err(io_error)?;
+            let table = read.open_table(LOG).map_err(io_error)?;
+            let last = match table.last().map_err(io_error)? {
                 Some((_, record)) => Some(decode::<EntryOf<C>>(record.value())?.log_id),
                 None => None,
             };
@@ -295,14 +295,14 @@ impl<C: Config> RaftLogStorage<C> for LogStore<C> {
             entries.into_iter().map(|entry| Ok((entry.log_id.index, encode(&entry)?))).collect();
         let rows = rows?;
         self.run(move |db| {
-            let write = db.begin_write().map_err(other)?;
+            let write = db.begin_write().map_err(io_error)?;
             {
-                let mut table = write.open_table(LOG).map_err(other)?;
+                let mut table = write.open_table(LOG).map_err(io_error)?;
                 for (index, record) in &rows {
-                    table.insert(index, record.as_slice()).map_err(other)?;
+                    table.insert(index, record.as_slice()).map_err(io_error)?;
                 }
             }
-            write.commit().map_err(other)
+            write.commit().map_err(io_error)
         })
         .await?;
         callback.io_completed(Ok(()));
@@ -312,9 +312,13 @@ impl<C: Config> RaftLogStorage<C> for LogStore<C> {
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         let from = last.map_or(0, |last| last.index + 1);
         self.run(move |db| {
-            let write = db.begin_write().map_err(other)?;
-            write.open_table(LOG).map_err(other)?.retain_in::<u64, _>(from.., |_, _| false).map_err(other)?;
-            write.commit().map_err(other)
+            let write = db.begin_write().map_err(io_error)?;
+            write
+                .open_table(LOG)
+                .map_err(io_error)?
+                .retain_in::<u64, _>(from.., |_, _| false)
+                .map_err(io_error)?;
+            write.commit().map_err(io_error)
         })
         .await
     }
@@ -322,14 +326,18 @@ impl<C: Config> RaftLogStorage<C> for LogStore<C> {
     async fn purge(&mut self, upto: LogIdOf<C>) -> Result<(), io::Error> {
         let record = encode(&upto)?;
         self.run(move |db| {
-            let write = db.begin_write().map_err(other)?;
-            write.open_table(META).map_err(other)?.insert("purged", record.as_slice()).map_err(other)?;
+            let write = db.begin_write().map_err(io_error)?;
+            write
+                .open_table(META)
+                .map_err(io_error)?
+                .insert("purged", record.as_slice())
+                .map_err(io_error)?;
             write
                 .open_table(LOG)
-                .map_err(other)?
+                .map_err(io_error)?
                 .retain_in::<u64, _>(..=upto.index, |_, _| false)
-                .map_err(other)?;
-            write.commit().map_err(other)
+                .map_err(io_error)?;
+            write.commit().map_err(io_error)
         })
         .await
     }

@@ -7,34 +7,34 @@
 mod client;
 mod server;
 
-pub use client::{Client, Factory, Lane, Peers};
-pub(crate) use server::parse;
+pub use client::{Client, Lane, NetworkFactory, Peers};
+pub(crate) use server::parse_hello;
 pub use server::{Service, serve};
 
-use crate::profile::Greeting;
-use crate::types::PROTOCOL;
+use crate::profile::ProfileHandshake;
+use crate::types::PROTOCOL_VERSION;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Maximum frame size in bytes: a snapshot plus its header.
-pub const FRAME_MAX: usize = crate::state_machine::SNAPSHOT_MAX + 64 * 1024;
+pub const MAX_FRAME_BYTES: usize = crate::state_machine::MAX_SNAPSHOT_BYTES + 64 * 1024;
 /// Maximum frame size in bytes before the peer is authenticated.
-pub const GREETING_MAX: usize = 16 * 1024;
+pub const MAX_HANDSHAKE_FRAME_BYTES: usize = 16 * 1024;
 /// Timeout for connecting to a member.
-pub const CONNECT: Duration = Duration::from_secs(3);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the TLS handshake and the hello exchange. It is generous because a busy machine is slow at
 /// both, and starting over would take even longer.
-pub const HANDSHAKE: Duration = Duration::from_secs(10);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the rest of a frame after its length has arrived.
-pub const BODY: Duration = Duration::from_secs(10);
+pub const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
-    Answer = 0,
+pub enum FrameKind {
+    Response = 0,
     Error = 1,
     Hello = 2,
     Append = 3,
@@ -47,19 +47,19 @@ pub enum Kind {
     Call = 10,
 }
 
-impl Kind {
-    const ALL: [Kind; 11] = [
-        Kind::Answer,
-        Kind::Error,
-        Kind::Hello,
-        Kind::Append,
-        Kind::Vote,
-        Kind::PreVote,
-        Kind::Snapshot,
-        Kind::Transfer,
-        Kind::Propose,
-        Kind::Member,
-        Kind::Call,
+impl FrameKind {
+    const ALL: [FrameKind; 11] = [
+        FrameKind::Response,
+        FrameKind::Error,
+        FrameKind::Hello,
+        FrameKind::Append,
+        FrameKind::Vote,
+        FrameKind::PreVote,
+        FrameKind::Snapshot,
+        FrameKind::Transfer,
+        FrameKind::Propose,
+        FrameKind::Member,
+        FrameKind::Call,
     ];
 }
 
@@ -88,36 +88,39 @@ pub(crate) struct Hello {
     pub(crate) boot_id: String,
     /// `None` if the sender's version has no timing profiles.
     #[serde(default)]
-    pub(crate) profile: Option<Greeting>,
+    pub(crate) profile: Option<ProfileHandshake>,
 }
 
 impl Hello {
     /// Returns the reason why this peer is incompatible with the local node, if there is one.
-    pub(crate) fn misfit(&self, mine: &Hello) -> Option<String> {
-        if self.protocol != mine.protocol {
+    pub(crate) fn incompatibility(&self, local: &Hello) -> Option<String> {
+        if self.protocol != local.protocol {
             return Some(format!(
-                "protocol {} is incompatible with protocol {PROTOCOL}; update the node with the older \
+                "protocol {} is incompatible with protocol {PROTOCOL_VERSION}; update the node with the older \
              version",
                 self.protocol
             ));
         }
-        if self.cluster != mine.cluster {
+        if self.cluster != local.cluster {
             return Some(format!(
                 "cluster ID {} does not match {}; the node belongs to another cluster",
-                self.cluster, mine.cluster
+                self.cluster, local.cluster
             ));
         }
-        if self.generation != mine.generation {
-            let (late, early) = if self.generation > mine.generation { (self, mine) } else { (mine, self) };
+        if self.generation != local.generation {
+            let (newer, older) =
+                if self.generation > local.generation { (self, local) } else { (local, self) };
             return Some(format!(
                 "the cluster was recovered as generation {} without node {}, which is in generation \
                  {}: reset node {}, empty its data directory and join it again",
-                late.generation, early.node, early.generation, early.node
+                newer.generation, older.node, older.generation, older.node
             ));
         }
-        match (&self.profile, &mine.profile) {
-            (Some(its), Some(own)) => its.misfit(self.node, own, mine.node),
-            (None, Some(own)) if own.step > 0 => Some(format!(
+        match (&self.profile, &local.profile) {
+            (Some(peer_profile), Some(local_profile)) => {
+                peer_profile.incompatibility(self.node, local_profile, local.node)
+            }
+            (None, Some(local_profile)) if local_profile.step > 0 => Some(format!(
                 "the version on node {} is too old to support the cluster's timing profile; update it",
                 self.node
             )),
@@ -126,14 +129,15 @@ impl Hello {
     }
 
     /// Returns whether the sender is in a later generation of the same cluster as `local`.
-    pub(crate) fn is_later(&self, mine: &Hello) -> bool {
-        (self.protocol, &self.cluster) == (mine.protocol, &mine.cluster) && self.generation > mine.generation
+    pub(crate) fn is_later_generation(&self, local: &Hello) -> bool {
+        (self.protocol, &self.cluster) == (local.protocol, &local.cluster)
+            && self.generation > local.generation
     }
 }
 
 pub(crate) async fn write_frame<W: AsyncWrite + Unpin>(
     to: &mut W,
-    kind: Kind,
+    kind: FrameKind,
     body: &[u8],
 ) -> io::Result<()> {
     let length = u32::try_from(body.len() + 1).map_err(io::Error::other)?;
@@ -149,7 +153,7 @@ pub(crate) async fn write_frame<W: AsyncWrite + Unpin>(
 pub(crate) async fn read_frame<R: AsyncRead + Unpin>(
     from: &mut R,
     max: usize,
-) -> io::Result<(Kind, Vec<u8>)> {
+) -> io::Result<(FrameKind, Vec<u8>)> {
     let length = from.read_u32().await? as usize;
     if length == 0 || length > max {
         return Err(io::Error::new(
@@ -158,9 +162,9 @@ pub(crate) async fn read_frame<R: AsyncRead + Unpin>(
         ));
     }
     let mut body = vec![0; length];
-    tokio::time::timeout(BODY, from.read_exact(&mut body)).await.map_err(io::Error::other)??;
+    tokio::time::timeout(BODY_TIMEOUT, from.read_exact(&mut body)).await.map_err(io::Error::other)??;
     let number = body.remove(0);
-    let kind = Kind::ALL
+    let kind = FrameKind::ALL
         .get(usize::from(number))
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("unknown frame type {number}")))?;
     Ok((*kind, body))
@@ -171,9 +175,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misfit_says_who_must_be_reset() {
+    fn incompatibility_names_the_node_to_reset() {
         let hello = |cluster: &str, generation, node| Hello {
-            protocol: PROTOCOL,
+            protocol: PROTOCOL_VERSION,
             cluster: cluster.to_owned(),
             generation,
             node,
@@ -181,13 +185,18 @@ mod tests {
             profile: None,
         };
         let (old, new) = (hello("c", 1, 2), hello("c", 2, 4));
-        assert_eq!(old.misfit(&hello("c", 1, 3)), None);
-        for why in [old.misfit(&new), new.misfit(&old)] {
+        assert_eq!(old.incompatibility(&hello("c", 1, 3)), None);
+        for why in [old.incompatibility(&new), new.incompatibility(&old)] {
             assert!(why.unwrap().contains("reset node 2, empty its data directory and join it again"));
         }
-        assert!(new.is_later(&old) && !old.is_later(&new) && !old.is_later(&old));
-        let stranger = hello("d", 3, 5);
-        assert!(stranger.misfit(&old).unwrap().contains("another cluster") && !stranger.is_later(&old));
-        assert!(Hello { protocol: 9, ..new }.misfit(&old).unwrap().contains("protocol 9"));
+        assert!(
+            new.is_later_generation(&old) && !old.is_later_generation(&new) && !old.is_later_generation(&old)
+        );
+        let foreign = hello("d", 3, 5);
+        assert!(
+            foreign.incompatibility(&old).unwrap().contains("another cluster")
+                && !foreign.is_later_generation(&old)
+        );
+        assert!(Hello { protocol: 9, ..new }.incompatibility(&old).unwrap().contains("protocol 9"));
     }
 }

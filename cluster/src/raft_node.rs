@@ -11,17 +11,17 @@ mod view;
 
 pub use error::NodeError;
 pub use members::MemberChange;
-pub(crate) use rpc::{ASK, PIN, call_frame};
+pub(crate) use rpc::{PIN_CALL, RPC_TIMEOUT, call_frame};
 pub use view::{Elected, RaftView, raft_view_of};
 
-use crate::identity::{Identity, Place};
+use crate::identity::{Enrollment, Identity};
 use crate::log_store::LogStore;
-use crate::network::{Factory, Kind, Lane, Peers, serve};
-use crate::profile::{Change, Kept, Profile};
-use crate::state::{Applied, ClusterState, Command};
+use crate::network::{FrameKind, Lane, NetworkFactory, Peers, serve};
+use crate::profile::{Profile, ProfileChange, SavedProfile};
+use crate::state::{ApplyOutcome, ClusterState, Command};
 use crate::state_machine::StateMachine;
-use crate::types::{FIRST_NODE, Timings, TypeConfig, boot_ms, monotonic_ms};
-use crate::vote_delay::Quiet;
+use crate::types::{FIRST_NODE, RaftTimings, TypeConfig, boot_ms, monotonic_ms};
+use crate::vote_delay::VoteDelay;
 use futures_util::future::BoxFuture;
 use openraft::{BasicNode, Raft, SnapshotPolicy};
 use std::collections::BTreeMap;
@@ -37,9 +37,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 /// Timeout for a custom call.
-const CALL: Duration = Duration::from_millis(400);
+const CALL_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long a starting voter waits for the other members' hellos before it stands for election.
-const GREET: Duration = Duration::from_millis(500);
+const STARTUP_HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Startup configuration of a node.
 #[derive(Clone, Debug)]
@@ -62,19 +62,19 @@ pub struct Config {
 pub type CallHandler =
     Arc<dyn Fn(u64, String, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
-type TheRaft = Raft<TypeConfig, StateMachine>;
+type RaftHandle = Raft<TypeConfig, StateMachine>;
 
 pub(crate) struct Inner {
     config: Config,
     id: u64,
     /// The timing profile that Raft was started with on this node.
-    patience: Profile,
-    raft: TheRaft,
+    election_profile: Profile,
+    raft: RaftHandle,
     peers: Arc<Peers>,
     store: LogStore,
     state: watch::Receiver<Arc<ClusterState>>,
-    quiet: Quiet,
-    sole: std::sync::atomic::AtomicBool,
+    vote_delay: VoteDelay,
+    is_sole_voter: std::sync::atomic::AtomicBool,
     elected: Mutex<Option<view::Elected>>,
     transferring: AtomicU64,
     /// Offset between the boot and monotonic clocks, and the monotonic time of its last change, in
@@ -82,16 +82,16 @@ pub(crate) struct Inner {
     suspend: Mutex<(i64, i64)>,
     handler: RwLock<Option<CallHandler>>,
     /// Current boot ID of each member, with the time of its last frame.
-    boots: Mutex<BTreeMap<u64, (String, i64)>>,
+    boot_ids: Mutex<BTreeMap<u64, (String, i64)>>,
     /// Serializes membership changes.
-    changing: tokio::sync::Mutex<()>,
+    membership_lock: tokio::sync::Mutex<()>,
     /// `CLOCK_MONOTONIC` time of the last membership change seen by this node, in milliseconds. Initially the
     /// start time.
-    changed_at: AtomicI64,
+    membership_changed_ms: AtomicI64,
     /// Limits the joins that this node serves.
-    pub(crate) door: crate::bootstrap::Door,
+    pub(crate) join_limiter: crate::bootstrap::JoinLimiter,
     /// This machine's own code, while it waits for an invitation from another cluster.
-    pub(crate) waits: crate::bootstrap::Waits,
+    pub(crate) candidate: crate::bootstrap::CandidateState,
 }
 
 /// This node's Raft instance, cluster port and connections. Clones share them. They stop on
@@ -117,32 +117,37 @@ impl RaftNode {
     /// # Errors
     /// If the node belongs to no cluster, or the port or the disk cannot be used.
     pub async fn start(config: Config, identity: Identity) -> Result<RaftNode, NodeError> {
-        let place = identity.place.clone().ok_or(NodeError::NoCluster)?;
+        let enrollment = identity.enrollment.clone().ok_or(NodeError::NoCluster)?;
         let listener = TcpListener::bind(config.listen)
             .await
-            .map_err(|source| NodeError::Port { address: config.listen.to_string(), source })?;
-        Self::start_on(config, identity, place, listener).await
+            .map_err(|source| NodeError::Listen { address: config.listen.to_string(), source })?;
+        Self::start_on(config, identity, enrollment, listener).await
     }
 
     async fn start_on(
         config: Config,
         identity: Identity,
-        place: Place,
+        enrollment: Enrollment,
         listener: TcpListener,
     ) -> Result<RaftNode, NodeError> {
         let store = LogStore::open(&config.data_dir.join("raft.redb")).await?;
         let (machine, state) = StateMachine::open(store.clone()).await?;
-        let server_config = crate::tls::server(&identity)?;
+        let server_config = crate::tls::server_config(&identity)?;
         let mut identity = identity;
-        identity.place = Some(place.clone());
-        let patience = place.profile.map_or(config.profile, |kept| kept.patience);
-        let peers = Arc::new(Peers::new(identity, state.clone(), patience));
-        let raft_config = raft_config(&place.cluster, &patience.timings());
+        identity.enrollment = Some(enrollment.clone());
+        let election_profile = enrollment.profile.map_or(config.profile, |stored| stored.election_delay);
+        let peers = Arc::new(Peers::new(identity, state.clone(), election_profile));
+        let raft_config = raft_config(&enrollment.cluster, &election_profile.timings());
         let raft_config = Arc::new(raft_config.validate().map_err(NodeError::raft)?);
-        let raft: TheRaft =
-            Raft::build(place.node, raft_config, Factory(Arc::clone(&peers)), store.clone(), machine)
-                .await
-                .map_err(NodeError::raft)?;
+        let raft: RaftHandle = Raft::build(
+            enrollment.node,
+            raft_config,
+            NetworkFactory(Arc::clone(&peers)),
+            store.clone(),
+            machine,
+        )
+        .await
+        .map_err(NodeError::raft)?;
         // A restarted voter has forgotten which leader it promised not to depose, so it stays out of
         // elections for election_max.
         raft.runtime_config().elect(false);
@@ -151,45 +156,50 @@ impl RaftNode {
             .with_raft_state(|state| state.membership_state.effective().membership().voter_ids().collect())
             .await
             .map_err(NodeError::raft)?;
-        let sole = voters.is_empty() || voters == [place.node];
+        let is_sole_voter = voters.is_empty() || voters == [enrollment.node];
         let now = monotonic_ms();
-        let quiet = Quiet::new(now, patience.timings().election_max_ms);
+        let vote_delay = VoteDelay::new(now, election_profile.timings().election_max_ms);
         let inner = Arc::new(Inner {
-            id: place.node,
-            patience,
+            id: enrollment.node,
+            election_profile,
             raft,
             peers,
             store,
             state,
-            quiet,
-            sole: sole.into(),
+            vote_delay,
+            is_sole_voter: is_sole_voter.into(),
             elected: Mutex::default(),
             transferring: AtomicU64::new(0),
             suspend: Mutex::new((boot_ms() - now, i64::MIN)),
             handler: RwLock::default(),
-            boots: Mutex::default(),
-            changing: tokio::sync::Mutex::default(),
-            changed_at: AtomicI64::new(now),
-            door: crate::bootstrap::Door::default(),
-            waits: crate::bootstrap::Waits::default(),
+            boot_ids: Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
+            membership_changed_ms: AtomicI64::new(now),
+            join_limiter: crate::bootstrap::JoinLimiter::default(),
+            candidate: crate::bootstrap::CandidateState::default(),
             config,
         });
         let token = CancellationToken::new();
         let tasks = TaskTracker::new();
         tasks.spawn(serve(listener, server_config, Arc::clone(&inner), tasks.clone(), token.clone()));
         tasks.spawn(view::watch_elections(Arc::clone(&inner), token.clone()));
-        tasks.spawn(reconcile::keep(Arc::clone(&inner), token.clone()));
-        let wait = Duration::from_millis(quiet.stands_in_ms(now, sole));
+        tasks.spawn(reconcile::run(Arc::clone(&inner), token.clone()));
+        let wait = Duration::from_millis(vote_delay.campaign_delay_ms(now, is_sole_voter));
         if wait.is_zero() {
             inner.raft.runtime_config().elect(true);
         } else {
             let (inner, token) = (Arc::clone(&inner), token.clone());
             tasks.spawn(async move {
                 // Before standing for election, check whether the cluster was recovered without this node.
-                let greeted = async { tokio::join!(tokio::time::sleep(wait), inner.peers.greet_all(GREET)) };
+                let handshakes = async {
+                    tokio::join!(
+                        tokio::time::sleep(wait),
+                        inner.peers.handshake_with_all(STARTUP_HELLO_TIMEOUT)
+                    )
+                };
                 tokio::select! {
                     () = token.cancelled() => {}
-                    _ = greeted => if inner.peers.newer().is_none() {
+                    _ = handshakes => if inner.peers.eviction().is_none() {
                         inner.raft.runtime_config().elect(true);
                     },
                 }
@@ -208,13 +218,13 @@ impl RaftNode {
         identity: &mut Identity,
         cluster_name: &str,
     ) -> Result<RaftNode, NodeError> {
-        if let Some(place) = &identity.place {
-            return Err(NodeError::HasCluster(place.cluster.clone()));
+        if let Some(enrollment) = &identity.enrollment {
+            return Err(NodeError::AlreadyInCluster(enrollment.cluster.clone()));
         }
         let (cluster, uuid) = (crate::identity::new_uuid()?, crate::identity::new_uuid()?);
         // The initial profile is step 1 of the agreed timing profile.
-        let profile = Some(Kept { patience: config.profile, step: 1 });
-        let place = Place {
+        let profile = Some(SavedProfile { election_delay: config.profile, step: 1 });
+        let enrollment = Enrollment {
             version: 1,
             node: FIRST_NODE,
             uuid,
@@ -224,28 +234,28 @@ impl RaftNode {
             profile,
         };
         remove_log(&config)?;
-        identity.make_cluster_key()?;
+        identity.generate_cluster_key()?;
         let listener = TcpListener::bind(config.listen)
             .await
-            .map_err(|source| NodeError::Port { address: config.listen.to_string(), source })?;
-        let node = Self::start_on(config.clone(), identity.clone(), place.clone(), listener).await?;
+            .map_err(|source| NodeError::Listen { address: config.listen.to_string(), source })?;
+        let node = Self::start_on(config.clone(), identity.clone(), enrollment.clone(), listener).await?;
         let first = BTreeMap::from([(FIRST_NODE, BasicNode::new(config.advertise.clone()))]);
         node.inner.raft.initialize(first).await.map_err(NodeError::raft)?;
-        let begin = Command::Batch(vec![
-            Command::InitCluster { uuid: place.cluster.clone(), name: cluster_name.to_owned() },
-            Command::Profile(Change::Formed(config.profile)),
-            node.admission(&place.uuid, &identity.spki),
+        let first_entry = Command::Batch(vec![
+            Command::InitCluster { uuid: enrollment.cluster.clone(), name: cluster_name.to_owned() },
+            Command::Profile(ProfileChange::Formed(config.profile)),
+            node.admit_command(&enrollment.uuid, &identity.spki),
         ]);
-        match node.propose(begin).await? {
-            Applied::Batch(done) if done.last() == Some(&Applied::Admitted(FIRST_NODE)) => {}
-            odd => {
+        match node.propose(first_entry).await? {
+            ApplyOutcome::Batch(results) if results.last() == Some(&ApplyOutcome::Admitted(FIRST_NODE)) => {}
+            unexpected => {
                 return Err(NodeError::Raft(format!(
-                    "unexpected result of the first log entry: {odd:?}; empty the data directory and \
+                    "unexpected result of the first log entry: {unexpected:?}; empty the data directory and \
                      try again"
                 )));
             }
         }
-        identity.settle(place)?;
+        identity.save_enrollment(enrollment)?;
         Ok(node)
     }
 
@@ -253,15 +263,15 @@ impl RaftNode {
     pub(crate) async fn start_new(
         config: Config,
         identity: &mut Identity,
-        place: Place,
+        enrollment: Enrollment,
         listener: TcpListener,
     ) -> Result<RaftNode, NodeError> {
         remove_log(&config)?;
-        identity.settle(place.clone())?;
-        Self::start_on(config, identity.clone(), place, listener).await
+        identity.save_enrollment(enrollment.clone())?;
+        Self::start_on(config, identity.clone(), enrollment, listener).await
     }
 
-    fn admission(&self, uuid: &str, spki: &str) -> Command {
+    fn admit_command(&self, uuid: &str, spki: &str) -> Command {
         let config = &self.inner.config;
         Command::AdmitNode {
             uuid: uuid.to_owned(),
@@ -287,8 +297,8 @@ impl RaftNode {
 
     /// Returns the timing profile that this node's Raft runs with.
     #[must_use]
-    pub fn patience(&self) -> Profile {
-        self.inner.patience()
+    pub fn election_profile(&self) -> Profile {
+        self.inner.election_profile()
     }
 
     /// Returns the startup configuration.
@@ -312,8 +322,8 @@ impl RaftNode {
     /// Returns the eviction marker if a member of a later generation has been seen. The cluster was then
     /// recovered without this node, which must stop.
     #[must_use]
-    pub fn given_up(&self) -> Option<crate::recovery::GivenUp> {
-        self.inner.peers.newer()
+    pub fn eviction(&self) -> Option<crate::recovery::Eviction> {
+        self.inner.peers.eviction()
     }
 
     /// Proposes a command through the leader, on whichever node that is, and waits until the leader has
@@ -322,7 +332,7 @@ impl RaftNode {
     /// # Errors
     /// [`NodeError::Refused`] if the state machine rejected it, and [`NodeError::OutcomeUnknown`] if it may
     /// or may not have been written. Any other error means that it was not written.
-    pub async fn propose(&self, command: Command) -> Result<Applied, NodeError> {
+    pub async fn propose(&self, command: Command) -> Result<ApplyOutcome, NodeError> {
         self.inner.propose(command).await
     }
 
@@ -332,27 +342,27 @@ impl RaftNode {
     /// If there is no response within 400 ms, or the handler returns an error.
     pub async fn call(&self, node: u64, kind: &str, body: Vec<u8>) -> Result<Vec<u8>, NodeError> {
         if node == self.inner.id {
-            return self.inner.handle(node, kind.to_owned(), body).await.map_err(NodeError::Handler);
+            return self.inner.handle_call(node, kind.to_owned(), body).await.map_err(NodeError::Handler);
         }
         let frame = call_frame(kind, &body)
             .ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
-        Ok(self.inner.peers.ask(node, Lane::Call, Kind::Call, &frame, CALL).await?)
+        Ok(self.inner.peers.request(node, Lane::Call, FrameKind::Call, &frame, CALL_TIMEOUT).await?)
     }
 
     /// Like [`RaftNode::call`], but on a separate connection and with a custom timeout, for slow responses.
     ///
     /// # Errors
     /// The same as for [`RaftNode::call`].
-    pub async fn fetch(
+    pub async fn call_bulk(
         &self,
         node: u64,
         kind: &str,
         body: Vec<u8>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<u8>, NodeError> {
         let frame = call_frame(kind, &body)
             .ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
-        Ok(self.inner.peers.ask(node, Lane::Bulk, Kind::Call, &frame, patience).await?)
+        Ok(self.inner.peers.request(node, Lane::Bulk, FrameKind::Call, &frame, timeout).await?)
     }
 
     /// Sets the handler for calls from other nodes, and from this node to itself.
@@ -395,7 +405,7 @@ impl RaftNode {
 
 /// Returns the openraft configuration for a cluster with these timings.
 #[must_use]
-pub fn raft_config(cluster: &str, timings: &Timings) -> openraft::Config {
+pub fn raft_config(cluster: &str, timings: &RaftTimings) -> openraft::Config {
     openraft::Config {
         cluster_name: cluster.to_owned(),
         heartbeat_interval: timings.heartbeat_ms,

@@ -18,11 +18,11 @@
 
 mod evicted;
 
-pub use evicted::GivenUp;
+pub use evicted::Eviction;
 
-use crate::identity::{Identity, IdentityError, Place, write_whole};
+use crate::identity::{Enrollment, Identity, IdentityError, write_private_file};
 use crate::log_store::LogStore;
-use crate::state::{ClusterState, INDEX_JUMP, JUMP, Refused, recovery_audit};
+use crate::state::{ClusterState, CommandError, RECOVERY_INDEX_JUMP, RECOVERY_JUMP, recovery_audit};
 use crate::types::TypeConfig;
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
@@ -33,20 +33,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Format version of the request file.
-const FILE: u16 = 1;
+const FILE_VERSION: u16 = 1;
 /// Maximum size of the request file, in bytes.
-const LARGEST: u64 = 64 * 1024;
+const MAX_REQUEST_BYTES: u64 = 64 * 1024;
 
 /// Path, within the data directory, of a database that was restored from a backup and is ready to replace the
 /// node's own.
-pub const RESTORED: &str = "database/restored";
+pub const STAGED_RESTORE_DIR: &str = "database/restored";
 /// Path of the restored database after the point of no return. The database supervisor moves it into place
 /// from there.
-pub const RESTORE: &str = "database/restore";
+pub const COMMITTED_RESTORE_DIR: &str = "database/restore";
 
 /// An operator's request to recover the cluster on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recovery {
+pub struct RecoveryRequest {
     pub version: u16,
     /// UUID of the cluster and ID of the surviving node. They make the file invalid in any other data
     /// directory.
@@ -68,11 +68,11 @@ pub struct Recovery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The new store was created next to the old one.
-    Made,
+    StoreCreated,
     /// The new store has replaced the old one.
-    Placed,
+    StoreReplaced,
     /// `node.json` has the new generation.
-    Settled,
+    GenerationSaved,
     /// The recovery is complete.
     Done,
 }
@@ -89,7 +89,7 @@ pub enum RecoveryError {
         "{path} is not a valid recovery request for this node: {why}; nothing was changed: move that \
          file away to start normally"
     )]
-    Odd { path: PathBuf, why: String },
+    InvalidRequest { path: PathBuf, why: String },
     #[error(
         "the Raft store {path} contains no usable state: {why}; run the recovery on another surviving node"
     )]
@@ -98,41 +98,54 @@ pub enum RecoveryError {
         "this node cannot continue alone: {0}; move recovery.json out of its data directory to start \
          normally"
     )]
-    State(#[source] Refused),
+    State(#[source] CommandError),
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
 
 /// Paths of the recovery files in a data directory.
-struct Files {
-    order: PathBuf,
+struct RecoveryPaths {
+    request: PathBuf,
     store: PathBuf,
-    new: PathBuf,
+    new_store: PathBuf,
 }
 
-impl Files {
-    fn of(folder: &Path) -> Files {
+impl RecoveryPaths {
+    fn in_dir(folder: &Path) -> RecoveryPaths {
         let file = |name: &str| folder.join(name);
-        Files { order: file("recovery.json"), store: file("raft.redb"), new: file("raft.redb.recovered") }
+        RecoveryPaths {
+            request: file("recovery.json"),
+            store: file("raft.redb"),
+            new_store: file("raft.redb.recovered"),
+        }
     }
 
-    fn kept(&self, generation: u64) -> PathBuf {
+    fn backup_path(&self, generation: u64) -> PathBuf {
         self.store.with_file_name(format!("raft.redb.before-recovery-{generation}"))
     }
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> RecoveryError {
+fn file_error(path: &Path) -> impl Fn(io::Error) -> RecoveryError {
     let path = path.to_owned();
     move |source| RecoveryError::File { path: path.clone(), source }
 }
 
-impl Recovery {
+impl RecoveryRequest {
     /// Creates a request for the enrolled node to continue in the next generation.
     #[must_use]
-    pub fn of(place: &Place, at_ms: i64, who: String, what: String) -> Recovery {
-        let (cluster, node) = (place.cluster.clone(), place.node);
-        let generation = place.generation + 1;
-        Recovery { version: FILE, cluster, node, generation, at_ms, who, what, restores: false }
+    pub fn new(enrollment: &Enrollment, at_ms: i64, who: String, what: String) -> RecoveryRequest {
+        let (cluster, node) = (enrollment.cluster.clone(), enrollment.node);
+        let generation = enrollment.generation + 1;
+        RecoveryRequest {
+            version: FILE_VERSION,
+            cluster,
+            node,
+            generation,
+            at_ms,
+            who,
+            what,
+            restores: false,
+        }
     }
 
     /// Writes the request to the data directory. This is the point of no return.
@@ -140,41 +153,42 @@ impl Recovery {
     /// # Errors
     /// If the file cannot be written, in which case nothing was changed.
     pub fn write(&self, folder: &Path) -> Result<(), RecoveryError> {
-        let path = Files::of(folder).order;
-        let body = serde_json::to_vec_pretty(self).map_err(io::Error::other).map_err(at(&path))?;
-        write_whole(&path, &body).map_err(at(&path))
+        let path = RecoveryPaths::in_dir(folder).request;
+        let body = serde_json::to_vec_pretty(self).map_err(io::Error::other).map_err(file_error(&path))?;
+        write_private_file(&path, &body).map_err(file_error(&path))
     }
 
     /// Reads the request from the data directory, if there is one.
     ///
     /// # Errors
     /// If the file cannot be read, or does not match the node's enrollment.
-    pub fn read(folder: &Path, place: &Place) -> Result<Option<Recovery>, RecoveryError> {
-        let path = Files::of(folder).order;
-        let odd = |why: String| RecoveryError::Odd { path: path.clone(), why };
+    pub fn read(folder: &Path, enrollment: &Enrollment) -> Result<Option<RecoveryRequest>, RecoveryError> {
+        let path = RecoveryPaths::in_dir(folder).request;
+        let invalid = |why: String| RecoveryError::InvalidRequest { path: path.clone(), why };
         let body = match std::fs::metadata(&path) {
-            Ok(found) if found.len() > LARGEST => {
-                return Err(odd(format!("the file is too large ({} bytes)", found.len())));
+            Ok(metadata) if metadata.len() > MAX_REQUEST_BYTES => {
+                return Err(invalid(format!("the file is too large ({} bytes)", metadata.len())));
             }
-            Ok(_) => std::fs::read(&path).map_err(at(&path))?,
+            Ok(_) => std::fs::read(&path).map_err(file_error(&path))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(at(&path)(error)),
+            Err(error) => return Err(file_error(&path)(error)),
         };
-        let order: Recovery = serde_json::from_slice(&body).map_err(|e| odd(e.to_string()))?;
-        if order.version != FILE {
-            return Err(odd(format!(
-                "the file has format version {}, but this version of Elpis supports {FILE}",
-                order.version
+        let request: RecoveryRequest = serde_json::from_slice(&body).map_err(|e| invalid(e.to_string()))?;
+        if request.version != FILE_VERSION {
+            return Err(invalid(format!(
+                "the file has format version {}, but this version of Elpis supports {FILE_VERSION}",
+                request.version
             )));
         }
-        let follows = order.generation == place.generation || order.generation == place.generation + 1;
-        if (&order.cluster, order.node) != (&place.cluster, place.node) || !follows {
-            return Err(odd(format!(
+        let generation_matches =
+            request.generation == enrollment.generation || request.generation == enrollment.generation + 1;
+        if (&request.cluster, request.node) != (&enrollment.cluster, enrollment.node) || !generation_matches {
+            return Err(invalid(format!(
                 "it is for node {} and generation {}, but this is node {} in generation {}",
-                order.node, order.generation, place.node, place.generation
+                request.node, request.generation, enrollment.node, enrollment.generation
             )));
         }
-        Ok(Some(order))
+        Ok(Some(request))
     }
 }
 
@@ -182,13 +196,13 @@ impl Recovery {
 ///
 /// # Errors
 /// If a step fails. The next start resumes from that step.
-pub async fn roll_forward(identity: &mut Identity) -> Result<Option<Recovery>, RecoveryError> {
-    let Some(place) = &identity.place else { return Ok(None) };
-    let order = Recovery::read(identity.folder(), place)?;
+pub async fn roll_forward(identity: &mut Identity) -> Result<Option<RecoveryRequest>, RecoveryError> {
+    let Some(enrollment) = &identity.enrollment else { return Ok(None) };
+    let request = RecoveryRequest::read(identity.data_dir(), enrollment)?;
     while let Some(step) = step(identity).await? {
         tracing::warn!(?step, "recovery");
     }
-    Ok(order)
+    Ok(request)
 }
 
 /// Runs the next step. Returns `None` if there is nothing to do.
@@ -196,53 +210,53 @@ pub async fn roll_forward(identity: &mut Identity) -> Result<Option<Recovery>, R
 /// # Errors
 /// If the step fails. Earlier steps remain complete.
 pub async fn step(identity: &mut Identity) -> Result<Option<Step>, RecoveryError> {
-    let Some(place) = identity.place.clone() else { return Ok(None) };
-    let folder = identity.folder().to_owned();
-    let Some(order) = Recovery::read(&folder, &place)? else { return Ok(None) };
-    let files = Files::of(&folder);
-    if place.generation == order.generation {
-        let restored = folder.join(RESTORED);
-        if order.restores && restored.exists() {
-            let restore = folder.join(RESTORE);
-            std::fs::rename(&restored, &restore).map_err(at(&restore))?;
-            sync(&folder.join("database"))?;
+    let Some(enrollment) = identity.enrollment.clone() else { return Ok(None) };
+    let folder = identity.data_dir().to_owned();
+    let Some(request) = RecoveryRequest::read(&folder, &enrollment)? else { return Ok(None) };
+    let paths = RecoveryPaths::in_dir(&folder);
+    if enrollment.generation == request.generation {
+        let restored = folder.join(STAGED_RESTORE_DIR);
+        if request.restores && restored.exists() {
+            let restore = folder.join(COMMITTED_RESTORE_DIR);
+            std::fs::rename(&restored, &restore).map_err(file_error(&restore))?;
+            sync_dir(&folder.join("database"))?;
         }
-        remove(&files.order)?;
-        sync(&folder)?;
+        remove(&paths.request)?;
+        sync_dir(&folder)?;
         return Ok(Some(Step::Done));
     }
-    let kept = files.kept(order.generation);
-    let there = |path: &Path| path.try_exists().map_err(at(path));
-    let step = match (there(&kept)?, there(&files.new)?) {
+    let backup_path = paths.backup_path(request.generation);
+    let exists = |path: &Path| path.try_exists().map_err(file_error(path));
+    let step = match (exists(&backup_path)?, exists(&paths.new_store)?) {
         (false, _) => {
-            make(&files, &order).await?;
-            sync(&folder)?;
+            build_store(&paths, &request).await?;
+            sync_dir(&folder)?;
             // The backup link to the old store marks the new store as complete.
-            std::fs::hard_link(&files.store, &kept).map_err(at(&kept))?;
-            Step::Made
+            std::fs::hard_link(&paths.store, &backup_path).map_err(file_error(&backup_path))?;
+            Step::StoreCreated
         }
         (true, true) => {
-            std::fs::rename(&files.new, &files.store).map_err(at(&files.store))?;
-            Step::Placed
+            std::fs::rename(&paths.new_store, &paths.store).map_err(file_error(&paths.store))?;
+            Step::StoreReplaced
         }
         (true, false) => {
-            identity.settle(Place { generation: order.generation, ..place })?;
-            Step::Settled
+            identity.save_enrollment(Enrollment { generation: request.generation, ..enrollment })?;
+            Step::GenerationSaved
         }
     };
-    sync(&folder)?;
+    sync_dir(&folder)?;
     Ok(Some(step))
 }
 
 fn remove(path: &Path) -> Result<(), RecoveryError> {
     match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(file_error(path)(error)),
         _ => Ok(()),
     }
 }
 
-fn sync(folder: &Path) -> Result<(), RecoveryError> {
-    std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
+fn sync_dir(folder: &Path) -> Result<(), RecoveryError> {
+    std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(file_error(folder))
 }
 
 /// Reads a whole store. Returns the state with every possibly committed entry applied, the last index and the
@@ -261,18 +275,18 @@ async fn read_all(path: &Path) -> Result<(ClusterState, u64, u64), RecoveryError
     };
     let from = last.map_or(0, |last| last + 1);
     let entries = store.try_get_log_entries(from..).await.map_err(io)?;
-    for (entry, wanted) in entries.into_iter().zip(from..) {
-        if entry.log_id.index != wanted {
-            return Err(failed(format!("entry {wanted} is missing")));
+    for (entry, expected_index) in entries.into_iter().zip(from..) {
+        if entry.log_id.index != expected_index {
+            return Err(failed(format!("entry {expected_index} is missing")));
         }
         // It is unknown whether the lost quorum had committed the last entries, so keep everything that it
         // may have acknowledged.
         if let EntryPayload::Normal(proposal) = entry.payload
-            && let Err(why) = state.apply(wanted, &proposal.0)
+            && let Err(why) = state.apply(expected_index, &proposal.0)
         {
-            tracing::debug!(index = wanted, %why, "the entry was rejected, as on every other node");
+            tracing::debug!(index = expected_index, %why, "the entry was rejected, as on every other node");
         }
-        last = Some(wanted);
+        last = Some(expected_index);
     }
     let purged = store.get_log_state().await.map_err(io)?.last_purged_log_id.map(|id| id.index);
     if purged > last {
@@ -283,20 +297,20 @@ async fn read_all(path: &Path) -> Result<(ClusterState, u64, u64), RecoveryError
 }
 
 /// Builds the new store next to the old one.
-async fn make(files: &Files, order: &Recovery) -> Result<(), RecoveryError> {
-    let (old, last, term) = read_all(&files.store).await?;
-    let failed = |why: String| RecoveryError::Store { path: files.store.clone(), why };
-    if old.uuid != order.cluster || old.generation + 1 != order.generation {
+async fn build_store(paths: &RecoveryPaths, request: &RecoveryRequest) -> Result<(), RecoveryError> {
+    let (old, last, term) = read_all(&paths.store).await?;
+    let failed = |why: String| RecoveryError::Store { path: paths.store.clone(), why };
+    if old.uuid != request.cluster || old.generation + 1 != request.generation {
         return Err(failed(format!("it belongs to generation {} of cluster {}", old.generation, old.uuid)));
     }
-    let (index, term) = (last + INDEX_JUMP, term + JUMP);
-    let audit = recovery_audit(order.at_ms, order.who.clone(), &order.what);
-    let state = old.recovered(order.node, index, &audit).map_err(RecoveryError::State)?;
-    let address = state.nodes.get(&order.node).map(|node| node.address.clone()).unwrap_or_default();
-    let vote = VoteOf::<TypeConfig>::new(term, order.node);
+    let (index, term) = (last + RECOVERY_INDEX_JUMP, term + RECOVERY_JUMP);
+    let audit = recovery_audit(request.at_ms, request.who.clone(), &request.what);
+    let state = old.recovered_with(request.node, index, &audit).map_err(RecoveryError::State)?;
+    let address = state.nodes.get(&request.node).map(|node| node.address.clone()).unwrap_or_default();
+    let vote = VoteOf::<TypeConfig>::new(term, request.node);
     let id: LogIdOf<TypeConfig> = LogId::new(vote.leader_id, index);
-    let nodes = BTreeMap::from([(order.node, BasicNode::new(address))]);
-    let membership = Membership::new(vec![BTreeSet::from([order.node])], nodes);
+    let nodes = BTreeMap::from([(request.node, BasicNode::new(address))]);
+    let membership = Membership::new(vec![BTreeSet::from([request.node])], nodes);
     let membership = membership.map_err(|e| failed(e.to_string()))?;
     let meta = SnapshotMetaOf::<TypeConfig> {
         last_log_id: Some(id),
@@ -304,11 +318,12 @@ async fn make(files: &Files, order: &Recovery) -> Result<(), RecoveryError> {
     };
     let data = serde_json::to_vec(&state).map_err(|e| failed(e.to_string()))?;
     // Remove any partial store left by a crash.
-    remove(&files.new)?;
-    let mut store = LogStore::<TypeConfig>::open(&files.new).await.map_err(at(&files.new))?;
-    store.put_snapshot(&meta, data).await.map_err(at(&files.new))?;
-    store.save_vote(&vote).await.map_err(at(&files.new))?;
-    store.purge(id).await.map_err(at(&files.new))
+    remove(&paths.new_store)?;
+    let mut store =
+        LogStore::<TypeConfig>::open(&paths.new_store).await.map_err(file_error(&paths.new_store))?;
+    store.put_snapshot(&meta, data).await.map_err(file_error(&paths.new_store))?;
+    store.save_vote(&vote).await.map_err(file_error(&paths.new_store))?;
+    store.purge(id).await.map_err(file_error(&paths.new_store))
 }
 
 #[cfg(test)]

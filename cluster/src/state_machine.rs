@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Maximum size of a snapshot, received or built, in bytes. It bounds what a peer can make a node allocate.
-pub const SNAPSHOT_MAX: usize = 16 * 1024 * 1024;
+pub const MAX_SNAPSHOT_BYTES: usize = 16 * 1024 * 1024;
 
 /// The Raft state machine.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl<C: Config> StateMachine<C> {
     /// # Errors
     /// If the snapshot cannot be read.
     pub async fn open(store: LogStore<C>) -> io::Result<(Self, watch::Receiver<Arc<ClusterState>>)> {
-        let (published, watching) = watch::channel(Arc::new(ClusterState::default()));
+        let (published, state_rx) = watch::channel(Arc::new(ClusterState::default()));
         let mut machine = StateMachine {
             store: store.clone(),
             state: Arc::default(),
@@ -43,7 +43,7 @@ impl<C: Config> StateMachine<C> {
         if let Some((meta, data)) = store.get_snapshot().await? {
             machine.load(&meta, &data)?;
         }
-        Ok((machine, watching))
+        Ok((machine, state_rx))
     }
 
     fn load(&mut self, meta: &SnapshotMetaOf<C>, data: &[u8]) -> io::Result<()> {
@@ -73,7 +73,7 @@ impl<C: Config> RaftStateMachine<C> for StateMachine<C> {
     {
         // Responses are deferred until the batch is published, so that subscribers see the new state before
         // the proposer gets its result.
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let id = entry.log_id;
@@ -89,11 +89,11 @@ impl<C: Config> RaftStateMachine<C> for StateMachine<C> {
             };
             self.applied = Some(id);
             if let Some(responder) = responder {
-                answers.push((responder, Outcome(outcome)));
+                responses.push((responder, Outcome(outcome)));
             }
         }
         self.publish();
-        for (responder, outcome) in answers {
+        for (responder, outcome) in responses {
             responder.send(outcome);
         }
         Ok(())
@@ -131,9 +131,9 @@ impl<C: Config> RaftSnapshotBuilder<C> for Builder<C> {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, Vec<u8>>, io::Error> {
         let state = Arc::clone(&self.state);
         let data = C::blocking(move || serde_json::to_vec(&*state).map_err(io::Error::other)).await?;
-        if data.len() > SNAPSHOT_MAX {
+        if data.len() > MAX_SNAPSHOT_BYTES {
             return Err(io::Error::other(format!(
-                "the cluster state is {} bytes, which exceeds the maximum of {SNAPSHOT_MAX}",
+                "the cluster state is {} bytes, which exceeds the maximum of {MAX_SNAPSHOT_BYTES}",
                 data.len()
             )));
         }

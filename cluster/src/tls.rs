@@ -6,7 +6,7 @@
 //! pinned or the peer negotiated one of the two protocols that authenticate by join code.
 
 use crate::identity::Identity;
-use elpis_tls::{Verifier, crypto};
+use elpis_tls::{Verifier, crypto_provider};
 use rustls::{ClientConfig, Error, ServerConfig};
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ pub const ALPN_JOIN: &[u8] = b"elpis-join/1";
 /// ALPN protocol of a member that invites a waiting machine.
 pub const ALPN_ACCEPT: &[u8] = b"elpis-accept/1";
 
-fn pin(wanted: Option<&str>) -> Arc<Verifier> {
-    let wanted = wanted.map(str::to_owned);
-    Verifier::by_key(move |pin| match &wanted {
-        Some(wanted) if wanted != pin => Err(Error::General(format!(
-            "the peer's key has pin {pin}, but {wanted} was expected: this address now belongs to \
+fn pin(expected_pin: Option<&str>) -> Arc<Verifier> {
+    let expected_pin = expected_pin.map(str::to_owned);
+    Verifier::by_pin(move |pin| match &expected_pin {
+        Some(expected_pin) if expected_pin != pin => Err(Error::General(format!(
+            "the peer's key has pin {pin}, but {expected_pin} was expected: this address now belongs to \
              another machine"
         ))),
         _ => Ok(()),
@@ -33,11 +33,15 @@ fn pin(wanted: Option<&str>) -> Arc<Verifier> {
 ///
 /// # Errors
 /// If rustls rejects the key.
-pub fn client(identity: &Identity, wanted: Option<&str>, alpn: &[u8]) -> Result<Arc<ClientConfig>, Error> {
-    let mut config = ClientConfig::builder_with_provider(crypto())
+pub fn client_config(
+    identity: &Identity,
+    expected_pin: Option<&str>,
+    alpn: &[u8],
+) -> Result<Arc<ClientConfig>, Error> {
+    let mut config = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(pin(wanted))
+        .with_custom_certificate_verifier(pin(expected_pin))
         .with_client_auth_cert(vec![identity.certificate.clone()], identity.key.clone_key())?;
     config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = rustls::client::Resumption::disabled();
@@ -48,8 +52,8 @@ pub fn client(identity: &Identity, wanted: Option<&str>, alpn: &[u8]) -> Result<
 ///
 /// # Errors
 /// If rustls rejects the key.
-pub fn server(identity: &Identity) -> Result<Arc<ServerConfig>, Error> {
-    let mut config = ServerConfig::builder_with_provider(crypto())
+pub fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Error> {
+    let mut config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(pin(None))
         .with_single_cert(vec![identity.certificate.clone()], identity.key.clone_key())?;

@@ -1,7 +1,7 @@
 //! The openraft type configuration, and clock and hex helpers used throughout the crate.
 
-use crate::state::{Applied, Command, Refused};
-pub use elpis_cluster_core::timings::Timings;
+use crate::state::{ApplyOutcome, Command, CommandError};
+pub use elpis_cluster_core::timings::RaftTimings;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,7 +21,7 @@ impl fmt::Display for Proposal {
 
 /// The result of applying an entry, or `None` for an entry without a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Outcome(pub Option<Result<Applied, Refused>>);
+pub struct Outcome(pub Option<Result<ApplyOutcome, CommandError>>);
 
 openraft::declare_raft_types!(
     /// The Raft type configuration of Elpis.
@@ -71,7 +71,7 @@ pub const FIRST_NODE: u64 = 2;
 
 /// Version of the protocol between nodes. The handshake rejects any other version with an error that names
 /// both.
-pub const PROTOCOL: u16 = 1;
+pub const PROTOCOL_VERSION: u16 = 1;
 
 /// Returns `CLOCK_BOOTTIME` in milliseconds. It keeps running during a suspend. Decisions use it instead of
 /// the wall clock.

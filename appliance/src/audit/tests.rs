@@ -1,7 +1,7 @@
 use super::*;
 
-fn good() -> Seen {
-    Seen {
+fn hardened_snapshot() -> SystemSnapshot {
+    SystemSnapshot {
             mounts: "/dev/mapper/root / squashfs ro,nodev,relatime 0 0\ntmpfs /var tmpfs rw,nosuid,nodev 0 0\n\
                      tmpfs /tmp tmpfs rw,nosuid,nodev 0 0\n/dev/vda5 /var/lib/elpis ext4 rw,nosuid,nodev,noexec 0 0\n\
                      /dev/vda6 /var/lib/elpis/database ext4 rw,nosuid,nodev,noexec 0 0\n"
@@ -11,11 +11,11 @@ fn good() -> Seen {
                   1: 3500007F:0035 00000000:0000 0A 0\n   2: 0F02000A:C001 0F02000A:01BB 01 0\n   \
                   3: 00000000000000000000000001000000:0035 00000000:0000 0A 0\n"
                 .into(),
-            filter: "    tcp dport { 443, 7946 } accept\n".into(),
-            rules: "chain input { policy drop;\n tcp dport { 443, 7946 } accept\n}\nchain forward { policy drop; }".into(),
+            firewall_config: "    tcp dport { 443, 7946 } accept\n".into(),
+            firewall_rules: "chain input { policy drop;\n tcp dport { 443, 7946 } accept\n}\nchain forward { policy drop; }".into(),
             shadow: "root:!*:20000:0\nelpis:!:20000\n_chrony:*:1\n".into(),
-            wanted: "# why\nnet.core.bpf_jit_harden = 2\nkernel.sysrq = 0\nnet.ipv4.ping_group_range = 0 2147483647\n".into(),
-            set: [("kernel.sysrq", "0\n"), ("net.ipv4.ping_group_range", "0\t2147483647\n")]
+            sysctl_config: "# why\nnet.core.bpf_jit_harden = 2\nkernel.sysrq = 0\nnet.ipv4.ping_group_range = 0 2147483647\n".into(),
+            sysctl_values: [("kernel.sysrq", "0\n"), ("net.ipv4.ping_group_range", "0\t2147483647\n")]
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into(),
             lockdown: "none [integrity] confidentiality\n".into(),
@@ -34,7 +34,7 @@ fn good() -> Seen {
             groups: "elpis:x:700:\nelpis-console:x:705:\nelpis-log-forwarder:x:707:\nelpis-db-gate:x:704:\nelpis-tentacle-server:x:701:\n\
                      elpis-node:x:710:\nelpis-servers:x:711:\nelpis-database:x:712:\n"
                 .into(),
-            owned: [
+            ownership: [
                 ("", 700, 710, 0o700),
                 ("run", 700, 711, 0o2750),
                 ("run/gate", 704, 712, 0o2750),
@@ -56,47 +56,48 @@ fn good() -> Seen {
             .map(|(path, uid, gid, mode)| (path.to_owned(), uid, gid, mode))
             .into(),
             installed: true,
-            ..Seen::default()
+            ..SystemSnapshot::default()
         }
 }
 
 #[test]
-fn a_hardened_machine_passes() {
-    let mut seen = good();
-    seen.units
-        .extend(SHELLS.map(|name| (name.to_owned(), "ExecStart=/usr/bin/elpis appliance x\n".to_owned())));
-    let lines = audit(&seen);
-    let wrong: Vec<&Line> = lines.iter().filter(|line| line.wrong.is_some()).collect();
-    assert!(wrong.is_empty(), "{wrong:?}");
+fn hardened_machine_passes() {
+    let mut snapshot = hardened_snapshot();
+    snapshot.units.extend(
+        SHELL_UNITS.map(|name| (name.to_owned(), "ExecStart=/usr/bin/elpis appliance x\n".to_owned())),
+    );
+    let lines = audit(&snapshot);
+    let failures: Vec<&CheckResult> = lines.iter().filter(|line| line.failure.is_some()).collect();
+    assert!(failures.is_empty(), "{failures:?}");
     assert_eq!(summary(&lines), "15 checks passed");
     // The audit also passes with SSH enabled.
-    seen.ssh = true;
-    seen.rules.push_str("set turned_on {\n elements = { 22 }\n}");
-    seen.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n");
-    assert_eq!(summary(&audit(&seen)), "15 checks passed");
+    snapshot.ssh_enabled = true;
+    snapshot.firewall_rules.push_str("set turned_on {\n elements = { 22 }\n}");
+    snapshot.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n");
+    assert_eq!(summary(&audit(&snapshot)), "15 checks passed");
 }
 
 #[test]
-fn says_whether_the_state_is_encrypted() {
-    let said = |change: fn(&mut Seen)| {
-        let mut seen = good();
-        change(&mut seen);
-        encryption(&seen)
+fn reports_whether_state_is_encrypted() {
+    let result_with = |change: fn(&mut SystemSnapshot)| {
+        let mut snapshot = hardened_snapshot();
+        change(&mut snapshot);
+        check_encryption(&snapshot)
     };
-    let passes = |what| Line { what, wrong: None };
-    assert_eq!(said(|_| ()), passes("the state on disk is not encrypted, as chosen at installation"));
+    let passes = |what| CheckResult { check: what, failure: None };
+    assert_eq!(result_with(|_| ()), passes("the state on disk is not encrypted, as chosen at installation"));
     assert_eq!(
-        said(|s| s.encrypted = vec!["/dev/vda5".into(), "/dev/vda6".into()]),
+        result_with(|s| s.encrypted_devices = vec!["/dev/vda5".into(), "/dev/vda6".into()]),
         passes("the state on disk is encrypted")
     );
-    assert_eq!(said(|s| s.installed = false), passes("the state is stored in memory only"));
+    assert_eq!(result_with(|s| s.installed = false), passes("the state is stored in memory only"));
 }
 
 #[test]
-fn each_weakness_is_found() {
-    type Change = fn(&mut Seen);
+fn detects_each_weakness() {
+    type Change = fn(&mut SystemSnapshot);
     let changes: [(&str, Change); 27] = [
-        ("/dev/vda6 is not encrypted", |s| s.encrypted = vec!["/dev/vda5".into()]),
+        ("/dev/vda6 is not encrypted", |s| s.encrypted_devices = vec!["/dev/vda5".into()]),
         ("found /dev/vda3", |s| s.mounts = s.mounts.replace("/dev/mapper/root", "/dev/vda3")),
         ("found /dev/mapper/root", |s| s.command_line.clear()),
         ("/tmp lacks nodev", |s| {
@@ -107,19 +108,21 @@ fn each_weakness_is_found() {
         }),
         ("the value is \"N\"", |s| s.signed_modules = "N\n".into()),
         ("the value is \"\"", |s| s.lockdown.clear()),
-        ("kernel.sysrq is \"1\"", |s| drop(s.set.insert("kernel.sysrq".into(), "1".into()))),
-        ("defines no settings", |s| s.wanted.clear()),
-        ("not loaded", |s| s.rules.clear()),
-        ("open ports are {22, 443, 7946}", |s| s.rules = s.rules.replace("{ 443", "{ 22, 443")),
+        ("kernel.sysrq is \"1\"", |s| drop(s.sysctl_values.insert("kernel.sysrq".into(), "1".into()))),
+        ("defines no settings", |s| s.sysctl_config.clear()),
+        ("not loaded", |s| s.firewall_rules.clear()),
+        ("open ports are {22, 443, 7946}", |s| {
+            s.firewall_rules = s.firewall_rules.replace("{ 443", "{ 22, 443")
+        }),
         ("also listening on {22}", |s| s.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n")),
         ("cannot read the listening sockets", |s| s.tcp.clear()),
         ("root", |s| s.shadow = "root::1\n".into()),
-        ("dropbear", |s| s.ways_in = vec!["/usr/sbin/dropbear".into()]),
-        ("port 22 is open", |s| s.rules.push_str("elements = { 22 }")),
-        ("port 22 is closed", |s| s.ssh = true),
-        ("/bin/su and 1 more", |s| s.set_id = vec!["/bin/su".into(), "/bin/mount".into()]),
-        ("/etc/x", |s| s.writable = vec!["/etc/x".into()]),
-        ("node.key", |s| s.open_secrets = vec!["node.key".into()]),
+        ("dropbear", |s| s.remote_shells = vec!["/usr/sbin/dropbear".into()]),
+        ("port 22 is open", |s| s.firewall_rules.push_str("elements = { 22 }")),
+        ("port 22 is closed", |s| s.ssh_enabled = true),
+        ("/bin/su and 1 more", |s| s.setid_files = vec!["/bin/su".into(), "/bin/mount".into()]),
+        ("/etc/x", |s| s.world_writable = vec!["/etc/x".into()]),
+        ("node.key", |s| s.exposed_secrets = vec!["node.key".into()]),
         ("both run as elpis-console", |s| {
             s.units[1].1 = s.units[1].1.replace("User=elpis-network-server", "User=elpis-console");
         }),
@@ -129,21 +132,24 @@ fn each_weakness_is_found() {
         }),
         ("port 443 runs as user 700", |s| s.tcp = s.tcp.replace(" 705\n", " 700\n")),
         ("cannot read any unit", |s| s.units.clear()),
-        ("/spool has owner 700:700 and mode 700", |s| *owned(s, "spool") = ("spool".into(), 700, 700, 0o700)),
-        ("/node.key has owner 705 and mode 600", |s| owned(s, "node.key").1 = 705),
+        ("/spool has owner 700:700 and mode 700", |s| {
+            *ownership_of(s, "spool") = ("spool".into(), 700, 700, 0o700)
+        }),
+        ("/node.key has owner 705 and mode 600", |s| ownership_of(s, "node.key").1 = 705),
     ];
-    for (says, change) in changes {
-        let mut seen = good();
-        change(&mut seen);
-        let text = summary(&audit(&seen));
-        assert!(text.starts_with("1 of 15 checks failed") && text.contains(says), "{says}: {text}");
+    for (expected, change) in changes {
+        let mut snapshot = hardened_snapshot();
+        change(&mut snapshot);
+        let text = summary(&audit(&snapshot));
+        assert!(text.starts_with("1 of 15 checks failed") && text.contains(expected), "{expected}: {text}");
     }
 }
 
 #[test]
-fn what_could_not_be_read_does_not_pass() {
-    let lines = audit(&Seen::default());
-    let passed: Vec<&str> = lines.iter().filter(|line| line.wrong.is_none()).map(|line| line.what).collect();
+fn unreadable_input_fails_its_check() {
+    let lines = audit(&SystemSnapshot::default());
+    let passed: Vec<&str> =
+        lines.iter().filter(|line| line.failure.is_none()).map(|line| line.check).collect();
     assert!(
         passed.iter().all(|what| ["no remote shell", "no file", "the root file system has no", "keys"]
             .iter()
@@ -152,6 +158,6 @@ fn what_could_not_be_read_does_not_pass() {
     );
 }
 
-fn owned<'a>(seen: &'a mut Seen, path: &str) -> &'a mut (String, u32, u32, u32) {
-    seen.owned.iter_mut().find(|(at, ..)| at == path).unwrap()
+fn ownership_of<'a>(snapshot: &'a mut SystemSnapshot, path: &str) -> &'a mut (String, u32, u32, u32) {
+    snapshot.ownership.iter_mut().find(|(at, ..)| at == path).unwrap()
 }

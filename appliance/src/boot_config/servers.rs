@@ -14,32 +14,34 @@ pub struct TimeServer {
 
 impl TimeServer {
     /// Maximum number of NTP servers.
-    pub(super) const MOST: usize = 8;
+    pub(super) const MAX_COUNT: usize = 8;
 
-    pub(super) fn list(text: &str) -> Option<Vec<TimeServer>> {
-        let one = |part: &str| {
+    pub(super) fn parse_list(text: &str) -> Option<Vec<TimeServer>> {
+        let parse_one = |part: &str| {
             let (host, nts) = part.strip_prefix("nts:").map_or((part, false), |host| (host, true));
-            let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':');
-            let usable = (1..=253).contains(&host.len()) && host.chars().all(plain) && !host.starts_with('-');
-            usable.then(|| TimeServer { host: host.to_owned(), nts })
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':');
+            let valid =
+                (1..=253).contains(&host.len()) && host.chars().all(is_allowed) && !host.starts_with('-');
+            valid.then(|| TimeServer { host: host.to_owned(), nts })
         };
-        let servers: Vec<TimeServer> = text.split(',').map(one).collect::<Option<_>>()?;
-        (servers.len() <= TimeServer::MOST).then_some(servers)
+        let servers: Vec<TimeServer> = text.split(',').map(parse_one).collect::<Option<_>>()?;
+        (servers.len() <= TimeServer::MAX_COUNT).then_some(servers)
     }
 
-    pub(super) fn option(&self) -> String {
+    pub(super) fn to_option(&self) -> String {
         format!("{}{}", if self.nts { "nts:" } else { "" }, self.host)
     }
 }
 
 /// Returns the contents of chrony's sources file.
 #[must_use]
-pub fn time_sources(servers: &[TimeServer]) -> String {
+pub fn chrony_sources(servers: &[TimeServer]) -> String {
     if servers.is_empty() {
         return "pool 2.debian.pool.ntp.org iburst\n".to_owned();
     }
-    let line =
-        |one: &TimeServer| format!("server {} iburst{}\n", one.host, if one.nts { " nts" } else { "" });
+    let line = |server: &TimeServer| {
+        format!("server {} iburst{}\n", server.host, if server.nts { " nts" } else { "" })
+    };
     servers.iter().map(line).collect()
 }
 
@@ -62,11 +64,11 @@ impl FromStr for LogServer {
             text.split_once(',').map_or((text, None), |(address, sum)| (address, Some(sum)));
         let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
         let port = port.parse().unwrap_or(0);
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-        let usable = (1..=253).contains(&host.len()) && host.chars().all(plain) && !host.starts_with('-');
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+        let valid = (1..=253).contains(&host.len()) && host.chars().all(is_allowed) && !host.starts_with('-');
         let sha256 = sha256.map(|sum| sum.trim().replace(':', "").to_ascii_lowercase());
         let sum = |sum: &String| sum.len() == 64 && sum.bytes().all(|digit| digit.is_ascii_hexdigit());
-        match usable && port > 0 && sha256.iter().all(sum) {
+        match valid && port > 0 && sha256.iter().all(sum) {
             true => Ok(LogServer { host: host.to_owned(), port, sha256 }),
             false => Err("expected HOST:PORT of a log server, followed by a comma and the SHA-256 of its \
              certificate unless a trusted CA signed it"
@@ -83,51 +85,53 @@ impl Display for LogServer {
 }
 
 /// Returns whether `text` is a valid HTTP(S) URL for downloading update images.
-pub(super) fn is_place(text: &str) -> bool {
+pub(super) fn is_update_url(text: &str) -> bool {
     let rest =
         ["https://", "http://"].iter().find_map(|scheme| text.strip_prefix(scheme)).unwrap_or_default();
     let host = rest.split('/').next().unwrap_or_default();
     // The characters that RFC 3986 allows, except quotes, because the URL is passed on the command line of a
     // systemd unit.
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/?#[]@!&()*+,;=%".contains(c);
-    text.len() <= 2048 && !host.is_empty() && !host.contains('@') && rest.chars().all(plain)
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:/?#[]@!&()*+,;=%".contains(c);
+    text.len() <= 2048 && !host.is_empty() && !host.contains('@') && rest.chars().all(is_allowed)
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::boot_config::{Answers, Said, in_file};
+    use crate::boot_config::{BootConfig, RawOption, parse_file};
 
     #[test]
-    fn a_log_server_is_named_with_or_without_its_certificate() {
+    fn parses_log_server_with_optional_fingerprint() {
         let sum =
             "63:C7:8A:81:10:D3:A5:BE:00:11:22:33:44:55:66:77:88:99:AA:BB:CC:DD:EE:FF:F3:36:AF:31:6D:F0:F4:3B";
-        let small = sum.replace(':', "").to_lowercase();
-        let (answers, wrong) =
-            Answers::read(&in_file("elpis.txt", format!("logs = 10.0.0.9:6514, {sum}").as_bytes()).unwrap());
-        assert!(wrong.is_empty(), "{wrong:?}");
-        let server = answers.logs.clone().unwrap();
-        assert_eq!(server.to_string(), format!("10.0.0.9:6514,{small}"));
-        assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
-        let known = Answers::parse("elpis.logs=log.example.org:6514").0.logs.unwrap();
-        assert_eq!((known.host.as_str(), known.port, known.sha256), ("log.example.org", 6514, None));
-        let (none, wrong) = Answers::parse(&format!("{}elpis.logs=none", answers.options()));
-        assert!(none.logs.is_none() && wrong.is_empty());
+        let normalized = sum.replace(':', "").to_lowercase();
+        let (config, errors) = BootConfig::from_options(
+            &parse_file("elpis.txt", format!("logs = 10.0.0.9:6514, {sum}").as_bytes()).unwrap(),
+        );
+        assert!(errors.is_empty(), "{errors:?}");
+        let server = config.logs.clone().unwrap();
+        assert_eq!(server.to_string(), format!("10.0.0.9:6514,{normalized}"));
+        assert_eq!(BootConfig::parse(&config.to_options()), (config.clone(), Vec::new()));
+        let unpinned = BootConfig::parse("elpis.logs=log.example.org:6514").0.logs.unwrap();
+        assert_eq!((unpinned.host.as_str(), unpinned.port, unpinned.sha256), ("log.example.org", 6514, None));
+        let (none, errors) = BootConfig::parse(&format!("{}elpis.logs=none", config.to_options()));
+        assert!(none.logs.is_none() && errors.is_empty());
         for bad in ["log", "log:0", ":6514", "-to:1", "a b:1", "log:6514,", "log:6514,ab12", "log:6514;x"] {
-            let said = [Said { place: String::new(), key: "elpis.logs".into(), value: bad.into() }];
-            let (answers, wrong) = Answers::read(&said);
-            assert!(answers.logs.is_none() && wrong.len() == 1, "{bad}: {wrong:?}");
+            let options =
+                [RawOption { location: String::new(), key: "elpis.logs".into(), value: bad.into() }];
+            let (config, errors) = BootConfig::from_options(&options);
+            assert!(config.logs.is_none() && errors.len() == 1, "{bad}: {errors:?}");
         }
     }
 
     #[test]
-    fn a_place_of_images_is_an_address_of_the_web() {
+    fn update_url_must_be_a_valid_http_url() {
         let line = "elpis.updates=https://files.example.org:8443/elpis.iso?channel=stable";
-        let (answers, wrong) = Answers::parse(line);
-        assert!(wrong.is_empty(), "{wrong:?}");
-        assert_eq!(answers.updates.as_deref(), line.split_once('=').map(|(_, place)| place));
-        assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
-        let (none, wrong) = Answers::parse(&format!("{}elpis.updates=none", answers.options()));
-        assert!(none.updates.is_none() && wrong.is_empty());
+        let (config, errors) = BootConfig::parse(line);
+        assert!(errors.is_empty(), "{errors:?}");
+        assert_eq!(config.updates.as_deref(), line.split_once('=').map(|(_, url)| url));
+        assert_eq!(BootConfig::parse(&config.to_options()), (config.clone(), Vec::new()));
+        let (none, errors) = BootConfig::parse(&format!("{}elpis.updates=none", config.to_options()));
+        assert!(none.updates.is_none() && errors.is_empty());
         for bad in [
             "",
             "https://",
@@ -137,9 +141,10 @@ mod tests {
             "https://a/'",
             "https://a/$(b)",
         ] {
-            let said = [Said { place: String::new(), key: "elpis.updates".into(), value: bad.into() }];
-            let (answers, wrong) = Answers::read(&said);
-            assert!(answers.updates.is_none() && wrong.len() == 1, "{bad}: {wrong:?}");
+            let options =
+                [RawOption { location: String::new(), key: "elpis.updates".into(), value: bad.into() }];
+            let (config, errors) = BootConfig::from_options(&options);
+            assert!(config.updates.is_none() && errors.len() == 1, "{bad}: {errors:?}");
         }
     }
 }

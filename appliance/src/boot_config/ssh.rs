@@ -9,7 +9,7 @@ use std::fmt::{self, Display, Formatter};
 pub struct SshKey(String);
 
 /// Key types that the SSH server accepts.
-const KINDS: [&str; 7] = [
+const KEY_TYPES: [&str; 7] = [
     "ssh-ed25519",
     "ssh-rsa",
     "ecdsa-sha2-nistp256",
@@ -19,9 +19,9 @@ const KINDS: [&str; 7] = [
     "sk-ecdsa-sha2-nistp256@openssh.com",
 ];
 /// Maximum key length, in characters. An 8,192-bit RSA key has 1,400.
-const LONGEST: usize = 2_000;
+const MAX_KEY_LEN: usize = 2_000;
 /// Maximum number of keys.
-const MOST: usize = 8;
+const MAX_KEYS: usize = 8;
 
 impl SshKey {
     /// Parses a comma-separated list of keys. Each key is either a line from a `.pub` file or only its base64
@@ -30,31 +30,31 @@ impl SshKey {
     /// # Errors
     /// If a key is invalid or there are too many. The message does not echo the input, which could be a
     /// private key entered by mistake.
-    pub fn list(text: &str) -> Result<Vec<SshKey>, String> {
+    pub fn parse_list(text: &str) -> Result<Vec<SshKey>, String> {
         if text.trim() == "none" {
             return Ok(Vec::new());
         }
-        let keys: Option<Vec<SshKey>> = text.split(',').map(SshKey::of).collect();
-        keys.filter(|keys| keys.len() <= MOST).ok_or_else(|| {
+        let keys: Option<Vec<SshKey>> = text.split(',').map(SshKey::parse).collect();
+        keys.filter(|keys| keys.len() <= MAX_KEYS).ok_or_else(|| {
             format!(
-                "expected up to {MOST} comma-separated public keys in .pub file format (ssh-ed25519 \
+                "expected up to {MAX_KEYS} comma-separated public keys in .pub file format (ssh-ed25519 \
                  AAAA…), or none"
             )
         })
     }
 
-    fn of(text: &str) -> Option<SshKey> {
+    fn parse(text: &str) -> Option<SshKey> {
         let mut words = text.split_whitespace();
         let first = words.next()?;
         // Any text after the key is a comment.
-        let key = if KINDS.contains(&first) { words.next()? } else { first };
-        (key.len() <= LONGEST && kind(key).is_some()).then(|| SshKey(key.to_owned()))
+        let key = if KEY_TYPES.contains(&first) { words.next()? } else { first };
+        (key.len() <= MAX_KEY_LEN && key_type(key).is_some()).then(|| SshKey(key.to_owned()))
     }
 }
 
 /// Returns the type of a complete key. A key consists of length-prefixed fields, the first of which is the
 /// type (RFC 4253, section 6.6). A truncated key is rejected because it could never be used to log in.
-fn kind(key: &str) -> Option<&'static str> {
+fn key_type(key: &str) -> Option<&'static str> {
     let bytes = STANDARD.decode(key).ok()?;
     let mut rest = bytes.as_slice();
     let mut fields = Vec::new();
@@ -63,8 +63,8 @@ fn kind(key: &str) -> Option<&'static str> {
         fields.push(field);
         rest = more;
     }
-    let kind = KINDS.into_iter().find(|kind| fields.first() == Some(&kind.as_bytes()))?;
-    (rest.is_empty() && fields.len() > 1).then_some(kind)
+    let key_type = KEY_TYPES.into_iter().find(|key_type| fields.first() == Some(&key_type.as_bytes()))?;
+    (rest.is_empty() && fields.len() > 1).then_some(key_type)
 }
 
 impl Display for SshKey {
@@ -76,30 +76,30 @@ impl Display for SshKey {
 /// Returns the contents of the `authorized_keys` file.
 #[must_use]
 pub fn authorized_keys(keys: &[SshKey]) -> String {
-    keys.iter().map(|key| format!("{} {key}\n", kind(&key.0).unwrap_or_default())).collect()
+    keys.iter().map(|key| format!("{} {key}\n", key_type(&key.0).unwrap_or_default())).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::boot_config::{Answers, in_file};
+    use crate::boot_config::{BootConfig, parse_file};
 
     const KEY: &str = "AAAAC3NzaC1lZDI1NTE5AAAAIJ0wFUyHdTHdZNnDwo5xKBZ0uoSPBUlV4JzcTE1ij3mN";
 
     #[test]
-    fn a_key_is_taken_as_its_file_has_it() {
+    fn accepts_pub_file_format() {
         let file = format!("ssh = ssh-ed25519 {KEY} anna@desk, {KEY}\n");
-        let (answers, wrong) = Answers::read(&in_file("elpis.txt", file.as_bytes()).unwrap());
-        assert!(wrong.is_empty(), "{wrong:?}");
+        let (config, errors) = BootConfig::from_options(&parse_file("elpis.txt", file.as_bytes()).unwrap());
+        assert!(errors.is_empty(), "{errors:?}");
         let line = format!("ssh-ed25519 {KEY}\n");
-        assert_eq!(authorized_keys(&answers.ssh), line.repeat(2));
-        assert_eq!(answers.options(), "", "SSH keys are stored separately by root");
-        let (none, wrong) = Answers::parse(&format!("elpis.ssh={KEY} elpis.ssh=none"));
-        assert!(none.ssh.is_empty() && wrong.is_empty());
+        assert_eq!(authorized_keys(&config.ssh), line.repeat(2));
+        assert_eq!(config.to_options(), "", "SSH keys are stored separately by root");
+        let (none, errors) = BootConfig::parse(&format!("elpis.ssh={KEY} elpis.ssh=none"));
+        assert!(none.ssh.is_empty() && errors.is_empty());
     }
 
     #[test]
-    fn nothing_else_is() {
+    fn rejects_invalid_keys() {
         for bad in [
             "",
             "yes",
@@ -112,9 +112,9 @@ mod tests {
             &KEY[..64],
             &KEY[..20],
             &KEY.replace("lZDI", "lZDJ"),
-            &[KEY; MOST + 1].join(","),
+            &[KEY; MAX_KEYS + 1].join(","),
         ] {
-            let why = SshKey::list(bad).unwrap_err();
+            let why = SshKey::parse_list(bad).unwrap_err();
             assert!(why.contains(".pub") && !why.contains("PRIVATE"), "{bad}: {why}");
         }
     }

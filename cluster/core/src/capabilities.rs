@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 /// [`crate::state::roles`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Duties {
+pub struct Capabilities {
     /// Whether the node was started without a data server. Such a node owns shards only if no other node can.
-    pub no_judge: bool,
+    #[serde(rename = "no_judge")]
+    pub no_data_server: bool,
     /// The reason why the node cannot own shards now. Empty if it is healthy.
-    pub cannot_judge: String,
+    #[serde(rename = "cannot_judge")]
+    pub cannot_evaluate: String,
     /// The reason why the node cannot run checks now. Empty if it can.
     pub cannot_probe: String,
     /// The compatibility level of the node's version.
@@ -19,35 +21,39 @@ pub struct Duties {
 }
 
 /// The maximum length of a reason, in characters.
-const MAX_WORDS: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 
-impl Duties {
+impl Capabilities {
     /// Converts the report of a node that runs an older version. In those versions a shard's owner always ran
     /// its checks, so a single reason covered both capabilities.
     #[must_use]
-    pub fn of_older(unfit: &str) -> Duties {
-        Duties { cannot_judge: unfit.to_owned(), cannot_probe: unfit.to_owned(), ..Duties::default() }
+    pub fn from_legacy(reason: &str) -> Capabilities {
+        Capabilities {
+            cannot_evaluate: reason.to_owned(),
+            cannot_probe: reason.to_owned(),
+            ..Capabilities::default()
+        }
     }
 
     /// Returns a single reason for both capabilities, as expected by a master that runs an older version.
     #[must_use]
-    pub fn unfit(&self) -> String {
-        let reasons = [&self.cannot_judge, &self.cannot_probe];
-        match reasons.into_iter().find(|why| !why.is_empty()) {
-            Some(why) => why.clone(),
-            None if self.no_judge => "no data-server is running on this node".to_owned(),
+    pub fn legacy_reason(&self) -> String {
+        let reasons = [&self.cannot_evaluate, &self.cannot_probe];
+        match reasons.into_iter().find(|reason| !reason.is_empty()) {
+            Some(reason) => reason.clone(),
+            None if self.no_data_server => "no data-server is running on this node".to_owned(),
             None => String::new(),
         }
     }
 
     /// Returns a copy with the reasons truncated to the maximum length.
     #[must_use]
-    pub fn bounded(&self) -> Duties {
-        let short = |why: &str| why.chars().take(MAX_WORDS).collect();
-        Duties {
-            no_judge: self.no_judge,
-            cannot_judge: short(&self.cannot_judge),
-            cannot_probe: short(&self.cannot_probe),
+    pub fn truncated(&self) -> Capabilities {
+        let truncate = |reason: &str| reason.chars().take(MAX_REASON_CHARS).collect();
+        Capabilities {
+            no_data_server: self.no_data_server,
+            cannot_evaluate: truncate(&self.cannot_evaluate),
+            cannot_probe: truncate(&self.cannot_probe),
             level: self.level,
         }
     }
@@ -58,16 +64,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn older_programs_are_told_and_understood() {
-        let of = |no_judge, judge: &str, probe: &str| {
-            Duties { no_judge, cannot_judge: judge.into(), cannot_probe: probe.into(), level: 0 }.unfit()
+    fn converts_to_and_from_legacy_reason() {
+        let reason_for = |no_data_server, evaluate: &str, probe: &str| {
+            Capabilities {
+                no_data_server,
+                cannot_evaluate: evaluate.into(),
+                cannot_probe: probe.into(),
+                level: 0,
+            }
+            .legacy_reason()
         };
         assert_eq!(
-            (of(false, "", ""), of(false, "a", "b"), of(true, "", "b")),
+            (reason_for(false, "", ""), reason_for(false, "a", "b"), reason_for(true, "", "b")),
             ("".into(), "a".into(), "b".into())
         );
-        assert_eq!(of(true, "", ""), "no data-server is running on this node");
-        assert_eq!(Duties::of_older(""), Duties::default());
-        assert_eq!(Duties::of_older("disk").unfit(), "disk");
+        assert_eq!(reason_for(true, "", ""), "no data-server is running on this node");
+        assert_eq!(Capabilities::from_legacy(""), Capabilities::default());
+        assert_eq!(Capabilities::from_legacy("disk").legacy_reason(), "disk");
     }
 }

@@ -15,9 +15,11 @@ mod plan;
 mod supervise;
 mod throttle;
 
-pub use binlog_purge::{Applied, BinaryLog, Note, Notes, Patience, applied};
-pub use disk_space::{Disk, Disks, Logs, Reserve, Room, reserve, reserve_bytes};
-pub use group::{Entry, Group, Member, Mode, Moved, Refused};
-pub use lost_primary::{Seen, Unfit, Wait, may_adopt, waits};
-pub use plan::{Order, Plan, Planner, Reach, Report};
-pub use supervise::{Action, Local, Memory, supervise};
+pub use binlog_purge::{
+    AppliedPositions, BinaryLog, MemberPosition, MemberPositions, PurgeLimits, applied_positions,
+};
+pub use disk_space::{BinlogUsage, Disk, DiskLevel, Disks, ReserveAction, reserve_action, reserve_bytes};
+pub use group::{Entry, Group, GroupError, Member, PrimaryChange, ReplicationMode};
+pub use lost_primary::{AdoptError, BlockedFailover, LastPosition, blocked_failover, check_adoption};
+pub use plan::{CatchUpTarget, MemberReport, Plan, Planner, SupervisorCommand};
+pub use supervise::{Action, ServerStatus, SupervisorState, supervise};

@@ -9,27 +9,27 @@ mod profile_change;
 mod roles;
 mod time;
 
-use crate::capabilities::Duties;
-use crate::lease::{Grant, Granter, LeaseTimings, Renewal, Standing, VERSION};
-use crate::plan::Knowledge;
-use crate::profile::{Profile, Shown};
+use crate::capabilities::Capabilities;
+use crate::lease::{Grant, LeaseGranter, LeaseTimings, Renewal, SessionState, VERSION};
+use crate::plan::PlacementInput;
+use crate::profile::{Profile, ReportedProfile};
 use crate::raft_view::RaftView;
 use crate::state::{ClusterState, Command, Failover, NodeState};
 use elpis_node_api::NodeId;
-use moves::BALANCE_PER_S;
+use moves::REBALANCE_MOVES_PER_S;
 use std::collections::{BTreeMap, BTreeSet};
 use time::ClusterTime;
 
 /// The singleton jobs, which `elpis worker` runs on one node of the cluster.
 pub const JOBS: &[&str] = &["alerts", "backup", "compaction", "events", "heartbeat", "history", "purge"];
 /// How long a node must be unhealthy before its shards move.
-const UNFIT_MS: i64 = 3_000;
+const UNHEALTHY_DELAY_MS: i64 = 3_000;
 /// The interval at which the leader replans even if nothing has changed, because timeouts can expire too.
-const CALM_MS: i64 = 400;
+const REPLAN_INTERVAL_MS: i64 = 400;
 
 /// A node's view of the clocks, Raft and the replicated state at one moment.
 #[derive(Clone, Copy, Debug)]
-pub struct Now<'a> {
+pub struct LeaderContext<'a> {
     pub boot_ms: i64,
     /// This machine's wall clock, in Unix milliseconds.
     pub unix_ms: i64,
@@ -39,23 +39,23 @@ pub struct Now<'a> {
 
 /// What the leader has learned about a node during the current term.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct NodeRecord {
     /// The node's wall clock minus the leader's boot clock.
     offset_ms: Option<i64>,
     /// The capabilities from the node's latest renewal, and since when it has been unable to own shards or to
     /// run checks.
-    duties: Duties,
-    unfit_since: Option<i64>,
-    no_probe_since: Option<i64>,
+    capabilities: Capabilities,
+    unhealthy_since: Option<i64>,
+    cannot_probe_since: Option<i64>,
     /// Whether the node's version supports [`Command::Roles`].
-    knows_roles: bool,
+    supports_roles: bool,
     /// When the node last reported that it can hold virtual IPs.
-    kept_addresses: Option<i64>,
+    last_vip_capable: Option<i64>,
     /// Since when the node has had no worker.
-    idle_since: Option<i64>,
-    stored: (i64, u64),
+    no_worker_since: Option<i64>,
+    last_stored: (i64, u64),
     /// The timing profile that the node reports.
-    shown: Option<Shown>,
+    reported_profile: Option<ReportedProfile>,
 }
 
 /// The leader's in-memory state, which is reset in every new term.
@@ -63,14 +63,14 @@ struct Known {
 pub struct Leader {
     me: NodeId,
     /// The profile that this node's Raft instance runs with.
-    patience: Profile,
+    election_delay: Profile,
     timings: LeaseTimings,
-    granter: Granter,
+    granter: LeaseGranter,
     term: u64,
-    nodes: BTreeMap<NodeId, Known>,
+    nodes: BTreeMap<NodeId, NodeRecord>,
     loads: BTreeMap<u16, f32>,
     /// Acknowledged releases: the epoch of the move, by shard.
-    acks: BTreeMap<u16, u64>,
+    acked_releases: BTreeMap<u16, u64>,
     /// The epoch of each move in progress and the time it was first seen, by shard.
     moves: BTreeMap<u16, (u64, i64)>,
     /// Whether this node is unhealthy and fails to release its shards. Another node must then become the
@@ -79,85 +79,85 @@ pub struct Leader {
     skew_since: Option<i64>,
     balancing: bool,
     /// The number of rebalancing moves that may start, in thousandths of a move.
-    budget: i64,
-    ticked: Option<i64>,
+    move_budget: i64,
+    last_tick_ms: Option<i64>,
     /// The applied index and time of the last plan that produced no commands, or `None` if new input has
     /// arrived since.
-    calm: Option<(u64, i64)>,
+    last_idle_plan: Option<(u64, i64)>,
     /// Cluster time. Kept across terms.
     time: ClusterTime,
     /// When this node requested the last grant that it accepted. Kept across terms.
-    heard_boot_ms: Option<i64>,
+    last_contact_boot_ms: Option<i64>,
     /// The current step of the timing profile, and when this leader first saw it.
-    step: Option<(u64, i64)>,
+    profile_step: Option<(u64, i64)>,
     /// The node that was last instructed to restart, and when.
-    turn: Option<(NodeId, i64)>,
+    last_restart: Option<(NodeId, i64)>,
 }
 
 impl Leader {
     /// Creates the leader state for node `me`.
     #[must_use]
-    pub fn new(me: NodeId, patience: Profile) -> Leader {
-        let timings = LeaseTimings::of(patience);
+    pub fn new(me: NodeId, election_delay: Profile) -> Leader {
+        let timings = LeaseTimings::for_profile(election_delay);
         Leader {
             me,
-            patience,
+            election_delay,
             timings,
-            granter: Granter::new(timings),
+            granter: LeaseGranter::new(timings),
             term: 0,
             nodes: BTreeMap::new(),
             loads: BTreeMap::new(),
-            acks: BTreeMap::new(),
+            acked_releases: BTreeMap::new(),
             moves: BTreeMap::new(),
             must_yield: false,
             skew_since: None,
             balancing: false,
-            budget: 0,
-            ticked: None,
-            calm: None,
+            move_budget: 0,
+            last_tick_ms: None,
+            last_idle_plan: None,
             time: ClusterTime::default(),
-            heard_boot_ms: None,
-            step: None,
-            turn: None,
+            last_contact_boot_ms: None,
+            profile_step: None,
+            last_restart: None,
         }
     }
 
     /// Records what this node learns from grants while it is a follower: the cluster time offset, from which
     /// it continues if it becomes the leader, and when it requested the latest grant.
-    pub fn follow(&mut self, offset_ms: i64, heard_boot_ms: Option<i64>) {
-        self.time.follow(offset_ms);
-        self.heard_boot_ms = heard_boot_ms;
+    pub fn sync_from_leader(&mut self, offset_ms: i64, last_contact_boot_ms: Option<i64>) {
+        self.time.set_offset(offset_ms);
+        self.last_contact_boot_ms = last_contact_boot_ms;
     }
 
     /// Returns cluster time in Unix milliseconds, or this node's wall clock while cluster time is unknown.
     #[must_use]
-    pub fn cluster_now_ms(&self, now: &Now<'_>) -> i64 {
+    pub fn cluster_now_ms(&self, now: &LeaderContext<'_>) -> i64 {
         self.time.at(now.boot_ms).unwrap_or(now.unix_ms)
     }
 
     /// Returns the granter, for status reporting.
     #[must_use]
-    pub fn granter(&self) -> &Granter {
+    pub fn granter(&self) -> &LeaseGranter {
         &self.granter
     }
 
     /// Returns the reason a node gave for being unable to own shards, or an empty string if it can own them.
     #[must_use]
-    pub fn unfit(&self, node: NodeId) -> &str {
-        self.nodes.get(&node).map_or("", |known| known.duties.cannot_judge.as_str())
+    pub fn unhealthy_reason(&self, node: NodeId) -> &str {
+        self.nodes.get(&node).map_or("", |record| record.capabilities.cannot_evaluate.as_str())
     }
 
     /// Returns the capabilities that a node reported. Returns `None` if it has not reported in this term, or
     /// if its version is too old to report capabilities.
     #[must_use]
-    pub fn duties(&self, node: NodeId) -> Option<&Duties> {
-        self.nodes.get(&node).filter(|known| known.knows_roles).map(|known| &known.duties)
+    pub fn capabilities(&self, node: NodeId) -> Option<&Capabilities> {
+        self.nodes.get(&node).filter(|record| record.supports_roles).map(|record| &record.capabilities)
     }
 
     /// Returns the cluster time and map revision of the node's last stored result.
     #[must_use]
-    pub fn stored(&self, node: NodeId) -> (i64, u64) {
-        self.nodes.get(&node).map_or((0, 0), |known| known.stored)
+    pub fn last_stored(&self, node: NodeId) -> (i64, u64) {
+        self.nodes.get(&node).map_or((0, 0), |record| record.last_stored)
     }
 
     /// Returns whether this leader should transfer leadership. That is the case when its services neither
@@ -167,27 +167,30 @@ impl Leader {
         self.must_yield
     }
 
-    fn in_term(&mut self, now: &Now<'_>) {
+    fn enter_term(&mut self, now: &LeaderContext<'_>) {
         if self.term != now.view.term {
-            let (time, heard_boot_ms) = (self.time, self.heard_boot_ms);
-            let fresh = Leader::new(self.me, self.patience);
-            *self = Leader { term: now.view.term, time, heard_boot_ms, ..fresh };
-            self.granter.in_term(self.term);
+            let (time, last_contact_boot_ms) = (self.time, self.last_contact_boot_ms);
+            let fresh = Leader::new(self.me, self.election_delay);
+            *self = Leader { term: now.view.term, time, last_contact_boot_ms, ..fresh };
+            self.granter.enter_term(self.term);
         }
-        self.granter.claims(LeaseTimings::of(now.state.profile.claims(self.patience)));
+        self.granter.set_validity(LeaseTimings::for_profile(
+            now.state.profile.lease_validity_for(self.election_delay),
+        ));
     }
 
     /// Records a node's renewal and returns a grant, or a refusal with the reason. The leader's own renewals
     /// pass through here too: their contents are recorded, but the resulting lease is not used.
-    pub fn renewal(&mut self, from: NodeId, renewal: &Renewal, now: &Now<'_>) -> Grant {
-        self.in_term(now);
+    pub fn handle_renewal(&mut self, from: NodeId, renewal: &Renewal, now: &LeaderContext<'_>) -> Grant {
+        self.enter_term(now);
         let granted = match now.state.nodes.get(&from) {
             None => Err("this node is not a member"),
             Some(node) if node.state == NodeState::Removed => Err("this node was removed from the cluster"),
             Some(node) => {
-                let standing = Standing { live: node.live(), session: node.session, up_index: node.up_index };
-                self.learn(from, renewal, now);
-                let renewed = self.granter.renew(from, renewal, standing, now.view, now.boot_ms);
+                let session_state =
+                    SessionState { live: node.is_live(), session: node.session, up_index: node.up_index };
+                self.record_renewal(from, renewal, now);
+                let renewed = self.granter.renew(from, renewal, session_state, now.view, now.boot_ms);
                 match self.time.at(now.boot_ms) {
                     Some(_) => renewed,
                     None => Err("the clocks of a majority of voters are not known yet"),
@@ -195,7 +198,7 @@ impl Leader {
             }
         };
         let cluster_now_ms = self.time.at(now.boot_ms).unwrap_or(0);
-        let (term, level) = (now.view.term, self.level(now));
+        let (term, level) = (now.view.term, self.compatibility_level(now));
         match granted {
             Ok(()) => Grant {
                 version: VERSION,
@@ -207,14 +210,14 @@ impl Leader {
                 refused: String::new(),
                 level,
             },
-            Err(why) => Grant {
+            Err(reason) => Grant {
                 version: VERSION,
                 term,
                 leader: self.me,
                 session: 0,
                 lease_ms: 0,
                 cluster_now_ms,
-                refused: why.to_owned(),
+                refused: reason.to_owned(),
                 level,
             },
         }
@@ -223,35 +226,42 @@ impl Leader {
     /// Returns the compatibility level that all members support. An offline member counts with the level it
     /// last reported, because it may return with the same old version. A member that has never reported to
     /// this leader is ignored, since otherwise every failover would briefly revert to the old formats.
-    fn level(&self, now: &Now<'_>) -> u16 {
-        let heard = now.state.members().filter_map(|(id, _)| self.nodes.get(&id));
-        heard.map(|known| known.duties.level).min().unwrap_or(0)
+    fn compatibility_level(&self, now: &LeaderContext<'_>) -> u16 {
+        let reported = now.state.members().filter_map(|(id, _)| self.nodes.get(&id));
+        reported.map(|record| record.capabilities.level).min().unwrap_or(0)
     }
 
-    fn learn(&mut self, from: NodeId, renewal: &Renewal, now: &Now<'_>) {
-        let known = self.nodes.entry(from).or_default();
-        let first = known.offset_ms.is_none();
-        known.offset_ms = Some(renewal.unix_ms - now.boot_ms);
-        known.shown = renewal.shown;
-        known.stored = known.stored.max((renewal.stored_ms, renewal.stored_revision));
-        let duties = renewal.duties.as_ref().map(Duties::bounded);
-        known.knows_roles = duties.is_some();
-        let duties = duties.unwrap_or_else(|| Duties::of_older(&renewal.unfit).bounded());
+    fn record_renewal(&mut self, from: NodeId, renewal: &Renewal, now: &LeaderContext<'_>) {
+        let record = self.nodes.entry(from).or_default();
+        let first = record.offset_ms.is_none();
+        record.offset_ms = Some(renewal.unix_ms - now.boot_ms);
+        record.reported_profile = renewal.reported_profile;
+        record.last_stored = record.last_stored.max((renewal.stored_ms, renewal.stored_revision));
+        let capabilities = renewal.capabilities.as_ref().map(Capabilities::truncated);
+        record.supports_roles = capabilities.is_some();
+        let capabilities =
+            capabilities.unwrap_or_else(|| Capabilities::from_legacy(&renewal.unhealthy_reason).truncated());
         // New loads, releases or capabilities trigger a replan immediately. The periodic replan covers how
         // long a node has been unhealthy.
-        if first || !(duties == known.duties && renewal.loads.is_empty() && renewal.released.is_empty()) {
-            self.calm = None;
+        if first
+            || !(capabilities == record.capabilities
+                && renewal.loads.is_empty()
+                && renewal.released.is_empty())
+        {
+            self.last_idle_plan = None;
         }
-        let since = |why: &str, before: Option<i64>| (!why.is_empty()).then(|| before.unwrap_or(now.boot_ms));
-        known.unfit_since = since(&duties.cannot_judge, known.unfit_since);
-        known.no_probe_since = since(&duties.cannot_probe, known.no_probe_since);
-        known.idle_since = if renewal.lacks_worker { known.idle_since.or(Some(now.boot_ms)) } else { None };
-        known.duties = duties;
-        if renewal.keeps_addresses {
-            if known.kept_addresses.is_none() {
-                self.calm = None;
+        let since =
+            |reason: &str, before: Option<i64>| (!reason.is_empty()).then(|| before.unwrap_or(now.boot_ms));
+        record.unhealthy_since = since(&capabilities.cannot_evaluate, record.unhealthy_since);
+        record.cannot_probe_since = since(&capabilities.cannot_probe, record.cannot_probe_since);
+        record.no_worker_since =
+            if renewal.lacks_worker { record.no_worker_since.or(Some(now.boot_ms)) } else { None };
+        record.capabilities = capabilities;
+        if renewal.can_hold_vips {
+            if record.last_vip_capable.is_none() {
+                self.last_idle_plan = None;
             }
-            known.kept_addresses = Some(now.boot_ms);
+            record.last_vip_capable = Some(now.boot_ms);
         }
         for (shard, load) in &renewal.loads {
             // Only the node that runs a shard's checks knows its load.
@@ -260,36 +270,39 @@ impl Leader {
             }
         }
         for (shard, epoch) in &renewal.released {
-            let Some(held) = now.state.shards.get(usize::from(*shard)) else { continue };
+            let Some(current) = now.state.shards.get(usize::from(*shard)) else { continue };
             // Only the owner may acknowledge a release, and only for the move in progress.
-            if held.owner == from && held.to.is_some() && held.named == *epoch {
-                self.acks.insert(*shard, *epoch);
+            if current.owner == from && current.to.is_some() && current.max_epoch == *epoch {
+                self.acked_releases.insert(*shard, *epoch);
             }
         }
     }
 
-    fn keep_time(&mut self, now: &Now<'_>, passed_ms: i64) {
-        let mine = now.unix_ms - now.boot_ms;
-        let clock = |id: &NodeId| if *id == self.me { Some(mine) } else { self.nodes.get(id)?.offset_ms };
+    fn update_cluster_time(&mut self, now: &LeaderContext<'_>, elapsed_ms: i64) {
+        let own_offset = now.unix_ms - now.boot_ms;
+        let clock =
+            |id: &NodeId| if *id == self.me { Some(own_offset) } else { self.nodes.get(id)?.offset_ms };
         let clocks = now.view.voters.iter().filter_map(clock).collect();
-        self.time.keep(clocks, now.view.voters.len(), now.boot_ms, passed_ms);
+        self.time.update(clocks, now.view.voters.len(), now.boot_ms, elapsed_ms);
     }
 
     /// Returns the next command to propose, if any. Call this about every 50 ms, but not while the previous
     /// command is in flight.
-    pub fn tick(&mut self, now: &Now<'_>) -> Option<Command> {
-        self.in_term(now);
-        if self.granter.may_grant(now.view, now.boot_ms).is_err() {
-            (self.ticked, self.calm) = (None, None);
+    pub fn tick(&mut self, now: &LeaderContext<'_>) -> Option<Command> {
+        self.enter_term(now);
+        if self.granter.check_can_grant(now.view, now.boot_ms).is_err() {
+            (self.last_tick_ms, self.last_idle_plan) = (None, None);
             return None;
         }
-        let passed = self.ticked.replace(now.boot_ms).map_or(0, |last| (now.boot_ms - last).clamp(0, 1000));
-        self.keep_time(now, passed);
-        self.budget = (self.budget + passed * BALANCE_PER_S).min(BALANCE_PER_S * 1000);
+        let elapsed_ms =
+            self.last_tick_ms.replace(now.boot_ms).map_or(0, |last| (now.boot_ms - last).clamp(0, 1000));
+        self.update_cluster_time(now, elapsed_ms);
+        self.move_budget =
+            (self.move_budget + elapsed_ms * REBALANCE_MOVES_PER_S).min(REBALANCE_MOVES_PER_S * 1000);
         let now_ms = self.time.at(now.boot_ms)?;
-        let mut commands = self.ups(now);
-        commands.extend(self.deaths(now, now_ms));
-        commands.extend(self.profile(now));
+        let mut commands = self.node_up_commands(now);
+        commands.extend(self.expire_leases(now, now_ms));
+        commands.extend(self.next_profile_command(now));
         // Plan against the state that results from these commands.
         let mut next = None;
         if !commands.is_empty() {
@@ -298,108 +311,111 @@ impl Leader {
             commands.retain(|command| state.apply(index, command).is_ok());
             next = Some(state);
         }
-        let recent = self
-            .calm
-            .is_some_and(|(index, at)| index == now.view.applied_index && now.boot_ms - at < CALM_MS);
+        let recent = self.last_idle_plan.is_some_and(|(index, at)| {
+            index == now.view.applied_index && now.boot_ms - at < REPLAN_INTERVAL_MS
+        });
         if commands.is_empty() && recent {
             return None;
         }
         let state = next.as_ref().unwrap_or(now.state);
         let loads = std::mem::take(&mut self.loads);
-        let know = Knowledge { now_ms, loads, ..self.knowledge(now) };
-        let orphans = know.orphans(state);
+        let input = PlacementInput { now_ms, loads, ..self.placement_input(now) };
+        let orphans = input.assign_orphans(state);
         let moved = orphans.len();
         if !orphans.is_empty() {
             commands.push(Command::Assign { shards: orphans });
         }
-        self.timeline(&mut commands, now);
-        commands.extend(self.end_moves(now));
-        commands.extend(know.jobs(state, &state.job_names(JOBS)));
+        self.record_failovers(&mut commands, now);
+        commands.extend(self.finish_moves(now));
+        commands.extend(input.assign_jobs(state, &state.job_names(JOBS)));
         if moved == 0 {
-            commands.extend(self.begin_moves(&know, now));
+            commands.extend(self.start_moves(&input, now));
         }
-        commands.extend(roles::probers(&know, &commands, now));
-        self.loads = know.loads;
-        let calm = commands.is_empty() && self.moves.is_empty() && !self.balancing;
-        self.calm = calm.then_some((now.view.applied_index, now.boot_ms));
+        commands.extend(roles::prober_command(&input, &commands, now));
+        self.loads = input.loads;
+        let is_idle = commands.is_empty() && self.moves.is_empty() && !self.balancing;
+        self.last_idle_plan = is_idle.then_some((now.view.applied_index, now.boot_ms));
         match commands.len() {
             0 | 1 => commands.pop(),
             _ => Some(Command::Batch(commands)),
         }
     }
 
-    fn ups(&self, now: &Now<'_>) -> Vec<Command> {
-        let asks = |id: NodeId| {
+    fn node_up_commands(&self, now: &LeaderContext<'_>) -> Vec<Command> {
+        let is_renewing = |id: NodeId| {
             id == self.me
-                || self.granter.silent_ms(id, now.boot_ms).is_some_and(|ms| ms <= 2 * self.timings.renew_ms)
+                || self
+                    .granter
+                    .since_renewal_ms(id, now.boot_ms)
+                    .is_some_and(|ms| ms <= 2 * self.timings.renew_ms)
         };
         now.state
             .members()
-            .filter(|(id, node)| !node.live() && asks(*id))
+            .filter(|(id, node)| !node.is_live() && is_renewing(*id))
             .map(|(id, node)| Command::NodeUp { node: id, session: node.session })
             .collect()
     }
 
-    fn deaths(&mut self, now: &Now<'_>, now_ms: i64) -> Vec<Command> {
-        let mut over = Vec::new();
+    fn expire_leases(&mut self, now: &LeaderContext<'_>, now_ms: i64) -> Vec<Command> {
+        let mut expired = Vec::new();
         for (id, node) in now.state.members() {
-            if id == self.me || !node.live() {
+            if id == self.me || !node.is_live() {
                 continue;
             }
-            self.granter.live(id, node.session, now.boot_ms);
-            if !self.granter.over(id, now.view, now.boot_ms) {
+            self.granter.mark_live(id, node.session, now.boot_ms);
+            if !self.granter.is_expired(id, now.view, now.boot_ms) {
                 continue;
             }
-            let unfit = self.unfit(id);
-            let reason = match self.granter.silent_ms(id, now.boot_ms) {
+            let unhealthy_reason = self.unhealthy_reason(id);
+            let reason = match self.granter.since_renewal_ms(id, now.boot_ms) {
                 // The node still sends renewals, but no longer receives grants.
                 Some(ms) if ms < self.timings.lease_ms && self.granter.is_ending(id, node.session) => {
-                    format!("it did not release its shards: {unfit}")
+                    format!("it did not release its shards: {unhealthy_reason}")
                 }
                 Some(ms) => format!("no renewal for {ms} ms"),
                 None => "no renewal since this leader was elected".to_owned(),
             };
-            self.granter.ending(id, node.session);
-            over.push(Command::LeaseOver { node: id, session: node.session, at_ms: now_ms, reason });
+            self.granter.mark_ending(id, node.session);
+            expired.push(Command::LeaseOver { node: id, session: node.session, at_ms: now_ms, reason });
         }
-        self.granter.looked();
-        over
+        self.granter.finish_initial_scan();
+        expired
     }
 
     /// Adds a failover timeline entry for each lease expiry in `commands`.
-    fn timeline(&self, commands: &mut Vec<Command>, now: &Now<'_>) {
-        let lines: Vec<Command> = commands
+    fn record_failovers(&self, commands: &mut Vec<Command>, now: &LeaderContext<'_>) {
+        let entries: Vec<Command> = commands
             .iter()
             .filter_map(|command| {
                 let Command::LeaseOver { node, at_ms, reason, .. } = command else { return None };
-                let since = self.granter.silent_ms(*node, now.boot_ms);
+                let since = self.granter.since_renewal_ms(*node, now.boot_ms);
                 // The last contact with the previous leader was the last grant it issued to this node.
-                let heard = self.heard_boot_ms.filter(|_| now.view.predecessor == Some(*node));
-                let begin = heard.or(now.view.elected_at_boot_ms).unwrap_or(now.boot_ms);
+                let last_contact = self.last_contact_boot_ms.filter(|_| now.view.predecessor == Some(*node));
+                let begin = last_contact.or(now.view.elected_at_boot_ms).unwrap_or(now.boot_ms);
                 Some(Command::FailoverSeen(Failover {
                     node: *node,
                     name: now.state.nodes.get(node).map(|node| node.name.clone()).unwrap_or_default(),
                     at_ms: *at_ms,
                     detected_ms: since.unwrap_or(now.boot_ms - begin),
-                    moved: u32::try_from(now.state.owned(*node)).unwrap_or(u32::MAX),
+                    moved: u32::try_from(now.state.owned_count(*node)).unwrap_or(u32::MAX),
                     reason: reason.clone(),
                     ..Failover::default()
                 }))
             })
             .collect();
-        commands.extend(lines);
+        commands.extend(entries);
     }
 
     /// Returns the nodes whose lease is still valid according to this leader's grants.
     #[must_use]
-    pub fn holders(&self, now: &Now<'_>) -> BTreeSet<NodeId> {
+    pub fn lease_holders(&self, now: &LeaderContext<'_>) -> BTreeSet<NodeId> {
         let mut holders: BTreeSet<NodeId> = now
             .state
             .members()
-            .filter(|(id, _)| self.granter.left_ms(*id, now.boot_ms).is_some_and(|left| left > 0))
+            .filter(|(id, _)| self.granter.remaining_ms(*id, now.boot_ms).is_some_and(|left| left > 0))
             .map(|(id, _)| id)
             .collect();
-        if self.granter.may_grant(now.view, now.boot_ms).is_ok() {
+        if self.granter.check_can_grant(now.view, now.boot_ms).is_ok() {
             holders.insert(self.me);
         }
         holders

@@ -7,9 +7,9 @@
 //! *lease validity*, and the time that others wait for it to end is the *election delay*. Each is given by a
 //! profile; see [`crate::profile`].
 
-use crate::capabilities::Duties;
+use crate::capabilities::Capabilities;
 use crate::mutants;
-use crate::profile::{Profile, Shown};
+use crate::profile::{Profile, ReportedProfile};
 use crate::raft_view::RaftView;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ pub struct LeaseTimings {
 impl LeaseTimings {
     /// Returns the timings of a profile.
     #[must_use]
-    pub fn of(profile: Profile) -> LeaseTimings {
+    pub fn for_profile(profile: Profile) -> LeaseTimings {
         let lease_ms = match profile {
             Profile::Lan => 1500,
             Profile::Safe => 2500,
@@ -80,7 +80,8 @@ pub struct Renewal {
     pub unix_ms: i64,
     /// The reason why the node should own no shards, for a master that runs an older version. Empty if the
     /// node is healthy.
-    pub unfit: String,
+    #[serde(rename = "unfit")]
+    pub unhealthy_reason: String,
     /// The moves that all of the node's services have acknowledged, as (shard, epoch of the move).
     pub released: Vec<(u16, u64)>,
     /// Checks per second by shard, for the shards whose load the services have newly reported.
@@ -90,17 +91,20 @@ pub struct Renewal {
     pub stored_revision: u64,
     /// Whether the node can hold virtual IPs.
     #[serde(default)]
-    pub keeps_addresses: bool,
+    #[serde(rename = "keeps_addresses")]
+    pub can_hold_vips: bool,
     /// Whether the node has no running worker. Versions that predate workers omit this field, because their
     /// data server runs the jobs.
     #[serde(default)]
     pub lacks_worker: bool,
     /// The profile that the node runs with, or `None` if its version predates profiles.
     #[serde(default)]
-    pub shown: Option<Shown>,
+    #[serde(rename = "shown")]
+    pub reported_profile: Option<ReportedProfile>,
     /// The node's capabilities, or `None` if its version only reports `unhealthy_reason`.
     #[serde(default)]
-    pub duties: Option<Duties>,
+    #[serde(rename = "duties")]
+    pub capabilities: Option<Capabilities>,
 }
 
 /// The leader's response to a renewal. The node may act until `lease_ms` after it sent the renewal.
@@ -126,7 +130,7 @@ pub struct Grant {
 
 /// A node's own lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Held {
+pub struct HeldLease {
     pub session: u64,
     /// The deadline of the lease, or 0 if there is no lease.
     pub until_boot_ms: i64,
@@ -134,50 +138,50 @@ pub struct Held {
 
 /// The holder's side of the lease protocol.
 #[derive(Clone, Debug)]
-pub struct Holder {
-    claim: LeaseTimings,
+pub struct LeaseHolder {
+    validity: LeaseTimings,
     /// The newest known leader, as (term, node).
     leader: (u64, NodeId),
-    held: Held,
-    heard_boot_ms: Option<i64>,
+    held: HeldLease,
+    last_contact_boot_ms: Option<i64>,
 }
 
-impl Holder {
+impl LeaseHolder {
     /// Creates a holder without a lease.
     #[must_use]
-    pub fn new(claim: LeaseTimings) -> Holder {
-        Holder { claim, leader: (0, 0), held: Held::default(), heard_boot_ms: None }
+    pub fn new(validity: LeaseTimings) -> LeaseHolder {
+        LeaseHolder { validity, leader: (0, 0), held: HeldLease::default(), last_contact_boot_ms: None }
     }
 
     /// Sets the lease validity that applies from now on to this node's own lease while it is the leader.
-    pub fn claims(&mut self, claim: LeaseTimings) {
-        self.claim = claim;
+    pub fn set_validity(&mut self, validity: LeaseTimings) {
+        self.validity = validity;
     }
 
     /// Accepts the grant for a renewal sent at `sent_boot_ms`. Returns `false` if the grant is ignored
     /// because it carries no lease, comes from an older leader, or this node is the leader (in which case
     /// only its quorum counts).
-    pub fn granted(&mut self, sent_boot_ms: i64, grant: &Grant, view: &RaftView) -> bool {
+    pub fn accept_grant(&mut self, sent_boot_ms: i64, grant: &Grant, view: &RaftView) -> bool {
         let leader = (grant.term, grant.leader);
         let newest = self.leader.max((view.term, view.leader.unwrap_or(0)));
         if grant.lease_ms <= 0 || leader < newest || view.is_leader {
             return false;
         }
-        self.heard_boot_ms = self.heard_boot_ms.max(Some(sent_boot_ms));
+        self.last_contact_boot_ms = self.last_contact_boot_ms.max(Some(sent_boot_ms));
         let until = sent_boot_ms.saturating_add(grant.lease_ms - drift_ms(grant.lease_ms));
         // Responses may arrive out of order. Within one term and session, the later deadline wins.
         if leader == self.leader && grant.session == self.held.session && until < self.held.until_boot_ms {
             return true;
         }
         self.leader = leader;
-        self.held = Held { session: grant.session, until_boot_ms: until };
+        self.held = HeldLease { session: grant.session, until_boot_ms: until };
         true
     }
 
     /// Returns when the newest accepted grant was requested, which is the last contact with the leader.
     #[must_use]
-    pub fn heard_boot_ms(&self) -> Option<i64> {
-        self.heard_boot_ms
+    pub fn last_contact_boot_ms(&self) -> Option<i64> {
+        self.last_contact_boot_ms
     }
 
     /// Returns the current lease. `session` is the node's session according to its own applied state, or
@@ -185,19 +189,21 @@ impl Holder {
     ///
     /// While this node is the leader, its lease is based on its quorum's acknowledgement *instead of* an
     /// earlier leader's grant, because a successor waits only for the former to expire.
-    pub fn lease(&mut self, view: &RaftView, session: Option<u64>) -> Held {
+    pub fn lease(&mut self, view: &RaftView, session: Option<u64>) -> HeldLease {
         if view.failed.is_some() {
-            self.held = Held::default();
+            self.held = HeldLease::default();
         } else if view.is_leader {
             let acked = view.last_quorum_acked_boot_ms.filter(|_| view.first_entry_applied);
-            let until = acked.map_or(0, |at| at + self.claim.quorum_ms());
-            let kept = if mutants::on("earlier-grant-kept") { self.held.until_boot_ms } else { 0 };
+            let until = acked.map_or(0, |at| at + self.validity.quorum_ms());
+            let earlier_deadline =
+                if mutants::on("earlier-grant-kept") { self.held.until_boot_ms } else { 0 };
             self.leader = self.leader.max((view.term, view.leader.unwrap_or(0)));
-            self.held = Held { session: session.unwrap_or(0), until_boot_ms: until.max(kept) };
+            self.held =
+                HeldLease { session: session.unwrap_or(0), until_boot_ms: until.max(earlier_deadline) };
         }
         match session {
             Some(session) if session == self.held.session => self.held,
-            _ => Held::default(),
+            _ => HeldLease::default(),
         }
     }
 }
@@ -206,70 +212,70 @@ impl Holder {
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     /// When the node's last renewal in this term arrived, whether or not it was granted.
-    seen: Option<i64>,
+    last_renewal_ms: Option<i64>,
     /// When the last grant in this term was issued.
-    granted: Option<i64>,
+    last_grant_ms: Option<i64>,
     /// The session in which the node is live, and when this leader first saw that.
     up: Option<(u64, i64)>,
     /// Whether the node came up under this leader.
-    new: bool,
+    came_up_this_term: bool,
 }
 
 /// The granting side of the lease protocol, for one term of one leader.
 #[derive(Clone, Debug)]
-pub struct Granter {
+pub struct LeaseGranter {
     /// The timings of the leases that this leader grants.
-    claim: LeaseTimings,
+    validity: LeaseTimings,
     /// The timings that determine how long this leader waits for a lease to expire, whichever leader granted
     /// it.
-    patience: LeaseTimings,
+    election_delay: LeaseTimings,
     term: u64,
     peers: BTreeMap<NodeId, Peer>,
     /// The sessions that this leader has proposed to end. They get no further grants, whether or not the
     /// entry has been applied.
     ending: BTreeSet<(NodeId, u64)>,
     /// Whether all nodes that were live when this leader was elected have been registered.
-    looked: bool,
+    initial_scan_done: bool,
 }
 
 /// The part of a node's replicated state that [`LeaseGranter`] needs.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct SessionState {
     pub live: bool,
     pub session: u64,
     pub up_index: u64,
 }
 
-impl Granter {
+impl LeaseGranter {
     /// Creates a granter that knows no nodes yet.
     #[must_use]
-    pub fn new(patience: LeaseTimings) -> Granter {
-        Granter {
-            claim: patience,
-            patience,
+    pub fn new(election_delay: LeaseTimings) -> LeaseGranter {
+        LeaseGranter {
+            validity: election_delay,
+            election_delay,
             term: 0,
             peers: BTreeMap::new(),
             ending: BTreeSet::new(),
-            looked: false,
+            initial_scan_done: false,
         }
     }
 
     /// Sets the validity of future grants. It must never exceed the time that this granter waits for a lease
     /// to expire.
-    pub fn claims(&mut self, claim: LeaseTimings) {
-        self.claim = claim;
+    pub fn set_validity(&mut self, validity: LeaseTimings) {
+        self.validity = validity;
     }
 
     /// Returns how long a grant is valid.
     #[must_use]
     pub fn lease_ms(&self) -> i64 {
-        self.claim.lease_ms
+        self.validity.lease_ms
     }
 
     /// Discards all records if `term` differs from the current term.
-    pub fn in_term(&mut self, term: u64) {
+    pub fn enter_term(&mut self, term: u64) {
         if self.term != term {
-            *self = Granter { term, claim: self.claim, ..Granter::new(self.patience) };
+            *self = LeaseGranter { term, validity: self.validity, ..LeaseGranter::new(self.election_delay) };
         }
     }
 
@@ -278,7 +284,7 @@ impl Granter {
     /// # Errors
     /// If this node is not the leader, has not applied the first entry of its term, is transferring
     /// leadership, or has had no acknowledgement from a quorum for too long.
-    pub fn may_grant(&self, view: &RaftView, now: i64) -> Result<(), &'static str> {
+    pub fn check_can_grant(&self, view: &RaftView, now: i64) -> Result<(), &'static str> {
         if !view.is_leader {
             return Err("this node is not the leader");
         }
@@ -289,7 +295,7 @@ impl Granter {
             return Err("the leader is transferring leadership");
         }
         match view.last_quorum_acked_boot_ms {
-            Some(acked) if now < acked + self.claim.quorum_ms() => Ok(()),
+            Some(acked) if now < acked + self.validity.quorum_ms() => Ok(()),
             _ => Err("the leader has no recent acknowledgement from a quorum"),
         }
     }
@@ -303,99 +309,100 @@ impl Granter {
         &mut self,
         node: NodeId,
         renewal: &Renewal,
-        standing: Standing,
+        session_state: SessionState,
         view: &RaftView,
         now: i64,
     ) -> Result<(), &'static str> {
-        self.in_term(view.term);
-        self.may_grant(view, now)?;
+        self.enter_term(view.term);
+        self.check_can_grant(view, now)?;
         let peer = self.peers.entry(node).or_default();
-        peer.seen = Some(now);
-        if !standing.live {
+        peer.last_renewal_ms = Some(now);
+        if !session_state.live {
             return Err("the node has not been declared up yet");
         }
-        if self.ending.contains(&(node, standing.session)) {
+        if self.ending.contains(&(node, session_state.session)) {
             return Err("the node's session is being ended");
         }
-        if renewal.session != standing.session {
+        if renewal.session != session_state.session {
             return Err("the node has not applied its new session yet");
         }
-        if renewal.applied_index < standing.up_index {
+        if renewal.applied_index < session_state.up_index {
             return Err("the node has not caught up with the log yet");
         }
-        peer.granted = Some(now);
+        peer.last_grant_ms = Some(now);
         Ok(())
     }
 
     /// Returns the milliseconds since the node's last renewal in this term.
     #[must_use]
-    pub fn silent_ms(&self, node: NodeId, now: i64) -> Option<i64> {
-        self.peers.get(&node).and_then(|peer| peer.seen).map(|seen| now - seen)
+    pub fn since_renewal_ms(&self, node: NodeId, now: i64) -> Option<i64> {
+        self.peers.get(&node).and_then(|peer| peer.last_renewal_ms).map(|seen| now - seen)
     }
 
     /// Returns an upper bound on the node's remaining lease in milliseconds, based on this leader's grants.
     #[must_use]
-    pub fn left_ms(&self, node: NodeId, now: i64) -> Option<i64> {
-        let granted = self.peers.get(&node).and_then(|peer| peer.granted)?;
-        Some((granted + self.claim.lease_ms - now).max(0))
+    pub fn remaining_ms(&self, node: NodeId, now: i64) -> Option<i64> {
+        let granted = self.peers.get(&node).and_then(|peer| peer.last_grant_ms)?;
+        Some((granted + self.validity.lease_ms - now).max(0))
     }
 
     /// Returns whether the node's session may be ended: no lease of the node can still be valid, and it is
     /// not requesting one.
     #[must_use]
-    pub fn over(&self, node: NodeId, view: &RaftView, now: i64) -> bool {
+    pub fn is_expired(&self, node: NodeId, view: &RaftView, now: i64) -> bool {
         let Some(elected) = view.elected_at_boot_ms.filter(|_| self.term == view.term) else {
             return false;
         };
         let peer = self.peers.get(&node).copied().unwrap_or_default();
-        let missing = 2 * self.patience.renew_ms;
+        let renewal_timeout_ms = 2 * self.election_delay.renew_ms;
         let up = peer.up.map_or(elected, |(_, at)| at);
-        let since_seen = now - peer.seen.unwrap_or(elected);
-        if mutants::on("no-lease-wait") && since_seen > missing {
+        let since_seen = now - peer.last_renewal_ms.unwrap_or(elected);
+        if mutants::on("no-lease-wait") && since_seen > renewal_timeout_ms {
             return true;
         }
         let wait = if view.predecessor == Some(node) {
             if mutants::on("predecessor-one-renewal") {
-                self.patience.renew_ms
+                self.election_delay.renew_ms
             } else {
-                self.patience.predecessor_after_ms()
+                self.election_delay.predecessor_after_ms()
             }
         } else {
-            self.patience.expired_after_ms()
+            self.election_delay.expired_after_ms()
         };
-        let over = match peer.granted {
-            Some(granted) => now > granted + self.patience.expired_after_ms(),
+        let over = match peer.last_grant_ms {
+            Some(granted) => now > granted + self.election_delay.expired_after_ms(),
             None => now > elected + wait,
         };
         // A node that came up under this leader gets one lease duration to request its first grant, because
         // on a busy machine a request can take longer than two renewal intervals. A node that was live before
         // the election has already had that time.
-        let young = peer.new && now <= up + self.patience.expired_after_ms();
+        let in_grace_period = peer.came_up_this_term && now <= up + self.election_delay.expired_after_ms();
         let refused = peer.up.is_some_and(|(session, _)| self.ending.contains(&(node, session)));
         // A node that sends renewals but cannot be granted a lease is catching up. The time allowed for that
         // is limited too.
         over && (refused
-            || (since_seen > missing && !young)
-            || now > peer.granted.unwrap_or(elected).max(up) + 4 * self.patience.expired_after_ms())
+            || (since_seen > renewal_timeout_ms && !in_grace_period)
+            || now
+                > peer.last_grant_ms.unwrap_or(elected).max(up) + 4 * self.election_delay.expired_after_ms())
     }
 
     /// Records that the node is live in this session. Its time to request a first grant starts at the first
     /// such call.
-    pub fn live(&mut self, node: NodeId, session: u64, now: i64) {
+    pub fn mark_live(&mut self, node: NodeId, session: u64, now: i64) {
         let peer = self.peers.entry(node).or_default();
         if peer.up.is_none_or(|(known, _)| known != session) {
-            (peer.up, peer.new) = (Some((session, now)), self.looked);
+            (peer.up, peer.came_up_this_term) = (Some((session, now)), self.initial_scan_done);
         }
     }
 
     /// Records that every live node has been passed to [`mark_live`](LeaseGranter::mark_live). Any node
     /// registered later came up under this leader.
-    pub fn looked(&mut self) {
-        self.looked = true;
+    pub fn finish_initial_scan(&mut self) {
+        self.initial_scan_done = true;
     }
 
     /// Stops all further grants to this session of the node.
-    pub fn ending(&mut self, node: NodeId, session: u64) {
+    pub fn mark_ending(&mut self, node: NodeId, session: u64) {
         self.ending.insert((node, session));
     }
 

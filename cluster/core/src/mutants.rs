@@ -2,7 +2,7 @@
 //! exist only in builds with the `planted-bugs` feature.
 
 /// The names of the mutants for Raft, leases and shards.
-pub const NAMES: [&str; 12] = [
+pub const CLUSTER_MUTANTS: [&str; 12] = [
     "session-not-raised",
     "no-lease-wait",
     "grant-in-transfer-term",
@@ -18,7 +18,7 @@ pub const NAMES: [&str; 12] = [
 ];
 
 /// The names of the mutants for the database group.
-pub const DATABASE: [&str; 6] = [
+pub const DATABASE_MUTANTS: [&str; 6] = [
     "stop-slave-before-promotion",
     "promotion-without-a-member",
     "restarted-acker-counts",

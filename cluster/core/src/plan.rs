@@ -7,76 +7,78 @@
 
 mod probers;
 
-pub use probers::Probing;
+pub use probers::ProbeCapability;
 
 use crate::state::{ClusterState, Command, NodeState, Shard};
-use elpis_node_api::{ADDRESS_JOB, NodeId};
+use elpis_node_api::{NodeId, VIP_JOB_PREFIX};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The base load of a shard, so that shards without checks are spread evenly by count.
-const BASE: f32 = 0.01;
+const BASE_LOAD: f32 = 0.01;
 /// The cluster is balanced when no node's load exceeds the mean by more than this factor.
-const CALM: f32 = 1.05;
+const BALANCE_TOLERANCE: f32 = 1.05;
 
 /// The information that the leader has in addition to the replicated state.
 #[derive(Clone, Debug, Default)]
-pub struct Knowledge {
+pub struct PlacementInput {
     /// Cluster time in Unix milliseconds, used for hold-down.
     pub now_ms: i64,
     /// Checks per second, by shard.
     pub loads: BTreeMap<u16, f32>,
     /// The nodes that have reported for long enough that they cannot work.
-    pub unfit: BTreeSet<NodeId>,
+    pub unhealthy: BTreeSet<NodeId>,
     /// The nodes without a data server, because the role is disabled or they were started without one. They
     /// own shards only if no live node has a data server.
-    pub no_judge: BTreeSet<NodeId>,
+    pub no_data_server: BTreeSet<NodeId>,
     /// Which nodes can run checks. `None` if only owners run checks, because some member's version supports
     /// nothing else.
-    pub probing: Option<Probing>,
+    pub probing: Option<ProbeCapability>,
     /// The nodes that can hold virtual IPs.
-    pub keepers: BTreeSet<NodeId>,
+    pub vip_capable: BTreeSet<NodeId>,
     /// The nodes that have reported for long enough that they have no worker.
-    pub idle: BTreeSet<NodeId>,
+    pub no_worker: BTreeSet<NodeId>,
 }
 
-impl Knowledge {
+impl PlacementInput {
     fn weight(&self, shard: u16) -> f32 {
-        BASE + self.loads.get(&shard).copied().unwrap_or(0.0).max(0.0)
+        BASE_LOAD + self.loads.get(&shard).copied().unwrap_or(0.0).max(0.0)
     }
 
     /// Returns the nodes that may receive shards, from the best tier that is not empty: healthy and neither
     /// draining nor in hold-down; otherwise not draining; otherwise live.
     fn targets(&self, state: &ClusterState) -> Vec<NodeId> {
-        let misplaced = self.misplaced(state);
-        self.welcome(state, |id| !misplaced.contains(&id))
+        let ineligible_owners = self.ineligible_owners(state);
+        self.best_tier(state, |id| !ineligible_owners.contains(&id))
     }
 
     /// Returns the best non-empty tier of the nodes that `is_allowed` accepts.
-    fn welcome(&self, state: &ClusterState, may: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
-        let class = |test: &dyn Fn(NodeId, &crate::state::Node) -> bool| -> Vec<NodeId> {
-            let live = state.members().filter(|(id, node)| node.live() && may(*id));
+    fn best_tier(&self, state: &ClusterState, is_allowed: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let tier = |test: &dyn Fn(NodeId, &crate::state::Node) -> bool| -> Vec<NodeId> {
+            let live = state.members().filter(|(id, node)| node.is_live() && is_allowed(*id));
             live.filter(|(id, node)| test(*id, node)).map(|(id, _)| id).collect()
         };
-        let welcome =
-            class(&|id, node| !node.draining && !node.hold.holds(self.now_ms) && !self.unfit.contains(&id));
-        if !welcome.is_empty() {
-            return welcome;
+        let preferred = tier(&|id, node| {
+            !node.draining && !node.hold.is_active(self.now_ms) && !self.unhealthy.contains(&id)
+        });
+        if !preferred.is_empty() {
+            return preferred;
         }
-        let staying = class(&|_, node| !node.draining);
-        if staying.is_empty() { class(&|_, _| true) } else { staying }
+        let staying = tier(&|_, node| !node.draining);
+        if staying.is_empty() { tier(&|_, _| true) } else { staying }
     }
 
     /// Returns the nodes without a data server, provided that some live node has one.
-    fn misplaced(&self, state: &ClusterState) -> BTreeSet<NodeId> {
+    fn ineligible_owners(&self, state: &ClusterState) -> BTreeSet<NodeId> {
         let live = state.live_nodes();
-        if live.is_subset(&self.no_judge) { BTreeSet::new() } else { self.no_judge.clone() }
+        if live.is_subset(&self.no_data_server) { BTreeSet::new() } else { self.no_data_server.clone() }
     }
 
     /// Returns each node's load, from the shards that it owns or is about to own.
     fn node_loads(&self, state: &ClusterState, nodes: &[NodeId]) -> BTreeMap<NodeId, f32> {
         let mut loads = vec![0.0; nodes.len()];
         for (shard, number) in state.shards.iter().zip(0u16..) {
-            if let Some(load) = place(nodes, shard.to.unwrap_or(shard.owner)).and_then(|at| loads.get_mut(at))
+            if let Some(load) =
+                index_of(nodes, shard.to.unwrap_or(shard.owner)).and_then(|at| loads.get_mut(at))
             {
                 *load += self.weight(number);
             }
@@ -96,19 +98,19 @@ impl Knowledge {
         if mean <= 0.0 {
             return (1.0, false);
         }
-        let most = loads.values().copied().fold(0.0, f32::max);
-        let least = loads.values().copied().fold(f32::INFINITY, f32::min);
-        (most / mean, least < mean / 2.0)
+        let max_load = loads.values().copied().fold(0.0, f32::max);
+        let min_load = loads.values().copied().fold(f32::INFINITY, f32::min);
+        (max_load / mean, min_load < mean / 2.0)
     }
 
     /// Returns new owners for the shards that have no live owner.
     #[must_use]
-    pub fn orphans(&self, state: &ClusterState) -> Vec<(u16, NodeId)> {
+    pub fn assign_orphans(&self, state: &ClusterState) -> Vec<(u16, NodeId)> {
         let live: Vec<NodeId> =
-            state.nodes.iter().filter(|(_, node)| node.live()).map(|(id, _)| *id).collect();
+            state.nodes.iter().filter(|(_, node)| node.is_live()).map(|(id, _)| *id).collect();
         let mut orphans: Vec<u16> = (0u16..)
             .zip(state.shards.iter())
-            .filter(|(_, shard)| place(&live, shard.owner).is_none())
+            .filter(|(_, shard)| index_of(&live, shard.owner).is_none())
             .map(|(number, _)| number)
             .collect();
         if orphans.is_empty() {
@@ -117,36 +119,39 @@ impl Knowledge {
         let targets = self.targets(state);
         let mut loads = self.node_loads(state, &targets);
         orphans.sort_by(|a, b| self.weight(*b).total_cmp(&self.weight(*a)).then(a.cmp(b)));
-        orphans.into_iter().filter_map(|shard| Some((shard, self.take(shard, &mut loads)?))).collect()
+        orphans
+            .into_iter()
+            .filter_map(|shard| Some((shard, self.assign_least_loaded(shard, &mut loads)?)))
+            .collect()
     }
 
     /// Assigns the shard to the least-loaded node. Ties are broken by a hash, so that every leader decides
     /// the same way.
-    fn take(&self, shard: u16, loads: &mut BTreeMap<NodeId, f32>) -> Option<NodeId> {
-        let (node, load) = loads
-            .iter_mut()
-            .min_by(|a, b| a.1.total_cmp(b.1).then_with(|| mix(shard, *a.0).cmp(&mix(shard, *b.0))))?;
+    fn assign_least_loaded(&self, shard: u16, loads: &mut BTreeMap<NodeId, f32>) -> Option<NodeId> {
+        let (node, load) = loads.iter_mut().min_by(|a, b| {
+            a.1.total_cmp(b.1).then_with(|| rendezvous_hash(shard, *a.0).cmp(&rendezvous_hash(shard, *b.0)))
+        })?;
         *load += self.weight(shard);
         Some(*node)
     }
 
     /// Returns up to `budget` moves away from nodes that are draining or cannot work.
     #[must_use]
-    pub fn leaving(&self, state: &ClusterState, budget: usize) -> Vec<(u16, NodeId)> {
-        let misplaced = self.misplaced(state);
+    pub fn evacuation_moves(&self, state: &ClusterState, budget: usize) -> Vec<(u16, NodeId)> {
+        let ineligible_owners = self.ineligible_owners(state);
         let leaves = |id: &NodeId, node: &crate::state::Node| {
-            node.draining || self.unfit.contains(id) || misplaced.contains(id)
+            node.draining || self.unhealthy.contains(id) || ineligible_owners.contains(id)
         };
         let from: Vec<NodeId> = state
             .nodes
             .iter()
-            .filter(|(id, node)| node.live() && leaves(id, node))
+            .filter(|(id, node)| node.is_live() && leaves(id, node))
             .map(|(id, _)| *id)
             .collect();
         if from.is_empty() {
             return Vec::new();
         }
-        let leaves = |shard: &Shard| shard.to.is_none() && place(&from, shard.owner).is_some();
+        let leaves = |shard: &Shard| shard.to.is_none() && index_of(&from, shard.owner).is_some();
         let shards = state.shards.iter().zip(0u16..).filter(|(shard, _)| leaves(shard));
         let shards: Vec<u16> = shards.map(|(_, number)| number).take(budget).collect();
         if shards.is_empty() {
@@ -154,14 +159,17 @@ impl Knowledge {
         }
         let targets: Vec<NodeId> = self.targets(state).into_iter().filter(|id| !from.contains(id)).collect();
         let mut loads = self.node_loads(state, &targets);
-        shards.into_iter().filter_map(|shard| Some((shard, self.take(shard, &mut loads)?))).collect()
+        shards
+            .into_iter()
+            .filter_map(|shard| Some((shard, self.assign_least_loaded(shard, &mut loads)?)))
+            .collect()
     }
 
     /// Returns up to `budget` moves that balance the load. Each takes the shard that best fits the gap from
     /// the most-loaded to the least-loaded node, until no node is more than 5% above the mean or no move
     /// helps.
     #[must_use]
-    pub fn balance(&self, state: &ClusterState, budget: usize) -> Vec<(u16, NodeId)> {
+    pub fn rebalance_moves(&self, state: &ClusterState, budget: usize) -> Vec<(u16, NodeId)> {
         let targets = self.targets(state);
         let loads = self.node_loads(state, &targets);
         let mut shards: BTreeMap<NodeId, Vec<(u16, f32)>> = BTreeMap::new();
@@ -170,29 +178,31 @@ impl Knowledge {
                 shards.entry(shard.owner).or_default().push((number, self.weight(number)));
             }
         }
-        even(loads, shards, budget)
+        balance_loads(loads, shards, budget)
     }
 
     /// Returns commands that reassign the jobs whose node is down, draining, unhealthy or without a worker.
     #[must_use]
-    pub fn jobs(&self, state: &ClusterState, names: &[String]) -> Vec<Command> {
+    pub fn assign_jobs(&self, state: &ClusterState, names: &[String]) -> Vec<Command> {
         let all = self.targets(state);
         // A virtual IP needs no data server, because the Tentacle server forwards reports to the shard
         // owners.
-        let keepers = self.welcome(state, |_| true).into_iter().filter(|id| self.keepers.contains(id));
-        let keepers: Vec<NodeId> = keepers.collect();
-        let workers: Vec<NodeId> = all.iter().copied().filter(|id| !self.idle.contains(id)).collect();
+        let vip_capable =
+            self.best_tier(state, |_| true).into_iter().filter(|id| self.vip_capable.contains(id));
+        let vip_capable: Vec<NodeId> = vip_capable.collect();
+        let workers: Vec<NodeId> = all.iter().copied().filter(|id| !self.no_worker.contains(id)).collect();
         // If no worker runs anywhere, jobs stay on nodes that could run one.
         let workers = if workers.is_empty() { &all } else { &workers };
         names
             .iter()
             .filter_map(|name| {
                 // If no node can hold a virtual IP, it stays where it is.
-                let targets = if name.starts_with(ADDRESS_JOB) { &keepers } else { workers };
+                let targets = if name.starts_with(VIP_JOB_PREFIX) { &vip_capable } else { workers };
                 if state.jobs.get(name).is_some_and(|job| targets.contains(&job.node)) {
                     return None;
                 }
-                let node = *targets.iter().min_by_key(|id| (job_count(state, **id), mix(0, **id)))?;
+                let node =
+                    *targets.iter().min_by_key(|id| (job_count(state, **id), rendezvous_hash(0, **id)))?;
                 Some(Command::SetJob { name: name.clone(), node })
             })
             .collect()
@@ -201,7 +211,7 @@ impl Knowledge {
 
 /// Returns up to `budget` moves that balance `loads`. `shards` lists the movable shards of each node with
 /// their weights.
-fn even(
+fn balance_loads(
     mut loads: BTreeMap<NodeId, f32>,
     mut shards: BTreeMap<NodeId, Vec<(u16, f32)>>,
     budget: usize,
@@ -215,28 +225,28 @@ fn even(
     let mut moves = Vec::new();
     while moves.len() < budget {
         let by_load = |a: &(&NodeId, &f32), b: &(&NodeId, &f32)| a.1.total_cmp(b.1).then(a.0.cmp(b.0));
-        let (Some((&full, &most)), Some((&empty, &least))) =
+        let (Some((&busiest, &max_load)), Some((&idlest, &min_load))) =
             (loads.iter().max_by(by_load), loads.iter().min_by(by_load))
         else {
             break;
         };
-        if most <= mean * CALM {
+        if max_load <= mean * BALANCE_TOLERANCE {
             break;
         }
-        let Some(list) = shards.get_mut(&full) else { break };
+        let Some(list) = shards.get_mut(&busiest) else { break };
         // Pick the largest shard that fits in half the gap, or the smallest one above that, which reverses
         // the order of the two nodes.
-        let gap = most - least;
+        let gap = max_load - min_load;
         let fitting = list.partition_point(|(_, weight)| *weight <= gap / 2.0);
         let fits = fitting.checked_sub(1);
         let above = Some(fitting).filter(|at| list.get(*at).is_some_and(|(_, weight)| *weight < gap));
-        let after = |at: &usize| (most - list[*at].1).max(least + list[*at].1);
+        let after = |at: &usize| (max_load - list[*at].1).max(min_load + list[*at].1);
         let nearest = [fits, above].into_iter().flatten().min_by(|a, b| after(a).total_cmp(&after(b)));
         let Some(at) = nearest else { break };
         let (shard, weight) = list.remove(at);
-        moves.push((shard, empty));
-        loads.entry(full).and_modify(|load| *load -= weight);
-        loads.entry(empty).and_modify(|load| *load += weight);
+        moves.push((shard, idlest));
+        loads.entry(busiest).and_modify(|load| *load -= weight);
+        loads.entry(idlest).and_modify(|load| *load += weight);
     }
     moves
 }
@@ -248,14 +258,16 @@ fn job_count(state: &ClusterState, node: NodeId) -> usize {
 /// Returns the index of `node` in a short list. This runs for every shard twenty times per second, so it
 /// scans the whole list without branching: a search with an early exit would cause a branch misprediction for
 /// most shards.
-fn place(nodes: &[NodeId], node: NodeId) -> Option<usize> {
-    let at =
-        nodes.iter().enumerate().fold(usize::MAX, |found, (at, one)| if *one == node { at } else { found });
+fn index_of(nodes: &[NodeId], node: NodeId) -> Option<usize> {
+    let at = nodes
+        .iter()
+        .enumerate()
+        .fold(usize::MAX, |found, (at, candidate)| if *candidate == node { at } else { found });
     (at != usize::MAX).then_some(at)
 }
 
 /// Returns a deterministic hash, for rendezvous hashing.
-fn mix(shard: u16, node: NodeId) -> u64 {
+fn rendezvous_hash(shard: u16, node: NodeId) -> u64 {
     let mut x = (u64::from(shard) << 32) ^ node.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -264,7 +276,7 @@ fn mix(shard: u16, node: NodeId) -> u64 {
 
 /// Returns whether the node is waiting to be declared up.
 #[must_use]
-pub fn waits(state: &ClusterState, node: NodeId) -> bool {
+pub fn is_awaiting_up(state: &ClusterState, node: NodeId) -> bool {
     state.nodes.get(&node).is_some_and(|node| matches!(node.state, NodeState::Joining | NodeState::Down))
 }
 

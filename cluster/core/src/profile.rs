@@ -39,7 +39,7 @@
 pub mod headroom;
 
 use crate::mutants;
-use crate::timings::Timings;
+use crate::timings::RaftTimings;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,11 +74,11 @@ impl Profile {
 
     /// Returns the timings that Raft is started with.
     #[must_use]
-    pub const fn timings(self) -> Timings {
+    pub const fn timings(self) -> RaftTimings {
         match self {
-            Profile::Lan => Timings::LAN,
-            Profile::Safe => Timings::SAFE,
-            Profile::Metro => Timings::METRO,
+            Profile::Lan => RaftTimings::LAN,
+            Profile::Safe => RaftTimings::SAFE,
+            Profile::Metro => RaftTimings::METRO,
         }
     }
 }
@@ -100,87 +100,102 @@ impl FromStr for Profile {
 
 /// The timing profile state that the cluster has agreed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Agreed {
+pub struct ProfileState {
     /// The most recently requested profile, on which the other two fields converge.
-    pub wanted: Profile,
+    #[serde(rename = "wanted")]
+    pub target: Profile,
     /// The profile that leases are measured by.
-    pub claim: Profile,
+    #[serde(rename = "claim")]
+    pub lease_validity: Profile,
     /// The profile that nodes must run Raft with. Never faster than the lease validity.
-    pub patience: Profile,
+    #[serde(rename = "patience")]
+    pub election_delay: Profile,
     /// Incremented by every change. 0 means that no profile has been agreed: each node runs with the profile
     /// it was started with, and uses no longer lease validity.
     pub step: u64,
 }
 
-impl Default for Agreed {
+impl Default for ProfileState {
     fn default() -> Self {
-        Agreed { wanted: Profile::Metro, claim: Profile::Metro, patience: Profile::Metro, step: 0 }
+        ProfileState {
+            target: Profile::Metro,
+            lease_validity: Profile::Metro,
+            election_delay: Profile::Metro,
+            step: 0,
+        }
     }
 }
 
 /// A Raft entry that changes the timing profile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum ProfileChange {
     /// The cluster is created with this profile.
     Formed(Profile),
     /// An operator requests a different profile.
-    Wanted(Profile),
+    #[serde(rename = "Wanted")]
+    Requested(Profile),
     /// Extends the lease validity to the target profile. The nodes in `confirmed` have reported a sufficient
     /// election delay at this step.
-    Claim { step: u64, heard: BTreeSet<NodeId> },
+    #[serde(rename = "Claim")]
+    LeaseValidity {
+        step: u64,
+        #[serde(rename = "heard")]
+        confirmed: BTreeSet<NodeId>,
+    },
     /// Shortens the election delay to the target profile, because no longer lease is still valid.
-    Patience { step: u64 },
+    #[serde(rename = "Patience")]
+    ElectionDelay { step: u64 },
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for ProfileChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Formed(profile) => write!(f, "the cluster starts with profile {profile}"),
-            Change::Wanted(profile) => write!(f, "profile {profile} requested"),
-            Change::Claim { step, .. } => {
+            ProfileChange::Formed(profile) => write!(f, "the cluster starts with profile {profile}"),
+            ProfileChange::Requested(profile) => write!(f, "profile {profile} requested"),
+            ProfileChange::LeaseValidity { step, .. } => {
                 write!(f, "lease validity set to the requested profile (step {step})")
             }
-            Change::Patience { step } => {
+            ProfileChange::ElectionDelay { step } => {
                 write!(f, "election delay reduced to the requested profile (step {step})")
             }
         }
     }
 }
 
-impl Agreed {
+impl ProfileState {
     /// Returns whether both phases of the latest change are complete.
     #[must_use]
-    pub fn settled(&self) -> bool {
-        self.claim == self.wanted && self.patience == self.wanted
+    pub fn is_settled(&self) -> bool {
+        self.lease_validity == self.target && self.election_delay == self.target
     }
 
     /// Applies an entry and returns whether it changed anything. `members` are the members in the replicated
     /// state. An entry for a stale step has no effect.
-    pub(crate) fn apply(&mut self, change: &Change, members: &BTreeSet<NodeId>) -> bool {
+    pub(crate) fn apply(&mut self, change: &ProfileChange, members: &BTreeSet<NodeId>) -> bool {
         let before = *self;
-        let wanted = self.wanted;
+        let target = self.target;
         match change {
-            Change::Formed(profile) if self.step == 0 && members.is_empty() => {
-                (self.wanted, self.claim, self.patience) = (*profile, *profile, *profile);
+            ProfileChange::Formed(profile) if self.step == 0 && members.is_empty() => {
+                (self.target, self.lease_validity, self.election_delay) = (*profile, *profile, *profile);
                 self.step = 1;
             }
-            Change::Wanted(profile) => {
+            ProfileChange::Requested(profile) => {
                 if self.step == 0 {
                     // The nodes' current profiles are unknown, so use the shortest lease validity until all
                     // have reported theirs.
-                    self.claim = Profile::Lan;
+                    self.lease_validity = Profile::Lan;
                 }
-                self.wanted = *profile;
-                self.patience = self.patience.max(*profile);
-                self.claim = self.claim.min(*profile);
+                self.target = *profile;
+                self.election_delay = self.election_delay.max(*profile);
+                self.lease_validity = self.lease_validity.min(*profile);
             }
-            Change::Claim { step, heard }
-                if *step == self.step && self.claim < wanted && members.is_subset(heard) =>
+            ProfileChange::LeaseValidity { step, confirmed }
+                if *step == self.step && self.lease_validity < target && members.is_subset(confirmed) =>
             {
-                self.claim = wanted.min(self.patience);
+                self.lease_validity = target.min(self.election_delay);
             }
-            Change::Patience { step } if *step == self.step => {
-                self.patience = self.patience.min(wanted).max(self.claim);
+            ProfileChange::ElectionDelay { step } if *step == self.step => {
+                self.election_delay = self.election_delay.min(target).max(self.lease_validity);
             }
             _ => {}
         }
@@ -193,99 +208,119 @@ impl Agreed {
 
     /// Returns the lease validity for a node whose Raft instance runs with `election_delay`.
     #[must_use]
-    pub fn claims(&self, mine: Profile) -> Profile {
-        self.claim.min(mine)
+    pub fn lease_validity_for(&self, election_delay: Profile) -> Profile {
+        self.lease_validity.min(election_delay)
     }
 }
 
 /// The election delay that a node saves on disk, and runs with from its next start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
-    pub patience: Profile,
+pub struct SavedProfile {
+    #[serde(rename = "patience")]
+    pub election_delay: Profile,
     /// The step of [`ProfileState`] that the value came from.
     pub step: u64,
 }
 
-impl Kept {
+impl SavedProfile {
     /// Returns the value to save once the replicated state is `agreed`, or `None` if there is nothing newer
     /// to save.
     #[must_use]
-    pub fn after(kept: Option<Kept>, agreed: &Agreed) -> Option<Kept> {
-        let next = Kept { patience: agreed.patience, step: agreed.step };
-        (agreed.step > kept.map_or(0, |kept| kept.step)).then_some(next)
+    pub fn updated(saved: Option<SavedProfile>, agreed: &ProfileState) -> Option<SavedProfile> {
+        let next = SavedProfile { election_delay: agreed.election_delay, step: agreed.step };
+        (agreed.step > saved.map_or(0, |saved| saved.step)).then_some(next)
     }
 }
 
 /// The profile that a node reports with its renewals: the election delay it is running with, and the latest
 /// step it has saved.
-pub type Shown = Kept;
+pub type ReportedProfile = SavedProfile;
 
 /// Returns the second phase of a change if it is due. `reported` holds the members' reports, `raft` the nodes
 /// in Raft's membership, and `elapsed_ms` the time since this leader first saw the current step.
 #[must_use]
-pub fn next(
-    agreed: &Agreed,
-    shown: &BTreeMap<NodeId, Shown>,
+pub fn next_change(
+    agreed: &ProfileState,
+    reported: &BTreeMap<NodeId, ReportedProfile>,
     members: &BTreeSet<NodeId>,
     raft: &BTreeSet<NodeId>,
-    passed_ms: i64,
-) -> Option<Change> {
+    elapsed_ms: i64,
+) -> Option<ProfileChange> {
     let step = agreed.step;
-    if agreed.claim < agreed.wanted {
-        let is_patient = |id: &&NodeId| {
-            shown.get(*id).is_some_and(|shown| shown.step == step && shown.patience >= agreed.wanted)
+    if agreed.lease_validity < agreed.target {
+        let has_confirmed = |id: &&NodeId| {
+            reported
+                .get(*id)
+                .is_some_and(|reported| reported.step == step && reported.election_delay >= agreed.target)
         };
-        let heard: BTreeSet<NodeId> = members.union(raft).filter(is_patient).copied().collect();
-        let all = members.is_subset(&heard) && raft.is_subset(&heard);
-        let heard = if mutants::on("claim-before-all") { members.clone() } else { heard };
-        return (all || mutants::on("claim-before-all")).then_some(Change::Claim { step, heard });
+        let confirmed: BTreeSet<NodeId> = members.union(raft).filter(has_confirmed).copied().collect();
+        let all_confirmed = members.is_subset(&confirmed) && raft.is_subset(&confirmed);
+        let confirmed = if mutants::on("claim-before-all") { members.clone() } else { confirmed };
+        return (all_confirmed || mutants::on("claim-before-all"))
+            .then_some(ProfileChange::LeaseValidity { step, confirmed });
     }
-    let longest = crate::lease::LeaseTimings::of(agreed.patience);
-    let over = passed_ms > longest.expired_after_ms().max(longest.predecessor_after_ms());
-    let due = agreed.wanted < agreed.patience && (over || mutants::on("impatient-at-once"));
-    due.then_some(Change::Patience { step })
+    let longest = crate::lease::LeaseTimings::for_profile(agreed.election_delay);
+    let leases_expired = elapsed_ms > longest.expired_after_ms().max(longest.predecessor_after_ms());
+    let due = agreed.target < agreed.election_delay && (leases_expired || mutants::on("impatient-at-once"));
+    due.then_some(ProfileChange::ElectionDelay { step })
 }
 
 /// Returns the members that have saved the agreed election delay but are not running with it yet. Each of
 /// them must restart.
 #[must_use]
-pub fn waiting(agreed: &Agreed, shown: &BTreeMap<NodeId, Shown>) -> BTreeSet<NodeId> {
-    let waits = |shown: &Shown| shown.step == agreed.step && shown.patience != agreed.patience;
-    shown.iter().filter(|(_, shown)| waits(shown)).map(|(id, _)| *id).collect()
+pub fn nodes_needing_restart(
+    agreed: &ProfileState,
+    reported: &BTreeMap<NodeId, ReportedProfile>,
+) -> BTreeSet<NodeId> {
+    let needs_restart = |reported: &ReportedProfile| {
+        reported.step == agreed.step && reported.election_delay != agreed.election_delay
+    };
+    reported.iter().filter(|(_, reported)| needs_restart(reported)).map(|(id, _)| *id).collect()
 }
 
 /// The timings that two nodes exchange when they connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Greeting {
+pub struct ProfileHandshake {
     /// The profile that the node's Raft instance runs with.
-    pub patience: Profile,
+    #[serde(rename = "patience")]
+    pub election_delay: Profile,
     /// The lease validity that the node would use, and the agreed step it is based on. The node with the
     /// later step is authoritative.
-    pub claim: Profile,
+    #[serde(rename = "claim")]
+    pub lease_validity: Profile,
     pub step: u64,
 }
 
-impl Greeting {
+impl ProfileHandshake {
     /// Creates the handshake of a node that runs with `election_delay` and has applied `agreed`.
     #[must_use]
-    pub fn new(patience: Profile, agreed: &Agreed) -> Greeting {
-        Greeting { patience, claim: agreed.claims(patience), step: agreed.step }
+    pub fn new(election_delay: Profile, agreed: &ProfileState) -> ProfileHandshake {
+        ProfileHandshake {
+            election_delay,
+            lease_validity: agreed.lease_validity_for(election_delay),
+            step: agreed.step,
+        }
     }
 
     /// Returns the reason why the two nodes must not work together, if the lease validity of one exceeds the
     /// election delay of the other. This cannot happen while the data directories are intact.
     #[must_use]
-    pub fn misfit(&self, node: NodeId, other: &Greeting, its: NodeId) -> Option<String> {
-        let sides = [(self, other, its), (other, self, node)];
-        let (by, _, hasty) = sides.into_iter().find(|(by, waits, _)| {
+    pub fn incompatibility(
+        &self,
+        node: NodeId,
+        other: &ProfileHandshake,
+        other_node: NodeId,
+    ) -> Option<String> {
+        let sides = [(self, other, other_node), (other, self, node)];
+        let (granter, _, too_fast) = sides.into_iter().find(|(granter, voter, _)| {
             // The lease validity of a node that was offline and has an older step is obsolete.
-            by.step >= waits.step && by.claim > waits.patience
+            granter.step >= voter.step && granter.lease_validity > voter.election_delay
         })?;
         Some(format!(
-            "node {hasty} runs with faster timings than the cluster's leases allow (profile {}): its \
-             data directory is out of date, or --profile was changed manually; reset node {hasty}, \
+            "node {too_fast} runs with faster timings than the cluster's leases allow (profile {}): its \
+             data directory is out of date, or --profile was changed manually; reset node {too_fast}, \
              empty its data directory and join it again",
-            by.claim
+            granter.lease_validity
         ))
     }
 }

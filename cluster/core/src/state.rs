@@ -18,32 +18,32 @@ mod shards;
 #[doc(hidden)]
 pub mod testing;
 
-pub use addresses::MAX_ADDRESSES;
-pub use command::{Applied, Command, FORMAT, Failover, Refused, Secret};
+pub use addresses::MAX_VIRTUAL_IPS;
+pub use command::{ApplyOutcome, Command, CommandError, FORMAT_VERSION, Failover, Secret};
 pub use history::History;
-pub use hold_down::{HOLD_FORGET_MS, HOLD_MAX_MS, HOLD_MIN_MS, Hold};
-pub use recovery::{INDEX_JUMP, JUMP, audit as recovery_audit};
+pub use hold_down::{HOLD_DOWN_MAX_MS, HOLD_DOWN_MIN_MS, HOLD_DOWN_RESET_MS, HoldDown};
+pub use recovery::{RECOVERY_INDEX_JUMP, RECOVERY_JUMP, audit as recovery_audit};
 pub use roles::Roles;
 pub use shards::{Shard, Shards};
 
 use crate::database::Group;
-use crate::profile::Agreed;
+use crate::profile::ProfileState;
 use crate::update::Rollout;
-use elpis_node_api::{Database, Job, Map, Move, NodeId, Owner};
+use elpis_node_api::{ClusterMap, Database, Job, Move, NodeId, Owner};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of nodes, not counting removed ones.
 pub const MAX_NODES: usize = 64;
 /// The maximum number of entries in the audit log and in the failover timeline.
-pub const MAX_AUDIT: usize = 256;
+pub const MAX_AUDIT_RECORDS: usize = 256;
 pub const MAX_FAILOVERS: usize = 64;
 /// The maximum number of open join codes.
-pub const MAX_JOINS: usize = 16;
+pub const MAX_JOIN_CODES: usize = 16;
 /// [`Database::mode`] of a database that the nodes run themselves.
 pub const MANAGED: &str = "managed";
 /// The maximum length of a string in a command, in bytes.
-pub const MAX_TEXT: usize = 4096;
+pub const MAX_TEXT_BYTES: usize = 4096;
 
 /// Everything the cluster agrees on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -79,12 +79,12 @@ pub struct ClusterState {
     pub rollout: Option<Rollout>,
     /// The timing profile for leases and elections.
     #[serde(default)]
-    pub profile: Agreed,
+    pub profile: ProfileState,
     /// The roles that are disabled on each node, and the nodes that run checks in place of shard owners.
     #[serde(default)]
     pub roles: Roles,
     pub joins: BTreeMap<String, JoinCode>,
-    pub audit: Vec<AuditLine>,
+    pub audit: Vec<AuditRecord>,
     /// The failover timeline, oldest first.
     pub failovers: Vec<Failover>,
 }
@@ -108,13 +108,13 @@ pub struct Node {
     /// The index of the entry that last made the node live. The node gets a lease only after it has applied
     /// that entry itself, so that it cannot act on shards that it lost while it was offline.
     pub up_index: u64,
-    pub hold: Hold,
+    pub hold: HoldDown,
 }
 
 impl Node {
     /// Returns whether the node is up, draining or not.
     #[must_use]
-    pub fn live(&self) -> bool {
+    pub fn is_live(&self) -> bool {
         self.state == NodeState::Up
     }
 }
@@ -146,7 +146,7 @@ pub struct JoinCode {
 
 /// The audit record of a privileged operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditLine {
+pub struct AuditRecord {
     pub index: u64,
     pub at_ms: i64,
     pub who: String,
@@ -156,7 +156,7 @@ pub struct AuditLine {
 impl Default for ClusterState {
     fn default() -> Self {
         ClusterState {
-            format: FORMAT,
+            format: FORMAT_VERSION,
             uuid: String::new(),
             name: String::new(),
             generation: 1,
@@ -171,7 +171,7 @@ impl Default for ClusterState {
             group: None,
             history: None,
             rollout: None,
-            profile: Agreed::default(),
+            profile: ProfileState::default(),
             roles: Roles::default(),
             joins: BTreeMap::new(),
             audit: Vec::new(),
@@ -189,14 +189,14 @@ impl ClusterState {
 
     /// Returns whether the node is a live member.
     #[must_use]
-    pub fn live(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(Node::live)
+    pub fn is_live(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(Node::is_live)
     }
 
     /// Returns all live members.
     #[must_use]
     pub fn live_nodes(&self) -> BTreeSet<NodeId> {
-        self.members().filter(|(_, node)| node.live()).map(|(id, _)| id).collect()
+        self.members().filter(|(_, node)| node.is_live()).map(|(id, _)| id).collect()
     }
 
     /// Returns all nodes that have not been removed.
@@ -206,58 +206,58 @@ impl ClusterState {
 
     /// Returns the number of shards that the node owns.
     #[must_use]
-    pub fn owned(&self, node: NodeId) -> usize {
+    pub fn owned_count(&self, node: NodeId) -> usize {
         self.shards.iter().filter(|shard| shard.owner == node).count()
     }
 
     /// Returns the moves in progress.
     pub fn moves(&self) -> impl Iterator<Item = Move> + '_ {
         self.shards.iter().zip(0u16..).filter_map(|(shard, number)| {
-            shard.to.map(|to| Move { shard: number, from: shard.owner, to, epoch: shard.named })
+            shard.to.map(|to| Move { shard: number, from: shard.owner, to, epoch: shard.max_epoch })
         })
     }
 
     /// Returns whether applying this command would change the state.
     #[must_use]
-    pub fn changes(&self, command: &Command) -> bool {
+    pub fn would_change(&self, command: &Command) -> bool {
         let mut next = self.clone();
-        next.apply(self.revision, command).is_ok_and(|done| done != Applied::Unchanged)
+        next.apply(self.revision, command).is_ok_and(|outcome| outcome != ApplyOutcome::Unchanged)
     }
 
     /// Fills in the group's epoch and primary if the nodes run the database themselves.
-    fn with_primary(&self, mut named: Database) -> Database {
-        if let Some(group) = self.group.as_ref().filter(|_| named.mode == MANAGED) {
-            (named.epoch, named.primary) = (group.epoch, group.primary);
+    fn with_primary(&self, mut database: Database) -> Database {
+        if let Some(group) = self.group.as_ref().filter(|_| database.mode == MANAGED) {
+            (database.epoch, database.primary) = (group.epoch, group.primary);
         }
-        named
+        database
     }
 
     /// Returns the map that the services see. It contains the database's administration account with an
     /// encrypted password, which each node daemon replaces with the account for its node and the service's
     /// role.
     #[must_use]
-    pub fn map(&self) -> Map {
-        Map {
+    pub fn map(&self) -> ClusterMap {
+        ClusterMap {
             revision: self.revision,
             nodes: self
                 .members()
                 .map(|(id, node)| {
-                    let seen = elpis_node_api::Node {
+                    let entry = elpis_node_api::Node {
                         name: node.name.clone(),
                         session: node.session,
-                        live: node.live(),
+                        live: node.is_live(),
                         spool_address: node.spool_address.clone(),
                         spki: node.spki.clone(),
                         gate_address: node.gate_address.clone(),
                     };
-                    (id, seen)
+                    (id, entry)
                 })
                 .collect(),
             shards: self.shards.iter().map(|shard| Owner { node: shard.owner, epoch: shard.epoch }).collect(),
             moves: self.moves().collect(),
             probers: self.roles.probers.clone(),
             off: self.roles.off.clone(),
-            database: self.database.clone().map(|named| self.with_primary(named)),
+            database: self.database.clone().map(|database| self.with_primary(database)),
             history: self.history_map(),
             jobs: self.jobs.clone(),
             config_revision: self.config_revision,

@@ -3,22 +3,25 @@
 /// The timings of the Raft group. A heartbeat, its network delay and a disk write must fit into the shortest
 /// election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timings {
+pub struct RaftTimings {
     pub heartbeat_ms: u64,
     pub election_min_ms: u64,
     pub election_max_ms: u64,
 }
 
-impl Timings {
+impl RaftTimings {
     /// For a single site, with round trips below 5 ms.
-    pub const LAN: Timings = Timings { heartbeat_ms: 100, election_min_ms: 300, election_max_ms: 600 };
+    pub const LAN: RaftTimings =
+        RaftTimings { heartbeat_ms: 100, election_min_ms: 300, election_max_ms: 600 };
     /// For noisy hypervisors.
-    pub const SAFE: Timings = Timings { heartbeat_ms: 150, election_min_ms: 500, election_max_ms: 1000 };
+    pub const SAFE: RaftTimings =
+        RaftTimings { heartbeat_ms: 150, election_min_ms: 500, election_max_ms: 1000 };
     /// For round trips of up to 20 ms.
-    pub const METRO: Timings = Timings { heartbeat_ms: 250, election_min_ms: 1000, election_max_ms: 2000 };
+    pub const METRO: RaftTimings =
+        RaftTimings { heartbeat_ms: 250, election_min_ms: 1000, election_max_ms: 2000 };
 }
 
-impl Default for Timings {
+impl Default for RaftTimings {
     fn default() -> Self {
         Self::LAN
     }

@@ -10,7 +10,10 @@ mod plan;
 mod rollout;
 mod version;
 
-pub use plan::stop;
-pub use plan::{Act, Next, Order, Planner, Seen, Sight, WATCH_MS, against, seconds, turns};
-pub use rollout::{Entry, Image, MAX_WORDS, Refused, Rollout, Step, Turn};
+pub use plan::stop_command;
+pub use plan::{
+    DEFAULT_OBSERVATION_MS, Planner, RolloutPlan, RolloutView, UpdateAction, UpdateCommand, UpdateReport,
+    estimate_seconds, rollout_blockers, update_order,
+};
+pub use rollout::{Image, MAX_REASON_CHARS, NodeUpdate, Rollout, RolloutEntry, RolloutError, UpdateStep};
 pub use version::is_newer;

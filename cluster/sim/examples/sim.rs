@@ -14,7 +14,7 @@ thread_local! {
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
-    let (mut from, mut to, mut verbose, mut expect, mut database) = (1, 100, false, false, false);
+    let (mut from, mut to, mut verbose, mut expect_violation, mut database) = (1, 100, false, false, false);
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--seed" => {
@@ -28,23 +28,23 @@ fn main() -> ExitCode {
             }
             "--planted" => {
                 let names: &[&str] = match database {
-                    true => &elpis_cluster::mutants::DATABASE,
-                    false => &elpis_cluster::mutants::NAMES,
+                    true => &elpis_cluster::mutants::DATABASE_MUTANTS,
+                    false => &elpis_cluster::mutants::CLUSTER_MUTANTS,
                 };
                 println!("{}", names.join("\n"));
                 return ExitCode::SUCCESS;
             }
             "--database" => database = true,
             "--verbose" => verbose = true,
-            "--expect-violation" => expect = true,
+            "--expect-violation" => expect_violation = true,
             other => panic!("unknown argument {other}"),
         }
     }
     // A release build aborts on panic, so print the seed first.
-    let told = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         eprintln!("seed {}:", SEED.get());
-        told(panic);
+        default_hook(panic);
     }));
     let started = std::time::Instant::now();
     let (next, failed, stop) = (AtomicU64::new(from), AtomicU64::new(0), AtomicBool::new(false));
@@ -58,14 +58,14 @@ fn main() -> ExitCode {
                         return;
                     }
                     SEED.set(seed);
-                    let (report, good) = if database {
+                    let (report, passed) = if database {
                         let report = elpis_sim::group::run(seed, verbose);
                         (report.to_string(), report.violations.is_empty())
                     } else {
                         let report = elpis_sim::run(seed, verbose);
                         (report.to_string(), report.violations.is_empty())
                     };
-                    if good {
+                    if passed {
                         if from == to || seed.is_multiple_of(500) {
                             println!("{report}");
                         }
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
                         "{report}\n  replay: cargo run -p elpis-sim --example sim -- --seed {seed} --verbose"
                     );
                     failed.fetch_add(1, Ordering::SeqCst);
-                    if expect {
+                    if expect_violation {
                         stop.store(true, Ordering::SeqCst);
                     }
                 }
@@ -85,5 +85,5 @@ fn main() -> ExitCode {
     let failed = failed.into_inner();
     let run = next.into_inner().min(to + 1) - from;
     println!("{run} seeds in {} s, {failed} with violations", started.elapsed().as_secs());
-    if (failed > 0) == expect { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if (failed > 0) == expect_violation { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -5,29 +5,29 @@
 //! There is deliberately no slot key: a slot that is recorded twice must be reported as a violation, not
 //! rejected.
 
-use crate::runtime::{place, sleep_us, spawn_at, virtual_ms};
+use crate::runtime::{current_pid, sleep_us, spawn_at, virtual_ms};
 use crate::world::world;
 use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
 /// MariaDB's `idle_transaction_timeout`, in milliseconds.
-const IDLE_MS: u64 = 1000;
+const IDLE_TIMEOUT_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Row {
+struct FenceRow {
     session: u64,
     incarnation: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct OpenTransaction {
     writer: NodeId,
     since_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct State {
+struct ShardState {
     last_slot: i64,
     /// Highest epoch whose owner has read this state.
     read_epoch: u64,
@@ -35,7 +35,7 @@ struct State {
 
 /// A check result for one shard.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Result {
+pub(crate) struct CheckResult {
     pub(crate) shard: u16,
     pub(crate) epoch: u64,
     pub(crate) slot: i64,
@@ -43,10 +43,10 @@ pub(crate) struct Result {
 
 #[derive(Debug, Default)]
 pub(crate) struct Db {
-    fence: BTreeMap<NodeId, Row>,
-    open: BTreeMap<u64, Open>,
-    shards: BTreeMap<u16, State>,
-    next: u64,
+    fence: BTreeMap<NodeId, FenceRow>,
+    open: BTreeMap<u64, OpenTransaction>,
+    shards: BTreeMap<u16, ShardState>,
+    last_txn: u64,
     pub(crate) recorded: u64,
     pub(crate) fenced: u64,
 }
@@ -58,29 +58,29 @@ impl Db {
             self.fenced += 1;
             return None;
         }
-        self.next += 1;
-        self.open.insert(self.next, Open { writer, since_ms: virtual_ms() });
-        Some(self.next)
+        self.last_txn += 1;
+        self.open.insert(self.last_txn, OpenTransaction { writer, since_ms: virtual_ms() });
+        Some(self.last_txn)
     }
 
     /// Applies a transaction. Returns whether it was committed (`false` if it no longer exists) and any
     /// invariant violations.
-    fn commit(&mut self, txn: u64, results: &[Result]) -> (bool, Vec<String>) {
-        let mut wrong = Vec::new();
-        let Some(open) = self.open.remove(&txn) else { return (false, wrong) };
-        if virtual_ms() - open.since_ms > IDLE_MS {
-            return (false, wrong);
+    fn commit(&mut self, txn: u64, results: &[CheckResult]) -> (bool, Vec<String>) {
+        let mut violations = Vec::new();
+        let Some(open) = self.open.remove(&txn) else { return (false, violations) };
+        if virtual_ms() - open.since_ms > IDLE_TIMEOUT_MS {
+            return (false, violations);
         }
         for one in results {
             let state = self.shards.entry(one.shard).or_default();
             if one.epoch < state.read_epoch {
-                wrong.push(format!(
+                violations.push(format!(
                     "a result of shard {} from epoch {} (node {}) was stored after epoch {} had read its state",
                     one.shard, one.epoch, open.writer, state.read_epoch
                 ));
             }
             if one.slot <= state.last_slot {
-                wrong.push(format!(
+                violations.push(format!(
                     "slot {} of shard {} was recorded again by node {} (epoch {})",
                     one.slot, one.shard, open.writer, one.epoch
                 ));
@@ -88,13 +88,13 @@ impl Db {
             state.last_slot = state.last_slot.max(one.slot);
             self.recorded += 1;
         }
-        (true, wrong)
+        (true, violations)
     }
 
     /// Aborts idle transactions, then returns whether any of these writers still has an open one.
-    fn busy(&mut self, rows: &[(NodeId, u64, u64)]) -> bool {
+    fn has_open_transaction(&mut self, rows: &[(NodeId, u64, u64)]) -> bool {
         let now = virtual_ms();
-        self.open.retain(|_, open| now - open.since_ms <= IDLE_MS);
+        self.open.retain(|_, open| now - open.since_ms <= IDLE_TIMEOUT_MS);
         self.open.values().any(|open| rows.iter().any(|(writer, ..)| *writer == open.writer))
     }
 }
@@ -102,30 +102,30 @@ impl Db {
 /// Runs a query after one delay and responds after another. Both steps continue if the caller dies.
 async fn query<T: Send + 'static>(work: impl Fn() -> Option<T> + Send + 'static) -> Option<T> {
     let (tx, rx) = oneshot::channel();
-    let (there, back) = world(|w| {
+    let (request_delay, response_delay) = world(|w| {
         let late = if w.rng.chance(1) { w.rng.between(100_000, 1_800_000) } else { 0 };
         (w.rng.between(300, 6000) + late, w.rng.between(300, 3000))
     });
     spawn_at(0, async move {
-        sleep_us(there).await;
-        let answer = loop {
+        sleep_us(request_delay).await;
+        let response = loop {
             match work() {
-                Some(answer) => break answer,
+                Some(response) => break response,
                 None => sleep_us(10_000).await,
             }
         };
-        sleep_us(back).await;
-        drop(tx.send(answer));
+        sleep_us(response_delay).await;
+        drop(tx.send(response));
     });
-    debug_assert!(place() != 0, "queries must come from a simulated process");
+    debug_assert!(current_pid() != 0, "queries must come from a simulated process");
     rx.await.ok()
 }
 
 /// Raises fence rows to at least these sessions and incarnations, once conflicting transactions have ended.
-pub(crate) async fn raise(rows: Vec<(NodeId, u64, u64)>) -> bool {
+pub(crate) async fn raise_fence(rows: Vec<(NodeId, u64, u64)>) -> bool {
     let raised = query(move || {
         world(|w| {
-            if w.db.busy(&rows) {
+            if w.db.has_open_transaction(&rows) {
                 return None;
             }
             for (writer, session, incarnation) in &rows {
@@ -140,15 +140,15 @@ pub(crate) async fn raise(rows: Vec<(NodeId, u64, u64)>) -> bool {
 }
 
 /// Reads the last slots of shards for their new owner.
-pub(crate) async fn read(shards: Vec<(u16, u64)>) -> Option<Vec<(u16, u64, i64)>> {
+pub(crate) async fn read_shards(shards: Vec<(u16, u64)>) -> Option<Vec<(u16, u64, i64)>> {
     query(move || {
         world(|w| {
-            let read = |(shard, epoch): &(u16, u64)| {
+            let read_shards = |(shard, epoch): &(u16, u64)| {
                 let state = w.db.shards.entry(*shard).or_default();
                 state.read_epoch = state.read_epoch.max(*epoch);
                 (*shard, *epoch, state.last_slot)
             };
-            Some(shards.iter().map(read).collect())
+            Some(shards.iter().map(read_shards).collect())
         })
     })
     .await
@@ -160,15 +160,15 @@ pub(crate) async fn begin(writer: NodeId, session: u64, incarnation: u64) -> Opt
 }
 
 /// Commits a transaction. Returns `false` if nothing was written.
-pub(crate) async fn commit(txn: u64, results: Vec<Result>) -> bool {
-    let done = query(move || {
+pub(crate) async fn commit(txn: u64, results: Vec<CheckResult>) -> bool {
+    let committed = query(move || {
         Some(world(|w| {
-            let (done, wrong) = w.db.commit(txn, &results);
-            for one in wrong {
+            let (committed, violations) = w.db.commit(txn, &results);
+            for one in violations {
                 w.violation(one);
             }
-            done
+            committed
         }))
     });
-    done.await.unwrap_or(false)
+    committed.await.unwrap_or(false)
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-const PAGE: usize = 4096;
-const SECTOR: usize = 512;
+const PAGE_SIZE: usize = 4096;
+const SECTOR_SIZE: usize = 512;
 
 #[derive(Debug, Default)]
 struct Disk {
@@ -17,9 +17,9 @@ struct Disk {
     current: Vec<u8>,
     dirty: BTreeSet<usize>,
     /// Id of the process that has the disk open.
-    user: u64,
+    owner: u64,
     /// Number of writes until the machine crashes in the middle of one.
-    fails_in: Option<u64>,
+    writes_until_failure: Option<u64>,
 }
 
 /// A host's disk, which outlives the processes that use it.
@@ -30,7 +30,7 @@ pub(crate) struct SharedDisk(Arc<Mutex<Disk>>);
 #[derive(Debug)]
 pub(crate) struct Backend {
     host: usize,
-    user: u64,
+    owner: u64,
     disk: SharedDisk,
 }
 
@@ -39,44 +39,44 @@ impl SharedDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn open(&self, host: usize, user: u64) -> Backend {
-        self.lock().user = user;
-        Backend { host, user, disk: self.clone() }
+    pub(crate) fn open(&self, host: usize, owner: u64) -> Backend {
+        self.lock().owner = owner;
+        Backend { host, owner, disk: self.clone() }
     }
 
     /// Closes the disk after its process was killed.
     pub(crate) fn close(&self) {
-        self.lock().user = 0;
+        self.lock().owner = 0;
     }
 
     /// Cancels any scheduled failure.
     pub(crate) fn heal(&self) {
-        self.lock().fails_in = None;
+        self.lock().writes_until_failure = None;
     }
 
     /// Schedules a machine crash during the write that follows the next `writes` writes.
-    pub(crate) fn fail_in(&self, writes: u64) {
-        self.lock().fails_in = Some(writes);
+    pub(crate) fn fail_after(&self, writes: u64) {
+        self.lock().writes_until_failure = Some(writes);
     }
 
     /// Simulates a machine crash: part of the unsynced data survives, torn at sector boundaries.
     pub(crate) fn crash(&self, rng: &mut Rng) {
         let mut disk = self.lock();
         let disk = &mut *disk;
-        (disk.user, disk.fails_in) = (0, None);
+        (disk.owner, disk.writes_until_failure) = (0, None);
         if disk.durable.len() != disk.current.len() && (disk.durable.is_empty() || rng.chance(50)) {
             disk.durable.resize(disk.current.len(), 0);
         }
-        let mood = rng.between(0, 2);
+        let mode = rng.between(0, 2);
         for page in std::mem::take(&mut disk.dirty) {
-            for sector in 0..PAGE / SECTOR {
-                let keep = match mood {
+            for sector in 0..PAGE_SIZE / SECTOR_SIZE {
+                let keep = match mode {
                     0 => false,
                     1 => rng.chance(50),
                     _ => sector % 2 == 0 || rng.chance(50),
                 };
-                let at = page * PAGE + sector * SECTOR;
-                let end = (at + SECTOR).min(disk.current.len()).min(disk.durable.len());
+                let at = page * PAGE_SIZE + sector * SECTOR_SIZE;
+                let end = (at + SECTOR_SIZE).min(disk.current.len()).min(disk.durable.len());
                 if keep && at < end {
                     disk.durable[at..end].copy_from_slice(&disk.current[at..end]);
                 }
@@ -89,13 +89,13 @@ impl SharedDisk {
 impl Backend {
     fn disk(&self) -> io::Result<MutexGuard<'_, Disk>> {
         let disk = self.disk.lock();
-        if disk.user == self.user { Ok(disk) } else { Err(io::Error::other("the machine is powered off")) }
+        if disk.owner == self.owner { Ok(disk) } else { Err(io::Error::other("the machine is powered off")) }
     }
 
-    fn count(&self, disk: &mut Disk) -> io::Result<()> {
-        match &mut disk.fails_in {
+    fn count_write(&self, disk: &mut Disk) -> io::Result<()> {
+        match &mut disk.writes_until_failure {
             Some(0) => {
-                disk.user = 0;
+                disk.owner = 0;
                 let host = self.host;
                 spawn_at(0, async move {
                     if node::host(host, |host| host.up) {
@@ -126,7 +126,7 @@ impl StorageBackend for Backend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut disk = self.disk()?;
-        self.count(&mut disk)?;
+        self.count_write(&mut disk)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
         disk.current.resize(len, 0);
         Ok(())
@@ -134,12 +134,12 @@ impl StorageBackend for Backend {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut disk = self.disk()?;
-        self.count(&mut disk)?;
+        self.count_write(&mut disk)?;
         let disk = &mut *disk;
         disk.durable.resize(disk.current.len(), 0);
         for page in std::mem::take(&mut disk.dirty) {
-            let at = page * PAGE;
-            let end = (at + PAGE).min(disk.current.len());
+            let at = page * PAGE_SIZE;
+            let end = (at + PAGE_SIZE).min(disk.current.len());
             if at < end {
                 disk.durable[at..end].copy_from_slice(&disk.current[at..end]);
             }
@@ -149,14 +149,14 @@ impl StorageBackend for Backend {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut disk = self.disk()?;
-        self.count(&mut disk)?;
+        self.count_write(&mut disk)?;
         let at = usize::try_from(offset).map_err(io::Error::other)?;
         let end = at + data.len();
         if disk.current.len() < end {
             disk.current.resize(end, 0);
         }
         disk.current[at..end].copy_from_slice(data);
-        disk.dirty.extend(at / PAGE..=(end.max(1) - 1) / PAGE);
+        disk.dirty.extend(at / PAGE_SIZE..=(end.max(1) - 1) / PAGE_SIZE);
         Ok(())
     }
 }

@@ -2,15 +2,15 @@
 
 use crate::node::{self, host, running};
 use crate::runtime::{sleep_ms, spawn_at, virtual_ms};
-use crate::service::Server;
+use crate::service::Service;
 use crate::targeted_faults;
 use crate::world::world;
-use crate::{Group, leader};
+use crate::{SimCluster, leader};
 use elpis_cluster::state::Command;
 use elpis_node_api::NodeId;
 
 /// Injects faults until the given virtual time.
-pub(crate) async fn run(group: &Group, until_ms: u64) {
+pub(crate) async fn run(group: &SimCluster, until_ms: u64) {
     loop {
         let wait = world(|w| w.rng.between(1500, 11_000));
         sleep_ms(wait).await;
@@ -22,22 +22,22 @@ pub(crate) async fn run(group: &Group, until_ms: u64) {
         }
         world(|w| w.faults += 1);
         if world(|w| w.rng.chance(40)) {
-            targeted_faults::any(group).await;
+            targeted_faults::inject_random(group).await;
         } else {
-            any(group);
+            inject_random(group);
         }
     }
 }
 
 /// Clears all faults. The pending undo steps of active faults are skipped afterwards.
-pub(crate) async fn heal(group: &Group) {
+pub(crate) async fn heal(group: &SimCluster) {
     let mut wakers = Vec::new();
     world(|w| {
-        w.note(|| "healing".to_owned());
-        w.calm = true;
+        w.log(|| "healing".to_owned());
+        w.faults_disabled = true;
         w.links = Default::default();
         w.slow_disk = Default::default();
-        (w.kill_after_vote, w.still_clients) = (false, false);
+        (w.kill_after_vote, w.clients_paused) = (false, false);
         for at in &group.hosts {
             if w.frozen(*at) {
                 w.freeze(*at, false);
@@ -52,21 +52,21 @@ pub(crate) async fn heal(group: &Group) {
         host(*at, |host| host.disk.clone()).heal();
         if !host(*at, |host| host.up) {
             node::start(*at, group.timing);
-        } else if !world(|w| w.alive(host(*at, |host| host.server_place))) {
-            Server::start(*at);
+        } else if !world(|w| w.is_alive(host(*at, |host| host.service_pid))) {
+            Service::start(*at);
         }
     }
     for id in group.hosts.iter().map(|at| host(*at, |host| host.id)) {
-        spawn_at(0, tell(group.hosts.clone(), Command::Undrain { node: id }));
+        spawn_at(0, propose(group.hosts.clone(), Command::Undrain { node: id }));
     }
 }
 
 /// Proposes a command through the current leader, retrying until it is committed or the attempts are used up.
-async fn tell(hosts: Vec<usize>, command: Command) {
+async fn propose(hosts: Vec<usize>, command: Command) {
     for _ in 0..100 {
         if let Some(node) = leader(&hosts).and_then(running) {
-            let done = node.write(command.clone()).await;
-            if done.is_some() {
+            let response = node.write(command.clone()).await;
+            if response.is_some() {
                 return;
             }
         }
@@ -75,7 +75,7 @@ async fn tell(hosts: Vec<usize>, command: Command) {
 }
 
 /// Stops a host and restarts it after a delay.
-pub(crate) async fn restart(group: &Group, at: usize, after_ms: u64, machine: bool) {
+pub(crate) async fn restart(group: &SimCluster, at: usize, after_ms: u64, machine: bool) {
     if !host(at, |host| host.up) {
         return;
     }
@@ -87,10 +87,10 @@ pub(crate) async fn restart(group: &Group, at: usize, after_ms: u64, machine: bo
 }
 
 /// Runs `undo` after `ms` milliseconds, unless all faults have been cleared by then.
-fn later(ms: u64, undo: impl FnOnce() + Send + 'static) {
+fn schedule_undo(ms: u64, undo: impl FnOnce() + Send + 'static) {
     spawn_at(0, async move {
         sleep_ms(ms).await;
-        if !world(|w| w.calm) {
+        if !world(|w| w.faults_disabled) {
             undo();
         }
     });
@@ -110,7 +110,7 @@ fn pause(at: usize, ms: u64, frozen: bool) {
         }
         w.pause(at, true)
     }));
-    later(ms, move || {
+    schedule_undo(ms, move || {
         wake(world(|w| {
             if w.frozen(at) {
                 w.freeze(at, false);
@@ -122,11 +122,11 @@ fn pause(at: usize, ms: u64, frozen: bool) {
 
 fn cut(pairs: Vec<(usize, usize)>, ms: u64) {
     world(|w| pairs.iter().for_each(|(a, b)| w.cut(*a, *b, true)));
-    later(ms, move || world(|w| pairs.iter().for_each(|(a, b)| w.cut(*a, *b, false))));
+    schedule_undo(ms, move || world(|w| pairs.iter().for_each(|(a, b)| w.cut(*a, *b, false))));
 }
 
 /// Injects one random fault, which ends automatically.
-fn any(group: &Group) {
+fn inject_random(group: &SimCluster) {
     let all = &group.hosts;
     let (kind, mut at, ms, other) = world(|w| {
         let at = w.rng.pick(all).unwrap_or(1);
@@ -137,7 +137,7 @@ fn any(group: &Group) {
         at = leader(all).unwrap_or(at);
     }
     let rest: Vec<usize> = all.iter().copied().filter(|b| *b != at).collect();
-    world(|w| w.note(|| format!("fault {kind} at host {at} for {ms} ms (other {other})")));
+    world(|w| w.log(|| format!("fault {kind} at host {at} for {ms} ms (other {other})")));
     match kind {
         0 | 1 => {
             let (quick, group) = (world(|w| w.rng.chance(40)), group.clone());
@@ -154,7 +154,7 @@ fn any(group: &Group) {
                 world(|w| if kind == 7 { (w.rng.between(2, 30), 0) } else { (0, w.rng.between(5, 200)) });
             set_links(all, drop, slow);
             let all = all.clone();
-            later(ms, move || set_links(&all, 0, 0));
+            schedule_undo(ms, move || set_links(&all, 0, 0));
         }
         9 => pause(at, ms, false),
         10 => all.iter().for_each(|at| pause(*at, ms / 3, false)),
@@ -162,36 +162,36 @@ fn any(group: &Group) {
         12 => {
             let step = world(|w| w.rng.pick(&[3_600_000, -3_600_000, 31_536_000_000, -31_536_000_000, 700]));
             world(|w| w.step_wall(at, step.unwrap_or(0)));
-            later(ms * 3, move || world(|w| w.step_wall(at, 0)));
+            schedule_undo(ms * 3, move || world(|w| w.step_wall(at, 0)));
         }
         13 => {
-            Server::kill(at);
-            later(300 + ms % 800, move || {
-                let (up, server) = host(at, |host| (host.up, host.server_place));
-                if up && !world(|w| w.alive(server)) {
-                    Server::start(at);
+            Service::kill(at);
+            schedule_undo(300 + ms % 800, move || {
+                let (up, server) = host(at, |host| (host.up, host.service_pid));
+                if up && !world(|w| w.is_alive(server)) {
+                    Service::start(at);
                 }
             });
         }
         14 => {
             // A hung service, and shard moves that wait for it.
-            let server = host(at, |host| host.server_place);
-            wake(world(|w| w.pause_place(server, true)));
-            later(ms + 6000, move || wake(world(|w| w.pause_place(server, false))));
+            let server = host(at, |host| host.service_pid);
+            wake(world(|w| w.pause_process(server, true)));
+            schedule_undo(ms + 6000, move || wake(world(|w| w.pause_process(server, false))));
             drain(all.clone(), host(at, |host| host.id), ms + 12_000);
         }
         15 => drain(all.clone(), host(at, |host| host.id), ms * 2),
         16 => {
             let slow = world(|w| w.rng.between(20, 400));
             world(|w| w.slow_disk[at] = slow);
-            later(ms, move || world(|w| w.slow_disk[at] = 0));
+            schedule_undo(ms, move || world(|w| w.slow_disk[at] = 0));
         }
         _ => {
             // Crash in the middle of a write.
             let writes = world(|w| w.rng.between(0, 60));
             let group = group.clone();
-            host(at, |host| host.disk.clone()).fail_in(writes);
-            later(ms + 1000, move || {
+            host(at, |host| host.disk.clone()).fail_after(writes);
+            schedule_undo(ms + 1000, move || {
                 host(at, |host| host.disk.clone()).heal();
                 if !host(at, |host| host.up) {
                     node::start(at, group.timing);
@@ -212,27 +212,27 @@ fn set_links(all: &[usize], drop: u64, slow: u64) {
 }
 
 fn drain(hosts: Vec<usize>, node: NodeId, ms: u64) {
-    spawn_at(0, tell(hosts.clone(), Command::Drain { node }));
+    spawn_at(0, propose(hosts.clone(), Command::Drain { node }));
     spawn_at(0, async move {
         sleep_ms(ms).await;
-        tell(hosts, Command::Undrain { node }).await;
+        propose(hosts, Command::Undrain { node }).await;
     });
 }
 
 /// Handles a granted vote. If such a fault is planned, kills the voter immediately and isolates its
 /// candidate.
-pub(crate) fn voted(voter: usize, candidate: NodeId) {
-    let Some((group, back)) = targeted_faults::vote_plan() else { return };
+pub(crate) fn on_vote_granted(voter: usize, candidate: NodeId) {
+    let Some((group, isolation_ms)) = targeted_faults::take_vote_plan() else { return };
     spawn_at(0, async move {
         let candidate = world(|w| w.hosts.get(&candidate).copied().unwrap_or(0));
-        world(|w| w.note(|| format!("host {voter} crashes right after voting for host {candidate}")));
+        world(|w| w.log(|| format!("host {voter} crashes right after voting for host {candidate}")));
         let (after, cut_in) = world(|w| (w.rng.between(10, 200), w.rng.between(4, 12)));
-        let mut cutting = group.clone();
-        cutting.hosts.retain(|at| *at != candidate);
+        let mut others = group.clone();
+        others.hosts.retain(|at| *at != candidate);
         spawn_at(0, async move {
             sleep_ms(cut_in).await;
-            let pairs = cutting.hosts.iter().flat_map(|b| [(candidate, *b), (*b, candidate)]).collect();
-            cut(pairs, back);
+            let pairs = others.hosts.iter().flat_map(|b| [(candidate, *b), (*b, candidate)]).collect();
+            cut(pairs, isolation_ms);
         });
         restart(&group, voter, after, true).await;
     });

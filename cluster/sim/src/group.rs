@@ -11,18 +11,21 @@ mod supervisor;
 
 use crate::mariadb::Servers;
 use crate::world::Rng;
-use elpis_cluster::database::{Action, Entry, Group, Local, Memory, Order, Planner, Report as Told, Room};
+use elpis_cluster::database::{
+    Action, DiskLevel, Entry, Group, MemberReport as Told, Planner, ServerStatus, SupervisorCommand,
+    SupervisorState,
+};
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
 const NODES: usize = 3;
 /// Number of random steps with faults, and after the faults are cleared.
-const STEPS: u64 = 6_000;
-const HEAL: u64 = 12_000;
+const FAULT_STEPS: u64 = 6_000;
+const RECOVERY_STEPS: u64 = 12_000;
 /// Duration of a step, in milliseconds.
 const STEP_MS: i64 = 20;
 /// Offset of the row ids that supervisors write.
-const OWN: u64 = 1 << 40;
+const SUPERVISOR_ROW_BASE: u64 = 1 << 40;
 
 /// The result of one seed.
 #[derive(Clone, Debug, Default)]
@@ -58,15 +61,15 @@ struct Node {
     up: bool,
     /// Whether the leader considers the node alive.
     live: bool,
-    memory: Memory,
+    memory: SupervisorState,
     instance: u64,
     /// Term and round of the newest accepted command.
     newest: (u64, u64),
-    order: Option<Order>,
+    command: Option<SupervisorCommand>,
     /// Disk space level, as seen by the supervisor.
-    room: Room,
+    disk_level: DiskLevel,
     /// A row written by the supervisor that is waiting for its acknowledgement.
-    waits: Option<(u64, Action)>,
+    pending_row: Option<(u64, Action)>,
 }
 
 struct Sim {
@@ -79,13 +82,13 @@ struct Sim {
     planner: Planner,
     reports: BTreeMap<NodeId, Told>,
     /// Commands in flight, in order per sender: (recipient, (term, round), command).
-    orders: VecDeque<(usize, (u64, u64), Order)>,
-    told: VecDeque<(u64, usize, Told)>,
+    pending_commands: VecDeque<(usize, (u64, u64), SupervisorCommand)>,
+    pending_reports: VecDeque<(u64, usize, Told)>,
     /// Time at which a new primary will crash before the replicas have caught up, and its node.
-    falls: Option<(i64, usize)>,
+    scheduled_crash: Option<(i64, usize)>,
     now_ms: i64,
     rows: u64,
-    calm: bool,
+    faults_disabled: bool,
     verbose: bool,
     report: Report,
 }
@@ -94,7 +97,7 @@ fn id(node: usize) -> NodeId {
     node as NodeId + 1
 }
 
-fn place(node: NodeId) -> usize {
+fn node_index(node: NodeId) -> usize {
     usize::try_from(node - 1).unwrap_or(0)
 }
 
@@ -110,12 +113,12 @@ pub fn run(seed: u64, verbose: bool) -> Report {
         leader: 0,
         planner: Planner::default(),
         reports: BTreeMap::new(),
-        orders: VecDeque::new(),
-        told: VecDeque::new(),
-        falls: None,
+        pending_commands: VecDeque::new(),
+        pending_reports: VecDeque::new(),
+        scheduled_crash: None,
         now_ms: 0,
         rows: 0,
-        calm: true,
+        faults_disabled: true,
         verbose,
         report: Report { seed, ..Report::default() },
     };
@@ -123,55 +126,55 @@ pub fn run(seed: u64, verbose: bool) -> Report {
         let joined = sim.group.apply(&Entry::Joined { node: id(node) });
         assert!(joined.is_ok());
     }
-    sim.steps(3_000);
-    if !sim.well() {
+    sim.run_steps(3_000);
+    if !sim.is_healthy() {
         sim.violation(&format!("a new group is not healthy: {:?}", sim.group));
     }
-    sim.calm = false;
-    sim.steps(STEPS);
+    sim.faults_disabled = false;
+    sim.run_steps(FAULT_STEPS);
     sim.heal();
-    sim.steps(HEAL);
-    sim.judge();
+    sim.run_steps(RECOVERY_STEPS);
+    sim.check_final_state();
     sim.report.acknowledged = sim.servers.acknowledged().count();
     sim.report
 }
 
 impl Sim {
-    fn violation(&mut self, what: &str) {
+    fn violation(&mut self, message: &str) {
         if self.report.violations.len() < 5 {
-            self.report.violations.push(format!("{} ms: {what}", self.now_ms));
+            self.report.violations.push(format!("{} ms: {message}", self.now_ms));
         }
     }
 
-    fn note(&self, what: impl FnOnce() -> String) {
+    fn trace(&self, message: impl FnOnce() -> String) {
         if self.verbose {
-            println!("{:>7} {}", self.now_ms, what());
+            println!("{:>7} {}", self.now_ms, message());
         }
     }
 
-    fn steps(&mut self, count: u64) {
+    fn run_steps(&mut self, count: u64) {
         for _ in 0..count {
             self.now_ms += STEP_MS;
             // Several small events happen within one polling interval.
             for _ in 0..4 {
                 self.step();
             }
-            if !self.calm && self.rng.between(0, 199) == 0 {
-                self.fault();
+            if !self.faults_disabled && self.rng.between(0, 199) == 0 {
+                self.inject_fault();
             }
-            self.fall();
+            self.run_scheduled_crash();
             if !self.report.violations.is_empty() {
                 return;
             }
         }
     }
 
-    fn any(&mut self) -> usize {
+    fn random_node(&mut self) -> usize {
         usize::try_from(self.rng.between(0, NODES as u64 - 1)).unwrap_or(0)
     }
 
     fn step(&mut self) {
-        let node = self.any();
+        let node = self.random_node();
         match self.rng.between(0, 9) {
             0..=2 => {
                 self.servers.receive(node);
@@ -180,9 +183,9 @@ impl Sim {
                 self.servers.apply(node);
             }
             5 => self.supervise(node),
-            6 => self.tell(node),
+            6 => self.send_report(node),
             7 => self.deliver(),
-            8 => self.lead(),
+            8 => self.run_planner(),
             _ => {
                 if self.rng.chance(30) {
                     self.servers.idle();
@@ -190,101 +193,103 @@ impl Sim {
                 self.rows += 1;
                 let outcome = self.servers.insert(node, self.rows);
                 let rows = self.rows;
-                self.note(|| format!("row {rows} at {}: {outcome:?}", id(node)));
+                self.trace(|| format!("row {rows} at {}: {outcome:?}", id(node)));
             }
         }
     }
 
     /// Sends a supervisor's status report, which may be lost or delayed.
-    fn tell(&mut self, node: usize) {
-        if !self.nodes[node].up || self.rng.chance(if self.calm { 0 } else { 10 }) {
+    fn send_report(&mut self, node: usize) {
+        if !self.nodes[node].up || self.rng.chance(if self.faults_disabled { 0 } else { 10 }) {
             return;
         }
         let this = &self.nodes[node];
         // Rounds of an earlier leader are unrelated to the rounds of the current one.
         let echo = if this.newest.0 == self.term { this.newest.1 } else { 0 };
         let same = this.memory.instance == this.instance;
-        let memory = if same { this.memory.clone() } else { Memory::default() };
-        let told = Told { echo, local: self.local(node), memory };
-        self.told.push_back((self.term, node, told));
+        let memory = if same { this.memory.clone() } else { SupervisorState::default() };
+        let status = Told { seen_round: echo, local: self.observe(node), memory };
+        self.pending_reports.push_back((self.term, node, status));
     }
 
     /// Delivers pending messages. Commands may arrive out of order.
     fn deliver(&mut self) {
         for _ in 0..self.rng.between(0, 4) {
-            let Some((term, node, told)) = self.told.pop_front() else { break };
+            let Some((term, node, status)) = self.pending_reports.pop_front() else { break };
             if term == self.term {
-                self.reports.insert(id(node), told);
+                self.reports.insert(id(node), status);
             }
         }
         for _ in 0..self.rng.between(0, 9) {
-            let at = self.rng.between(0, 3).min(self.orders.len() as u64);
-            let Some((node, newest, order)) = self.orders.remove(usize::try_from(at).unwrap_or(0)) else {
+            let at = self.rng.between(0, 3).min(self.pending_commands.len() as u64);
+            let Some((node, newest, command)) =
+                self.pending_commands.remove(usize::try_from(at).unwrap_or(0))
+            else {
                 break;
             };
             let this = &mut self.nodes[node];
             if this.up && newest > this.newest {
-                (this.newest, this.order) = (newest, Some(order));
+                (this.newest, this.command) = (newest, Some(command));
             }
         }
     }
 
-    fn lead(&mut self) {
+    fn run_planner(&mut self) {
         if !self.nodes[self.leader].up {
             return;
         }
         let live = (0..NODES).filter(|node| self.nodes[*node].live).map(id).collect();
         let plan =
             self.planner.plan(&self.group, &live, &self.reports, id(self.leader), |_| false, self.now_ms);
-        let seen = self.reports.values().all(|told| told.echo <= plan.round);
-        assert!(seen, "a report echoes a future round");
-        for (node, order) in plan.orders {
-            if self.calm || !self.rng.chance(10) {
-                self.orders.push_back((place(node), (self.term, plan.round), order));
+        let no_future_round = self.reports.values().all(|status| status.seen_round <= plan.round);
+        assert!(no_future_round, "a report echoes a future round");
+        for (node, command) in plan.commands {
+            if self.faults_disabled || !self.rng.chance(10) {
+                self.pending_commands.push_back((node_index(node), (self.term, plan.round), command));
             }
         }
         let Some(entry) = plan.entry else { return };
         let before = self.group.primary;
         let applied = self.group.apply(&entry);
-        self.note(|| format!("leader {}: {entry:?}: {applied:?}", id(self.leader)));
+        self.trace(|| format!("leader {}: {entry:?}: {applied:?}", id(self.leader)));
         if applied.is_ok() && matches!(entry, Entry::Promoted { .. }) {
             self.report.epochs += 1;
             self.report.promotions += u64::from(self.group.primary != before);
             if self.group.primary != before {
-                self.may_fall(place(self.group.primary));
+                self.maybe_schedule_crash(node_index(self.group.primary));
             }
         }
     }
 
-    fn well(&self) -> bool {
-        let primary = place(self.group.primary);
-        let leads = self.servers.at(primary).answers()
-            && !self.servers.at(primary).read_only
+    fn is_healthy(&self) -> bool {
+        let primary = node_index(self.group.primary);
+        let is_writable = self.servers.get(primary).is_responsive()
+            && !self.servers.get(primary).read_only
             && self.nodes[primary].memory.leading == Some(self.group.epoch);
-        leads
+        is_writable
             && !self.group.failing_over
             && self.group.ack_set.len() == NODES - 1
-            && !self.group.heirs().is_empty()
+            && !self.group.failover_candidates().is_empty()
     }
 
-    fn judge(&mut self) {
+    fn check_final_state(&mut self) {
         if !self.report.violations.is_empty() {
             return;
         }
-        if !self.well() {
-            let locals: Vec<Local> = (0..NODES).map(|node| self.local(node)).collect();
+        if !self.is_healthy() {
+            let locals: Vec<ServerStatus> = (0..NODES).map(|node| self.observe(node)).collect();
             self.violation(&format!(
                 "not healthy after the faults were cleared: {:?} {locals:#?}",
                 self.group
             ));
             return;
         }
-        self.nothing_lost("at the end");
+        self.check_no_lost_rows("at the end");
         self.servers.settle();
-        let primary = place(self.group.primary);
-        let rows = self.servers.at(primary).rows();
+        let primary = node_index(self.group.primary);
+        let rows = self.servers.get(primary).rows();
         for node in 0..NODES {
-            if self.servers.at(node).rows() != rows {
+            if self.servers.get(node).rows() != rows {
                 self.violation(&format!("node {} has different rows than the primary", id(node)));
             }
         }

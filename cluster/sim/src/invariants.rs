@@ -3,7 +3,7 @@
 use crate::SimConfig;
 use crate::node;
 use crate::runtime::virtual_ms;
-use crate::world::{HOSTS, World};
+use crate::world::{MAX_HOSTS, World};
 use elpis_cluster::state::{ClusterState, Command};
 use elpis_node_api::NodeId;
 use openraft::EntryPayload;
@@ -25,7 +25,7 @@ pub(crate) fn shard_set(shards: impl Iterator<Item = u16>) -> ShardSet {
 
 /// A service's own view of its lease and of the shards that it owns.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Right {
+pub(crate) struct ShardLease {
     pub(crate) node: NodeId,
     /// Lease expiry, on the boot clock of the service's host.
     pub(crate) until_boot_ms: i64,
@@ -33,7 +33,7 @@ pub(crate) struct Right {
 }
 
 #[derive(Default)]
-pub(crate) struct Check {
+pub(crate) struct Checker {
     log: Vec<EntryOf<SimConfig>>,
     /// Reference states after the most recent log entries.
     states: VecDeque<(u64, Arc<ClusterState>)>,
@@ -42,25 +42,25 @@ pub(crate) struct Check {
     /// Term and log index since which dead nodes have owned shards although a live node exists.
     orphans_since: Option<(u64, u64)>,
     /// Most recent epoch and node that worked on each shard.
-    acts: BTreeMap<u16, (u64, NodeId)>,
-    pub(crate) rights: [Option<Right>; HOSTS],
-    pub(crate) acted: u64,
+    last_workers: BTreeMap<u16, (u64, NodeId)>,
+    pub(crate) leases: [Option<ShardLease>; MAX_HOSTS],
+    pub(crate) probes: u64,
     pub(crate) moved: u64,
     pub(crate) deaths: u64,
-    pub(crate) profiles: u64,
-    pub(crate) anew: u64,
+    pub(crate) profile_changes: u64,
+    pub(crate) profile_restarts: u64,
 }
 
-const KEPT: usize = 256;
+const MAX_REFERENCE_STATES: usize = 256;
 /// Maximum error of cluster time. Clocks that agree differ by at most half of this.
-const OFF_MS: i64 = 15_000;
+const MAX_TIME_ERROR_MS: i64 = 15_000;
 /// Time that cluster time may take to converge after a quorum with correct clocks has returned.
-const UNSURE_MS: u64 = 20_000;
+const TIME_CONVERGENCE_MS: u64 = 20_000;
 /// Number of log entries for which shards may stay orphaned. Clients write ten entries per second, and the
 /// leader plans twenty times per second.
-const ORPHANED_ENTRIES: u64 = 20;
+const MAX_ORPHANED_ENTRIES: u64 = 20;
 
-impl Check {
+impl Checker {
     pub(crate) fn last_index(&self) -> u64 {
         self.log.len() as u64
     }
@@ -77,15 +77,15 @@ impl Check {
 impl World {
     /// Checks that a node applies the same entry as every other node, and that the entry preserves the
     /// invariants.
-    pub(crate) fn entry(&mut self, host: usize, entry: &EntryOf<SimConfig>) {
+    pub(crate) fn check_entry(&mut self, host: usize, entry: &EntryOf<SimConfig>) {
         let index = entry.log_id.index;
         let at = usize::try_from(index).unwrap_or(usize::MAX);
         if let Some(known) = self.check.log.get(at) {
             if known != entry {
-                let what = format!(
+                let message = format!(
                     "host {host} applied a different entry at {index}: {entry:?} instead of {known:?}"
                 );
-                self.violation(what);
+                self.violation(message);
             }
             return;
         }
@@ -93,42 +93,43 @@ impl World {
             self.violation(format!("host {host} applied entry {index} after {}", self.check.log.len()));
             return;
         }
-        self.note(|| format!("entry {index} of term {}: {}", entry.log_id.leader_id.term, entry.payload));
+        self.log(|| format!("entry {index} of term {}: {}", entry.log_id.leader_id.term, entry.payload));
         self.check.log.push(entry.clone());
         let before = self.check.states.back().map(|(_, state)| Arc::clone(state)).unwrap_or_default();
         let mut after = before.clone();
         if let EntryPayload::Normal(proposal) = &entry.payload {
-            let done = Arc::make_mut(&mut after).apply(index, &proposal.0);
-            if !before.shards.shared(&after.shards) {
-                for wrong in transition(&before, &after) {
-                    self.violation(format!("entry {index} ({}): {wrong}", proposal.0));
+            let result = Arc::make_mut(&mut after).apply(index, &proposal.0);
+            if !before.shards.ptr_eq(&after.shards) {
+                for violations in transition_violations(&before, &after) {
+                    self.violation(format!("entry {index} ({}): {violations}", proposal.0));
                 }
-                self.check.moved += changed(&before, &after) as u64;
+                self.check.moved += count_owner_changes(&before, &after) as u64;
             }
-            self.check.profiles += u64::from(before.profile != after.profile);
-            self.check.deaths += u64::from(deaths(&proposal.0) && done.is_ok());
+            self.check.profile_changes += u64::from(before.profile != after.profile);
+            self.check.deaths += u64::from(deaths(&proposal.0) && result.is_ok());
         }
-        self.orphans(entry.log_id.leader_id.term, index, &after);
+        self.check_orphans(entry.log_id.leader_id.term, index, &after);
         self.check.states.push_back((index, after));
-        if self.check.states.len() > KEPT {
+        if self.check.states.len() > MAX_REFERENCE_STATES {
             self.check.states.pop_front();
         }
     }
 
     /// Checks that the shards of dead nodes are reassigned. This may take a few entries: a leader whose last
     /// command was delayed plans on the state before that command.
-    fn orphans(&mut self, term: u64, index: u64, state: &ClusterState) {
-        let some = state.nodes.values().any(elpis_cluster::state::Node::live)
-            && state.shards.iter().any(|shard| shard.owner != 0 && !state.live(shard.owner));
-        let since = self.check.orphans_since.filter(|(of, _)| some && *of == term).unwrap_or((term, index));
-        self.check.orphans_since = some.then_some(since);
-        if some && index - since.1 == ORPHANED_ENTRIES {
+    fn check_orphans(&mut self, term: u64, index: u64, state: &ClusterState) {
+        let has_orphans = state.nodes.values().any(elpis_cluster::state::Node::is_live)
+            && state.shards.iter().any(|shard| shard.owner != 0 && !state.is_live(shard.owner));
+        let since =
+            self.check.orphans_since.filter(|(of, _)| has_orphans && *of == term).unwrap_or((term, index));
+        self.check.orphans_since = has_orphans.then_some(since);
+        if has_orphans && index - since.1 == MAX_ORPHANED_ENTRIES {
             self.violation(format!("shards of dead nodes have had no new owner since entry {}", since.1));
         }
     }
 
     /// Compares a node's state with the reference after it has applied entries or a snapshot up to `index`.
-    pub(crate) fn applied(&mut self, host: usize, index: u64, state: &ClusterState) {
+    pub(crate) fn check_applied_state(&mut self, host: usize, index: u64, state: &ClusterState) {
         if let Some(reference) = self.check.state_at(index)
             && **reference != *state
         {
@@ -138,91 +139,95 @@ impl World {
 
     /// Records a leader. openraft allows two leaders in one term if the later one has the higher id, so that
     /// alone is not a violation.
-    pub(crate) fn leads(&mut self, node: NodeId, term: u64) {
+    pub(crate) fn record_leader(&mut self, node: NodeId, term: u64) {
         self.check.leaders.insert((term, node));
-        self.note(|| format!("node {node} is the leader of term {term}"));
+        self.log(|| format!("node {node} is the leader of term {term}"));
     }
 
     /// Records that a client command was acknowledged at this index and term.
-    pub(crate) fn acknowledged(&mut self, index: u64, term: u64) {
+    pub(crate) fn record_ack(&mut self, index: u64, term: u64) {
         self.check.acked.insert(index, term);
     }
 
     /// Records that a service is working on a shard, and checks that its epoch is not stale.
-    pub(crate) fn acts(&mut self, node: NodeId, shard: u16, epoch: u64) {
-        self.check.acted += 1;
-        let (last, who) = self.check.acts.get(&shard).copied().unwrap_or_default();
-        if (epoch < last || (epoch == last && who != node)) && !self.clocks_stood() {
+    pub(crate) fn record_work(&mut self, node: NodeId, shard: u16, epoch: u64) {
+        self.check.probes += 1;
+        let (last, last_node) = self.check.last_workers.get(&shard).copied().unwrap_or_default();
+        if (epoch < last || (epoch == last && last_node != node)) && !self.were_clocks_frozen() {
             self.violation(format!(
-                "node {node} worked on shard {shard} in epoch {epoch} after node {who} did in epoch \
+                "node {node} worked on shard {shard} in epoch {epoch} after node {last_node} did in epoch \
                  {last}"
             ));
         }
         if epoch >= last {
-            self.check.acts.insert(shard, (epoch, node));
+            self.check.last_workers.insert(shard, (epoch, node));
         }
     }
 
     /// Checks the cluster time that a service uses. It must be accurate to seconds as long as a quorum of
     /// voters is running with correct clocks.
-    pub(crate) fn works_at(&mut self, node: NodeId, unix_ms: i64) {
+    pub(crate) fn check_cluster_time(&mut self, node: NodeId, unix_ms: i64) {
         let off = unix_ms - self.unix_ms(0);
-        if off.abs() > OFF_MS && virtual_ms() >= self.unsure_until_ms && !self.clocks_stood() {
+        if off.abs() > MAX_TIME_ERROR_MS
+            && virtual_ms() >= self.time_unreliable_until_ms
+            && !self.were_clocks_frozen()
+        {
             self.violation(format!("node {node} uses a cluster time that is off by {off} ms"));
         }
     }
 
-    fn clocks_stood(&self) -> bool {
+    fn were_clocks_frozen(&self) -> bool {
         virtual_ms() < self.frozen_until_ms
     }
 
     /// Checks that no two services hold a valid lease for the same shard.
-    pub(crate) fn scan(&mut self) {
-        let unheard = |host: &&usize| self.wall_is_wrong(**host) || !node::host(**host, |host| host.up);
-        if self.voters.iter().filter(unheard).count() * 2 >= self.voters.len() {
-            self.unsure_until_ms = virtual_ms() + UNSURE_MS;
+    pub(crate) fn check_lease_overlap(&mut self) {
+        let is_unreliable =
+            |host: &&usize| self.is_wall_clock_off(**host) || !node::host(**host, |host| host.up);
+        if self.voters.iter().filter(is_unreliable).count() * 2 >= self.voters.len() {
+            self.time_unreliable_until_ms = virtual_ms() + TIME_CONVERGENCE_MS;
         }
-        if self.clocks_stood() {
+        if self.were_clocks_frozen() {
             return;
         }
-        let live: Vec<&Right> = self.live_rights().collect();
-        let mut wrong = Vec::new();
+        let live: Vec<&ShardLease> = self.valid_leases().collect();
+        let mut violations = Vec::new();
         for (at, a) in live.iter().enumerate() {
             for b in &live[at + 1..] {
                 let both = a.shards.iter().zip(&b.shards).map(|(a, b)| (a & b).count_ones()).sum::<u32>();
                 if both > 0 {
-                    wrong.push(format!("nodes {} and {} may both act on {both} shards", a.node, b.node));
+                    violations.push(format!("nodes {} and {} may both act on {both} shards", a.node, b.node));
                 }
             }
         }
-        for one in wrong {
-            self.violation(one);
+        for violation in violations {
+            self.violation(violation);
         }
     }
 
     /// Reports a leader whose lease validity exceeds a member's election delay.
-    pub(crate) fn breaks_claim(&mut self, node: NodeId, claim: &str, least: &str) {
-        if !self.clocks_stood() {
+    pub(crate) fn report_unsafe_lease_validity(&mut self, node: NodeId, validity: &str, min_delay: &str) {
+        if !self.were_clocks_frozen() {
             self.violation(format!(
-                "node {node} uses the lease validity of {claim} while a member has the election delay \
-                 of {least}"
+                "node {node} uses the lease validity of {validity} while a member has the election delay \
+                 of {min_delay}"
             ));
         }
     }
 
     /// Returns the leases that are currently valid on their hosts' clocks.
-    fn live_rights(&self) -> impl Iterator<Item = &Right> {
-        (1..HOSTS).filter_map(|host| {
-            let right = self.check.rights[host].as_ref()?;
-            (self.boot_ms(host) < right.until_boot_ms).then_some(right)
+    fn valid_leases(&self) -> impl Iterator<Item = &ShardLease> {
+        (1..MAX_HOSTS).filter_map(|host| {
+            let lease = self.check.leases[host].as_ref()?;
+            (self.boot_ms(host) < lease.until_boot_ms).then_some(lease)
         })
     }
 
     /// Returns the number of shards whose owner holds a valid lease.
-    pub(crate) fn covered(&self) -> u32 {
+    pub(crate) fn covered_shards(&self) -> u32 {
         let mut all = [0u64; 64];
-        for right in self.live_rights() {
-            for (all, own) in all.iter_mut().zip(&right.shards) {
+        for lease in self.valid_leases() {
+            for (all, own) in all.iter_mut().zip(&lease.shards) {
                 *all |= own;
             }
         }
@@ -230,24 +235,25 @@ impl World {
     }
 
     /// Returns the reason why a host cannot run checks, or an empty string if it can.
-    pub(crate) fn prober_trouble(&self, host: usize) -> String {
-        if self.no_prober[host] { "network-server is down".to_owned() } else { String::new() }
+    pub(crate) fn prober_error(&self, host: usize) -> String {
+        if self.prober_down[host] { "network-server is down".to_owned() } else { String::new() }
     }
 
     /// Describes a shard whose prober is dead or cannot run checks although another node could. This must not
     /// occur in steady state.
-    pub(crate) fn unprobed(&self, state: &ClusterState) -> Option<String> {
-        let able = |id: &NodeId| state.live(*id) && self.hosts.get(id).is_some_and(|at| !self.no_prober[*at]);
-        if !state.nodes.keys().any(able) {
+    pub(crate) fn find_unprobed_shard(&self, state: &ClusterState) -> Option<String> {
+        let can_probe =
+            |id: &NodeId| state.is_live(*id) && self.hosts.get(id).is_some_and(|at| !self.prober_down[*at]);
+        if !state.nodes.keys().any(can_probe) {
             return None;
         }
         let (shard, node) =
-            (0u16..4096).map(|shard| (shard, state.prober(shard))).find(|(_, node)| !able(node))?;
+            (0u16..4096).map(|shard| (shard, state.prober(shard))).find(|(_, node)| !can_probe(node))?;
         Some(format!("node {node} is the prober of shard {shard} but cannot run checks"))
     }
 
     /// Checks that every acknowledged entry is in the applied log.
-    pub(crate) fn nothing_lost(&mut self) {
+    pub(crate) fn check_no_lost_entries(&mut self) {
         let lost: Vec<u64> = self
             .check
             .acked
@@ -272,40 +278,40 @@ fn deaths(command: &Command) -> bool {
     }
 }
 
-fn changed(before: &ClusterState, after: &ClusterState) -> usize {
+fn count_owner_changes(before: &ClusterState, after: &ClusterState) -> usize {
     before.shards.iter().zip(after.shards.iter()).filter(|(a, b)| a.owner != b.owner && a.owner != 0).count()
 }
 
 /// Returns the violations of invariants I1 and I5 in the shard changes made by one entry.
-fn transition(before: &ClusterState, after: &ClusterState) -> Vec<String> {
-    let mut wrong = Vec::new();
+fn transition_violations(before: &ClusterState, after: &ClusterState) -> Vec<String> {
+    let mut violations = Vec::new();
     for ((old, new), shard) in before.shards.iter().zip(after.shards.iter()).zip(0u16..) {
         if old == new {
             continue;
         }
-        if new.named < old.named || new.epoch < old.epoch || new.epoch > new.named {
-            wrong.push(format!("shard {shard}: an epoch decreased: {old:?} to {new:?}"));
+        if new.max_epoch < old.max_epoch || new.epoch < old.epoch || new.epoch > new.max_epoch {
+            violations.push(format!("shard {shard}: an epoch decreased: {old:?} to {new:?}"));
         }
         let same = new.owner == old.owner;
         if !same && new.epoch <= old.epoch {
-            wrong.push(format!("shard {shard}: a new owner without a new epoch: {old:?} to {new:?}"));
+            violations.push(format!("shard {shard}: a new owner without a new epoch: {old:?} to {new:?}"));
         }
         // A node may die and return within one entry. Its session then differs.
         let died = |id: NodeId| {
-            !after.live(id)
-                || !before.live(id)
+            !after.is_live(id)
+                || !before.is_live(id)
                 || before.nodes.get(&id).map(|node| node.session)
                     != after.nodes.get(&id).map(|node| node.session)
         };
-        let completed = old.to == Some(new.owner) && new.epoch == old.named;
+        let completed = old.to == Some(new.owner) && new.epoch == old.max_epoch;
         if !same && !completed && !died(old.owner) {
-            wrong.push(format!("shard {shard}: taken from a live owner: {old:?} to {new:?}"));
+            violations.push(format!("shard {shard}: taken from a live owner: {old:?} to {new:?}"));
         }
-        let taken_back = same && old.to.is_some() && new.to.is_none() && new.epoch == old.epoch;
-        if taken_back && !died(old.owner) {
-            wrong.push(format!("shard {shard}: a release was revoked: {old:?} to {new:?}"));
+        let revoked = same && old.to.is_some() && new.to.is_none() && new.epoch == old.epoch;
+        if revoked && !died(old.owner) {
+            violations.push(format!("shard {shard}: a release was revoked: {old:?} to {new:?}"));
         }
     }
-    wrong.truncate(3);
-    wrong
+    violations.truncate(3);
+    violations
 }

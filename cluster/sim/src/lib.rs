@@ -20,13 +20,13 @@ mod state;
 mod targeted_faults;
 mod world;
 
-use elpis_cluster::profile::{Change, Kept, Profile};
-use elpis_cluster::state::{Applied, Command, Secret};
+use elpis_cluster::profile::{Profile, ProfileChange, SavedProfile};
+use elpis_cluster::state::{ApplyOutcome, Command, Secret};
 use elpis_cluster::types::{Config, FIRST_NODE, Outcome, Proposal};
 use futures_util::future::BoxFuture;
 use node::running;
 use openraft::{AsyncRuntime, BasicNode, ChangeMembers};
-use runtime::{Rt, place, sleep_ms, sleep_us, spawn_at, virtual_ms};
+use runtime::{Rt, current_pid, sleep_ms, sleep_us, spawn_at, virtual_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use world::world;
@@ -46,7 +46,7 @@ impl Config for SimConfig {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<'static, io::Result<T>> {
         let (before, after) = world(|w| {
-            let slow = w.slow_disk[w.host_of(place())];
+            let slow = w.slow_disk[w.host_of(current_pid())];
             let slow = if slow > 0 { w.rng.between(0, slow * 1000) } else { 0 };
             (w.rng.between(50, 600) + slow, w.rng.between(10, 200))
         });
@@ -61,7 +61,7 @@ impl Config for SimConfig {
 
 /// Timing and snapshot settings of a seed's cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Timing {
+pub(crate) struct RaftSettings {
     /// Initial timing profile.
     pub(crate) profile: Profile,
     pub(crate) snapshot_after: u64,
@@ -69,8 +69,8 @@ pub(crate) struct Timing {
 
 /// The cluster of one seed.
 #[derive(Clone, Debug)]
-pub(crate) struct Group {
-    pub(crate) timing: Timing,
+pub(crate) struct SimCluster {
+    pub(crate) timing: RaftSettings,
     /// Host numbers, starting at 1.
     pub(crate) hosts: Vec<usize>,
     /// The hosts that are voters.
@@ -99,15 +99,15 @@ pub struct Report {
     /// Number of shard ownership changes.
     pub moved: u64,
     /// Number of probes run.
-    pub acted: u64,
+    pub probes: u64,
     /// Number of results stored in the database.
     pub recorded: u64,
     /// Number of writes rejected by the fence.
     pub fenced: u64,
     /// Number of profile changes, and of the node restarts they caused.
-    pub profiles: (u64, u64),
+    pub profile_changes: (u64, u64),
     /// Virtual time from the end of the last fault until the cluster was healthy.
-    pub healed_ms: u64,
+    pub recovery_ms: u64,
 }
 
 impl std::fmt::Display for Report {
@@ -124,12 +124,12 @@ impl std::fmt::Display for Report {
             self.leaders,
             self.deaths,
             self.moved,
-            self.acted,
+            self.probes,
             self.recorded,
             self.fenced,
-            self.profiles.0,
-            self.profiles.1,
-            self.healed_ms,
+            self.profile_changes.0,
+            self.profile_changes.1,
+            self.recovery_ms,
             self.trace
         )?;
         self.violations.iter().try_for_each(|violation| write!(f, "\n  VIOLATION {violation}"))
@@ -140,11 +140,11 @@ impl std::fmt::Display for Report {
 pub fn run(seed: u64, verbose: bool) -> Report {
     world::begin(seed, verbose);
     let mut rt = Rt::with_seed(seed);
-    let (healed_ms, virtual_ms) = rt.block_on(runtime::with_locals(async {
-        let healed = life().await;
+    let (recovery_ms, virtual_ms) = rt.block_on(runtime::with_locals(async {
+        let healed = run_scenario().await;
         (healed, virtual_ms())
     }));
-    node::forget_all();
+    node::reset_all();
     service::stop_all();
     drop(rt);
     let world = world::end();
@@ -158,11 +158,11 @@ pub fn run(seed: u64, verbose: bool) -> Report {
         leaders: world.check.leaders(),
         deaths: world.check.deaths,
         moved: world.check.moved,
-        acted: world.check.acted,
+        probes: world.check.probes,
         recorded: world.db.recorded,
         fenced: world.db.fenced,
-        profiles: (world.check.profiles, world.check.anew),
-        healed_ms,
+        profile_changes: (world.check.profile_changes, world.check.profile_restarts),
+        recovery_ms,
     }
 }
 
@@ -184,10 +184,10 @@ pub fn seeds<T: Send>(seeds: std::ops::RangeInclusive<u64>, run: impl Fn(u64) ->
 }
 
 /// Duration of the fault phase, and the time allowed for recovery after it.
-const FAULTS_MS: u64 = 112_000;
-const HEAL_MS: u64 = 15_000;
+const FAULT_PHASE_MS: u64 = 112_000;
+const RECOVERY_TIMEOUT_MS: u64 = 15_000;
 
-async fn life() -> u64 {
+async fn run_scenario() -> u64 {
     let group = world(|w| {
         let profile = match w.rng.between(0, 3) {
             0 => Profile::Safe,
@@ -199,70 +199,74 @@ async fn life() -> u64 {
         let count: u64 = w.rng.pick(&[3, 3, 4, 5]).unwrap_or(3);
         let voters = if count == 5 && w.rng.chance(50) { 5 } else { 3 };
         let hosts: Vec<usize> = (1..=usize::try_from(count).unwrap_or(3)).collect();
-        Group { timing: Timing { profile, snapshot_after }, voters: hosts[..voters].to_vec(), hosts }
+        SimCluster {
+            timing: RaftSettings { profile, snapshot_after },
+            voters: hosts[..voters].to_vec(),
+            hosts,
+        }
     });
     world(|w| w.voters = group.voters.clone());
-    spawn_at(0, watch());
-    if let Err(why) = form(&group).await {
+    spawn_at(0, monitor_leases());
+    if let Err(why) = form_cluster(&group).await {
         world(|w| w.violation(format!("cannot form the cluster: {why}")));
         return 0;
     }
-    if let Err(why) = well(&group, 60_000).await {
+    if let Err(why) = wait_until_healthy(&group, 60_000).await {
         world(|w| w.violation(format!("a new cluster is not healthy: {why}")));
         return 0;
     }
-    world(|w| w.note(|| format!("fault injection starts: {group:?}")));
-    spawn_at(0, clients(group.hosts.clone()));
+    world(|w| w.log(|| format!("fault injection starts: {group:?}")));
+    spawn_at(0, run_clients(group.hosts.clone()));
     // In half of the seeds, the profile changes during the fault phase.
     if world(|w| w.rng.chance(50)) {
-        spawn_at(0, profiles(group.hosts.clone()));
+        spawn_at(0, change_profiles(group.hosts.clone()));
     }
     // In half of the seeds, network servers stop and start.
     if world(|w| w.rng.chance(50)) {
-        spawn_at(0, probers(group.hosts.clone()));
+        spawn_at(0, toggle_probers(group.hosts.clone()));
     }
-    faults::run(&group, virtual_ms() + FAULTS_MS).await;
+    faults::run(&group, virtual_ms() + FAULT_PHASE_MS).await;
     faults::heal(&group).await;
-    let healing = virtual_ms();
+    let recovery_start = virtual_ms();
     if world(|w| w.violations.is_empty()) {
-        match well(&group, HEAL_MS).await {
+        match wait_until_healthy(&group, RECOVERY_TIMEOUT_MS).await {
             Ok(()) => {}
-            Err(why) => {
-                world(|w| w.violation(format!("not healthy {HEAL_MS} ms after the last fault: {why}")))
-            }
+            Err(why) => world(|w| {
+                w.violation(format!("not healthy {RECOVERY_TIMEOUT_MS} ms after the last fault: {why}"))
+            }),
         }
     }
-    let healed_ms = virtual_ms() - healing;
+    let recovery_ms = virtual_ms() - recovery_start;
     // Let in-flight messages arrive, without further faults.
     sleep_ms(8000).await;
     if world(|w| w.violations.is_empty())
-        && let Err(why) = well(&group, 5000).await
+        && let Err(why) = wait_until_healthy(&group, 5000).await
     {
         world(|w| w.violation(format!("no longer healthy: {why}")));
     }
-    world(world::World::nothing_lost);
-    healed_ms
+    world(world::World::check_no_lost_entries);
+    recovery_ms
 }
 
 /// Checks periodically for overlapping leases. Every new lease is checked when it is granted, so this only
 /// finds overlaps caused by frozen clocks.
-async fn watch() {
+async fn monitor_leases() {
     loop {
         sleep_ms(20).await;
-        world(world::World::scan);
+        world(world::World::check_lease_overlap);
     }
 }
 
 /// Returns the host of the node that considers itself leader in the highest term.
 pub(crate) fn leader(hosts: &[usize]) -> Option<usize> {
-    let leads = |at: &usize| {
-        let (term, leads, ..) = running(*at)?.hint();
-        leads.then_some((term, *at))
+    let leader_term = |at: &usize| {
+        let (term, leader_term, ..) = running(*at)?.raft_status();
+        leader_term.then_some((term, *at))
     };
-    hosts.iter().filter_map(leads).max().map(|(_, at)| at)
+    hosts.iter().filter_map(leader_term).max().map(|(_, at)| at)
 }
 
-fn admission(at: usize) -> Command {
+fn admit_command(at: usize) -> Command {
     Command::AdmitNode {
         uuid: format!("uuid-{at}"),
         name: format!("n{at}"),
@@ -276,9 +280,9 @@ fn admission(at: usize) -> Command {
 }
 
 /// Forms the cluster in the same way as the product.
-async fn form(group: &Group) -> Result<(), String> {
-    let kept = Some(Kept { patience: group.timing.profile, step: 1 });
-    node::host(1, |host| (host.id, host.kept) = (FIRST_NODE, kept));
+async fn form_cluster(group: &SimCluster) -> Result<(), String> {
+    let saved = Some(SavedProfile { election_delay: group.timing.profile, step: 1 });
+    node::host(1, |host| (host.id, host.saved_profile) = (FIRST_NODE, saved));
     world(|w| w.hosts.insert(FIRST_NODE, 1));
     node::start(1, group.timing);
     let first = loop {
@@ -293,9 +297,9 @@ async fn form(group: &Group) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let members = BTreeMap::from([(FIRST_NODE, BasicNode::new("host-1:1"))]);
     first.raft.initialize(members).await.map_err(|e| text(&e))?;
-    let formed = Command::Profile(Change::Formed(group.timing.profile));
+    let formed = Command::Profile(ProfileChange::Formed(group.timing.profile));
     let begin =
-        vec![Command::InitCluster { uuid: "u".to_owned(), name: "sim".to_owned() }, formed, admission(1)];
+        vec![Command::InitCluster { uuid: "u".to_owned(), name: "sim".to_owned() }, formed, admit_command(1)];
     let mut begun = None;
     for _ in 0..50 {
         sleep_ms(100).await;
@@ -307,11 +311,11 @@ async fn form(group: &Group) -> Result<(), String> {
     begun.ok_or("the first entry was not committed")?;
     let mut ids = BTreeSet::from([FIRST_NODE]);
     for at in group.hosts.iter().copied().skip(1) {
-        let written = first.write(admission(at)).await.ok_or("a node was not admitted")?;
-        let Outcome(Some(Ok(Applied::Admitted(id)))) = written.data else {
+        let written = first.write(admit_command(at)).await.ok_or("a node was not admitted")?;
+        let Outcome(Some(Ok(ApplyOutcome::Admitted(id)))) = written.data else {
             return Err(format!("a node was not admitted: {:?}", written.data));
         };
-        node::host(at, |host| (host.id, host.kept) = (id, kept));
+        node::host(at, |host| (host.id, host.saved_profile) = (id, saved));
         world(|w| w.hosts.insert(id, at));
         node::start(at, group.timing);
         first
@@ -339,40 +343,40 @@ async fn form(group: &Group) -> Result<(), String> {
 
 /// Simulates an operator who changes the profile occasionally, sometimes before the previous change has
 /// completed.
-async fn profiles(hosts: Vec<usize>) {
+async fn change_profiles(hosts: Vec<usize>) {
     loop {
         let (wait, profile) = world(|w| (w.rng.between(3000, 40_000), w.rng.pick(&Profile::ALL)));
         sleep_ms(wait).await;
-        let Some(profile) = profile.filter(|_| !world(|w| w.calm)) else { return };
+        let Some(profile) = profile.filter(|_| !world(|w| w.faults_disabled)) else { return };
         let Some(node) = leader(&hosts).and_then(running) else { continue };
-        let ordered = Command::Profile(Change::Wanted(profile));
-        spawn_at(node.place, {
+        let command = Command::Profile(ProfileChange::Requested(profile));
+        spawn_at(node.pid, {
             let node = std::sync::Arc::clone(&node);
-            async move { drop(node.write(ordered).await) }
+            async move { drop(node.write(command).await) }
         });
     }
 }
 
 /// Stops and starts network servers. Each stays in the state it has at the end of the fault phase.
-async fn probers(hosts: Vec<usize>) {
+async fn toggle_probers(hosts: Vec<usize>) {
     loop {
         let (wait, at) = world(|w| (w.rng.between(500, 20_000), w.rng.pick(&hosts)));
         sleep_ms(wait).await;
-        let Some(at) = at.filter(|_| !world(|w| w.calm)) else { return };
+        let Some(at) = at.filter(|_| !world(|w| w.faults_disabled)) else { return };
         world(|w| {
-            w.no_prober[at] = !w.no_prober[at];
-            let runs = !w.no_prober[at];
-            w.note(|| format!("network server of host {at} running: {runs}"));
+            w.prober_down[at] = !w.prober_down[at];
+            let is_running = !w.prober_down[at];
+            w.log(|| format!("network server of host {at} running: {is_running}"));
         });
     }
 }
 
 /// Waits until there is one leader, all nodes are live, every shard has an owner with a valid lease, and all
 /// nodes have applied the same entries.
-async fn well(group: &Group, within_ms: u64) -> Result<(), String> {
+async fn wait_until_healthy(group: &SimCluster, within_ms: u64) -> Result<(), String> {
     let until = virtual_ms() + within_ms;
     loop {
-        let why = match unwell(group) {
+        let why = match unhealthy_reason(group) {
             None => return Ok(()),
             Some(why) => why,
         };
@@ -383,39 +387,39 @@ async fn well(group: &Group, within_ms: u64) -> Result<(), String> {
     }
 }
 
-fn unwell(group: &Group) -> Option<String> {
+fn unhealthy_reason(group: &SimCluster) -> Option<String> {
     let Some(at) = leader(&group.hosts) else { return Some("no leader".to_owned()) };
-    let leads = running(at)?;
-    let (_, _, _, applied) = leads.hint();
-    let state = leads.state();
+    let leader_node = running(at)?;
+    let (_, _, _, applied) = leader_node.raft_status();
+    let state = leader_node.state();
     for at in &group.hosts {
         let Some(node) = running(*at) else { return Some(format!("host {at} is down")) };
-        let (_, _, leader, its) = node.hint();
-        if leader != Some(leads.id) {
-            return Some(format!("node {} follows {leader:?} instead of {}", node.id, leads.id));
+        let (_, _, leader, node_applied) = node.raft_status();
+        if leader != Some(leader_node.id) {
+            return Some(format!("node {} follows {leader:?} instead of {}", node.id, leader_node.id));
         }
-        if its != applied || *node.state() != *state {
-            return Some(format!("node {} has applied {its} of {applied}", node.id));
+        if node_applied != applied || *node.state() != *state {
+            return Some(format!("node {} has applied {node_applied} of {applied}", node.id));
         }
-        if !state.live(node.id) {
+        if !state.is_live(node.id) {
             return Some(format!("node {} is not live", node.id));
         }
     }
-    if let Some(why) = world(|w| w.unprobed(&state)) {
+    if let Some(why) = world(|w| w.find_unprobed_shard(&state)) {
         return Some(why);
     }
-    let covered = world(|w| w.covered());
+    let covered = world(|w| w.covered_shards());
     (covered < 4096 && state.moves().next().is_none())
         .then(|| format!("only {covered} shards have an owner with a valid lease"))
 }
 
 /// Simulates clients that write occasionally. Acknowledged writes must never be lost.
-async fn clients(hosts: Vec<usize>) {
+async fn run_clients(hosts: Vec<usize>) {
     let mut number = 0u64;
     loop {
         let (wait, at) = world(|w| (w.rng.between(100, 1500), w.rng.pick(&hosts)));
         sleep_ms(wait).await;
-        if world(|w| w.still_clients) {
+        if world(|w| w.clients_paused) {
             continue;
         }
         // Sometimes pick a random node, which may not be the leader, or no longer.
@@ -427,7 +431,7 @@ async fn clients(hosts: Vec<usize>) {
         } else {
             Command::Audit { at_ms: 0, who: "client".to_owned(), what: format!("change {number}") }
         };
-        spawn_at(node.place, {
+        spawn_at(node.pid, {
             let node = std::sync::Arc::clone(&node);
             async move { drop(node.write(command).await) }
         });

@@ -46,7 +46,7 @@ pub enum Outcome {
 
 /// Why a replication thread stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stopped {
+pub enum ReplicationError {
     /// Error 1236: the source does not have the replica's position.
     Diverged,
     /// Error 1950: a local write has taken the sequence number of the next transaction.
@@ -77,7 +77,7 @@ pub struct Server {
     /// Whether the SQL thread is running.
     pub sql: bool,
     /// The error that stopped a replication thread.
-    pub error: Option<Stopped>,
+    pub error: Option<ReplicationError>,
     binlog: Vec<Event>,
     /// Number of events visible to readers. Later events are waiting for an acknowledgement.
     committed: usize,
@@ -95,7 +95,7 @@ pub struct Server {
     /// Whether the IO thread connected as a semi-synchronous replica.
     acks: bool,
     /// Whether the source has validated this replica's position, which it does once per connection.
-    looked_at: bool,
+    position_validated: bool,
 }
 
 impl Server {
@@ -136,14 +136,14 @@ impl Server {
 
     /// Returns whether this server's binary log matches that of `other` up to this server's position.
     #[must_use]
-    pub fn same_as(&self, other: &Server) -> bool {
+    pub fn is_prefix_of(&self, other: &Server) -> bool {
         let other = other.binlog.iter().filter(|event| event.seq <= self.last_seq());
         self.binlog.iter().map(|event| event.row).eq(other.map(|event| event.row))
     }
 
     /// Returns whether the server responds to SQL.
     #[must_use]
-    pub fn answers(&self) -> bool {
+    pub fn is_responsive(&self) -> bool {
         self.up && !self.stopped
     }
 
@@ -166,7 +166,7 @@ impl Server {
 }
 
 /// Maximum number of commit groups that wait in the binary log. Each transaction is its own group.
-const GROUPS: usize = 2;
+const MAX_WAITING_GROUPS: usize = 2;
 
 /// A set of servers and the links between them.
 #[derive(Clone, Debug, Default)]
@@ -175,7 +175,7 @@ pub struct Servers {
     /// Cut links, with the lower server number first.
     cut: BTreeSet<(usize, usize)>,
     /// Pairs of a server and a replica that it blocks.
-    refused: BTreeSet<(usize, usize)>,
+    blocked: BTreeSet<(usize, usize)>,
     outcomes: BTreeMap<u64, Outcome>,
     /// Transactions that clients are waiting for, as a map from row to server.
     clients: BTreeMap<u64, usize>,
@@ -190,39 +190,40 @@ impl Servers {
 
     /// Returns the server with this number.
     #[must_use]
-    pub fn at(&self, server: usize) -> &Server {
+    pub fn get(&self, server: usize) -> &Server {
         &self.all[server]
     }
 
     /// Starts a server with the product's settings: a semi-synchronous, strict, read-only replica.
     pub fn start(&mut self, server: usize, role: Role, id: u32) {
-        let one = &mut self.all[server];
-        if one.up {
+        let instance = &mut self.all[server];
+        if instance.up {
             return;
         }
-        one.id = id;
+        instance.id = id;
         match role {
-            Role::Master => one.committed = one.binlog.len(),
+            Role::Master => instance.committed = instance.binlog.len(),
             Role::Slave => {
-                one.binlog.truncate(one.flushed);
-                one.committed = one.binlog.len();
+                instance.binlog.truncate(instance.flushed);
+                instance.committed = instance.binlog.len();
             }
         }
-        one.flushed = one.committed;
-        one.slave_pos = one.slave_pos.min(one.last_seq());
-        (one.up, one.stopped, one.read_only) = (true, false, true);
-        (one.semi_master, one.semi_slave, one.strict) = (false, true, true);
-        one.error = None;
+        instance.flushed = instance.committed;
+        instance.slave_pos = instance.slave_pos.min(instance.last_seq());
+        (instance.up, instance.stopped, instance.read_only) = (true, false, true);
+        (instance.semi_master, instance.semi_slave, instance.strict) = (false, true, true);
+        instance.error = None;
     }
 
-    fn gone(&mut self, server: usize) {
-        let one = &mut self.all[server];
-        (one.up, one.stopped, one.io, one.sql, one.acks) = (false, false, false, false, false);
-        one.relay.clear();
-        one.queued.clear();
-        one.stuck = false;
+    fn on_exit(&mut self, server: usize) {
+        let instance = &mut self.all[server];
+        (instance.up, instance.stopped, instance.io, instance.sql, instance.acks) =
+            (false, false, false, false, false);
+        instance.relay.clear();
+        instance.queued.clear();
+        instance.stuck = false;
         for replica in self.all.iter_mut().filter(|replica| replica.source == Some(server)) {
-            replica.looked_at = false;
+            replica.position_validated = false;
         }
         self.clients.retain(|row, at| {
             if *at == server {
@@ -234,19 +235,19 @@ impl Servers {
 
     /// Simulates SIGKILL.
     pub fn kill(&mut self, server: usize) {
-        self.gone(server);
+        self.on_exit(server);
     }
 
     /// Simulates SIGTERM: a clean shutdown, which commits the transactions that are waiting for an
     /// acknowledgement.
     pub fn terminate(&mut self, server: usize) {
-        let one = &mut self.all[server];
-        if !one.answers() {
+        let instance = &mut self.all[server];
+        if !instance.is_responsive() {
             return;
         }
-        one.committed = one.binlog.len();
-        one.flushed = one.committed;
-        self.gone(server);
+        instance.committed = instance.binlog.len();
+        instance.flushed = instance.committed;
+        self.on_exit(server);
     }
 
     /// Simulates SIGSTOP or SIGCONT.
@@ -256,7 +257,10 @@ impl Servers {
 
     /// Simulates one second without commits, after which the engine's log is flushed.
     pub fn idle(&mut self) {
-        self.all.iter_mut().filter(|one| one.answers()).for_each(|one| one.flushed = one.committed);
+        self.all
+            .iter_mut()
+            .filter(|instance| instance.is_responsive())
+            .for_each(|instance| instance.flushed = instance.committed);
     }
 
     /// Cuts or restores the replication link between two servers.
@@ -270,14 +274,14 @@ impl Servers {
     }
 
     /// Blocks these replicas from connecting to the server, and closes their open connections.
-    pub fn refuse(&mut self, server: usize, replicas: &[usize]) {
-        self.refused.retain(|(at, _)| *at != server);
-        self.refused.extend(replicas.iter().map(|replica| (server, *replica)));
+    pub fn block_replicas(&mut self, server: usize, replicas: &[usize]) {
+        self.blocked.retain(|(at, _)| *at != server);
+        self.blocked.extend(replicas.iter().map(|replica| (server, *replica)));
     }
 
     /// Discards the server's data and copies it from `source`, which can keep working during the copy.
     pub fn rebuild(&mut self, server: usize, source: usize) {
-        self.gone(server);
+        self.on_exit(server);
         let from = &self.all[source];
         let binlog: Vec<Event> = from.binlog.iter().take(from.committed).copied().collect();
         let count = binlog.len();
@@ -297,23 +301,23 @@ impl Servers {
 
     /// Inserts a row using an account with `READ_ONLY ADMIN`.
     pub fn insert_as_admin(&mut self, server: usize, row: u64) -> Outcome {
-        let one = &mut self.all[server];
-        let outcome = if !one.up {
+        let instance = &mut self.all[server];
+        let outcome = if !instance.up {
             Outcome::Refused
-        } else if one.stopped {
+        } else if instance.stopped {
             Outcome::Unknown
         } else {
-            if one.semi_master {
-                if one.waiting() < GROUPS {
-                    one.write(row);
+            if instance.semi_master {
+                if instance.waiting() < MAX_WAITING_GROUPS {
+                    instance.write(row);
                 } else {
-                    one.queued.push(row);
+                    instance.queued.push(row);
                 }
                 self.clients.insert(row, server);
                 Outcome::Hangs
             } else {
-                one.write(row);
-                one.commit(one.binlog.len());
+                instance.write(row);
+                instance.commit(instance.binlog.len());
                 Outcome::Acknowledged
             }
         };
@@ -333,14 +337,14 @@ impl Servers {
     }
 
     fn release(&mut self, server: usize, upto: usize) {
-        let one = &mut self.all[server];
-        let before = one.committed;
-        one.commit(upto);
-        one.stuck &= one.committed == before;
-        if one.waiting() < GROUPS {
-            std::mem::take(&mut one.queued).into_iter().for_each(|row| one.write(row));
+        let instance = &mut self.all[server];
+        let before = instance.committed;
+        instance.commit(upto);
+        instance.stuck &= instance.committed == before;
+        if instance.waiting() < MAX_WAITING_GROUPS {
+            std::mem::take(&mut instance.queued).into_iter().for_each(|row| instance.write(row));
         }
-        for event in one.binlog.iter().take(one.committed) {
+        for event in instance.binlog.iter().take(instance.committed) {
             if self.clients.remove(&event.row).is_some() {
                 self.outcomes.insert(event.row, Outcome::Acknowledged);
             }
@@ -349,17 +353,17 @@ impl Servers {
 
     /// Runs `SET GLOBAL read_only`. Returns `false` if the statement hangs because a COMMIT is waiting.
     pub fn set_read_only(&mut self, server: usize, on: bool) -> bool {
-        let one = &mut self.all[server];
-        if !one.answers() || (on && one.waiting() > 0) {
+        let instance = &mut self.all[server];
+        if !instance.is_responsive() || (on && instance.waiting() > 0) {
             return false;
         }
-        one.read_only = on;
+        instance.read_only = on;
         true
     }
 
     /// Runs `SET GLOBAL rpl_semi_sync_master_enabled`. Disabling it returns OK to all waiting clients.
     pub fn set_semi_master(&mut self, server: usize, on: bool) {
-        if !self.all[server].answers() {
+        if !self.all[server].is_responsive() {
             return;
         }
         self.all[server].semi_master = on;
@@ -372,21 +376,21 @@ impl Servers {
 
     /// Runs `SET GLOBAL rpl_semi_sync_slave_enabled`, which takes effect at the next start of the IO thread.
     pub fn set_semi_slave(&mut self, server: usize, on: bool) {
-        if self.all[server].answers() {
+        if self.all[server].is_responsive() {
             self.all[server].semi_slave = on;
         }
     }
 
     /// Runs `SET GLOBAL server_id`.
     pub fn set_id(&mut self, server: usize, id: u32) {
-        if self.all[server].answers() {
+        if self.all[server].is_responsive() {
             self.all[server].id = id;
         }
     }
 
     /// Runs `SET GLOBAL gtid_strict_mode`.
     pub fn set_strict(&mut self, server: usize, on: bool) {
-        if self.all[server].answers() {
+        if self.all[server].is_responsive() {
             self.all[server].strict = on;
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::SimConfig;
 use crate::node::{Node, running};
-use crate::runtime::{Rt, place, sleep_us, spawn_at};
+use crate::runtime::{Rt, current_pid, sleep_us, spawn_at};
 use crate::world::world;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
@@ -19,55 +19,55 @@ use tokio::sync::oneshot;
 
 /// Why a request failed.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum NetFail {
+pub(crate) enum NetError {
     #[error("request timed out")]
-    Lost,
+    TimedOut,
     #[error("connection refused")]
     Refused,
     #[error("{0}")]
-    Said(String),
+    Remote(String),
 }
 
 /// Sends a request to another host. The request and response travel independently of the caller: they may
 /// arrive late, even after the caller has timed out.
-pub(crate) async fn call<T, F, Fut>(to: usize, ttl: Duration, work: F) -> Result<T, NetFail>
+pub(crate) async fn call<T, F, Fut>(to: usize, ttl: Duration, work: F) -> Result<T, NetError>
 where
     T: Send + 'static,
     F: FnOnce(Arc<Node>) -> Fut + Send + 'static,
-    Fut: Future<Output = Result<T, NetFail>> + Send + 'static,
+    Fut: Future<Output = Result<T, NetError>> + Send + 'static,
 {
-    let from = world(|w| w.host_of(place()));
+    let from = world(|w| w.host_of(current_pid()));
     let (tx, rx) = oneshot::channel();
     spawn_at(0, async move {
-        let Some(there) = world(|w| w.send(from, to)) else { return };
-        sleep_us(there).await;
+        let Some(request_delay) = world(|w| w.message_delay(from, to)) else { return };
+        sleep_us(request_delay).await;
         if world(|w| w.links[from][to].cut > 0) {
             return;
         }
-        let answer = match running(to) {
-            None => Err(NetFail::Refused),
+        let response = match running(to) {
+            None => Err(NetError::Refused),
             Some(node) => {
-                let (done, answered) = oneshot::channel();
-                spawn_at(node.place, async move {
+                let (done, pending_response) = oneshot::channel();
+                spawn_at(node.pid, async move {
                     drop(done.send(work(node).await));
                 });
-                answered.await.unwrap_or(Err(NetFail::Refused))
+                pending_response.await.unwrap_or(Err(NetError::Refused))
             }
         };
-        let Some(back) = world(|w| w.send(to, from)) else { return };
-        sleep_us(back).await;
+        let Some(response_delay) = world(|w| w.message_delay(to, from)) else { return };
+        sleep_us(response_delay).await;
         if world(|w| w.links[to][from].cut == 0) {
-            drop(tx.send(answer));
+            drop(tx.send(response));
         }
     });
-    let answered = Rt::timeout(ttl, async move {
+    let pending_response = Rt::timeout(ttl, async move {
         match rx.await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             // The message was lost. The caller cannot know that and waits for its timeout.
             Err(_) => std::future::pending().await,
         }
     });
-    answered.await.unwrap_or(Err(NetFail::Lost))
+    pending_response.await.unwrap_or(Err(NetError::TimedOut))
 }
 
 /// Factory for openraft's network clients.
@@ -87,12 +87,12 @@ impl RaftNetworkFactory<SimConfig> for Factory {
     }
 }
 
-fn said(error: impl std::fmt::Display) -> NetFail {
-    NetFail::Said(error.to_string())
+fn remote_error(error: impl std::fmt::Display) -> NetError {
+    NetError::Remote(error.to_string())
 }
 
-fn rpc<T>(answer: Result<T, NetFail>) -> Result<T, RPCError<SimConfig>> {
-    answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+fn to_rpc_result<T>(response: Result<T, NetError>) -> Result<T, RPCError<SimConfig>> {
+    response.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
 }
 
 impl RaftNetworkV2<SimConfig> for Client {
@@ -100,53 +100,53 @@ impl RaftNetworkV2<SimConfig> for Client {
 
     async fn append_entries(
         &mut self,
-        ask: AppendEntriesRequest<SimConfig>,
+        request: AppendEntriesRequest<SimConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<SimConfig>, RPCError<SimConfig>> {
-        let answer = call(self.to, option.soft_ttl(), |node| async move {
-            node.raft.append_entries(ask).await.map_err(said)
+        let response = call(self.to, option.soft_ttl(), |node| async move {
+            node.raft.append_entries(request).await.map_err(remote_error)
         });
-        rpc(answer.await)
+        to_rpc_result(response.await)
     }
 
     async fn vote(
         &mut self,
-        ask: VoteRequest<SimConfig>,
+        request: VoteRequest<SimConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<SimConfig>, RPCError<SimConfig>> {
-        let answer = call(self.to, option.soft_ttl(), |node| async move {
+        let response = call(self.to, option.soft_ttl(), |node| async move {
             node.may_vote()?;
-            let candidate = ask.vote.leader_id.node_id;
-            let answer = node.raft.vote(ask).await.map_err(said)?;
-            if answer.vote_granted {
-                crate::faults::voted(node.host, candidate);
+            let candidate = request.vote.leader_id.node_id;
+            let response = node.raft.vote(request).await.map_err(remote_error)?;
+            if response.vote_granted {
+                crate::faults::on_vote_granted(node.host, candidate);
             }
-            Ok(answer)
+            Ok(response)
         });
-        rpc(answer.await)
+        to_rpc_result(response.await)
     }
 
     async fn pre_vote(
         &mut self,
-        ask: VoteRequest<SimConfig>,
+        request: VoteRequest<SimConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<SimConfig>, RPCError<SimConfig>> {
-        let answer = call(self.to, option.soft_ttl(), |node| async move {
+        let response = call(self.to, option.soft_ttl(), |node| async move {
             node.may_vote()?;
-            node.raft.pre_vote(ask).await.map_err(said)
+            node.raft.pre_vote(request).await.map_err(remote_error)
         });
-        rpc(answer.await)
+        to_rpc_result(response.await)
     }
 
     async fn transfer_leader(
         &mut self,
-        ask: TransferLeaderRequest<SimConfig>,
+        request: TransferLeaderRequest<SimConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<SimConfig>, RPCError<SimConfig>> {
-        let answer = call(self.to, option.soft_ttl(), |node| async move {
-            node.raft.handle_transfer_leader(ask).await.map_err(said)
+        let response = call(self.to, option.soft_ttl(), |node| async move {
+            node.raft.handle_transfer_leader(request).await.map_err(remote_error)
         });
-        rpc(answer.await)
+        to_rpc_result(response.await)
     }
 
     async fn full_snapshot(
@@ -158,12 +158,12 @@ impl RaftNetworkV2<SimConfig> for Client {
     ) -> Result<SnapshotResponse<SimConfig>, StreamingError<SimConfig>> {
         let ttl = option.hard_ttl().max(Duration::from_secs(10));
         let sending = call(self.to, ttl, move |node| async move {
-            node.raft.install_full_snapshot(vote, snapshot).await.map_err(said)
+            node.raft.install_full_snapshot(vote, snapshot).await.map_err(remote_error)
         });
         match Rt::select2(cancel, sending).await {
             openraft::async_runtime::Select2::First(closed) => Err(StreamingError::Closed(closed)),
-            openraft::async_runtime::Select2::Second(answer) => {
-                answer.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
+            openraft::async_runtime::Select2::Second(response) => {
+                response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
             }
         }
     }

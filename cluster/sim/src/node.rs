@@ -2,22 +2,22 @@
 //! the tasks that drive them belong to the simulator and use the same intervals and rules as the node daemon.
 
 use crate::disk::SharedDisk;
-use crate::net::{Factory, NetFail, call};
-use crate::runtime::{Rt, place, sleep_ms, sleep_us, spawn_at, spawn_local_at};
-use crate::service::Server;
-use crate::state::Checked;
-use crate::world::{HOSTS, world};
-use crate::{SimConfig, Timing};
-use elpis_cluster::capabilities::Duties;
-use elpis_cluster::leader::{Leader, Now};
-use elpis_cluster::lease::{Grant, Granter, Holder, LeaseTimings, Renewal, VERSION};
+use crate::net::{Factory, NetError, call};
+use crate::runtime::{Rt, current_pid, sleep_ms, sleep_us, spawn_at, spawn_local_at};
+use crate::service::Service;
+use crate::state::CheckedStateMachine;
+use crate::world::{MAX_HOSTS, world};
+use crate::{RaftSettings, SimConfig};
+use elpis_cluster::capabilities::Capabilities;
+use elpis_cluster::leader::{Leader, LeaderContext};
+use elpis_cluster::lease::{Grant, LeaseGranter, LeaseHolder, LeaseTimings, Renewal, VERSION};
 use elpis_cluster::log_store::LogStore;
-use elpis_cluster::profile::{self, Profile, Shown};
+use elpis_cluster::profile::{self, Profile, ReportedProfile};
 use elpis_cluster::raft_node::{Elected, RaftView, raft_config, raft_view_of};
 use elpis_cluster::state::{ClusterState, Command};
 use elpis_cluster::state_machine::StateMachine;
 use elpis_cluster::types::Proposal;
-use elpis_cluster::vote_delay::Quiet;
+use elpis_cluster::vote_delay::VoteDelay;
 use elpis_node_api::{Lease, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ClientWriteResponse;
@@ -28,12 +28,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-const CALL: Duration = Duration::from_millis(400);
-const PROPOSE: Duration = Duration::from_secs(5);
+const RPC_TIMEOUT: Duration = Duration::from_millis(400);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum time after its election before a leader transfers leadership.
-const SETTLE_MS: i64 = 10_000;
+const MIN_LEADER_TENURE_MS: i64 = 10_000;
 
-type TheRaft = Raft<SimConfig, Checked>;
+type SimRaft = Raft<SimConfig, CheckedStateMachine>;
 
 /// Host state that survives restarts.
 #[derive(Clone, Debug, Default)]
@@ -42,21 +42,21 @@ pub(crate) struct Host {
     pub(crate) disk: SharedDisk,
     /// Number of times the service has been started.
     pub(crate) incarnation: u64,
-    pub(crate) agent_place: u64,
-    pub(crate) server_place: u64,
+    pub(crate) daemon_pid: u64,
+    pub(crate) service_pid: u64,
     pub(crate) up: bool,
     /// The timing profile saved in `node.json`.
-    pub(crate) kept: Option<profile::Kept>,
+    pub(crate) saved_profile: Option<profile::SavedProfile>,
 }
 
 thread_local! {
-    static HOSTS_KEPT: RefCell<[Host; HOSTS]> = RefCell::default();
-    static RUNNING: RefCell<[Option<Arc<Node>>; HOSTS]> = RefCell::default();
+    static HOST_STATES: RefCell<[Host; MAX_HOSTS]> = RefCell::default();
+    static RUNNING: RefCell<[Option<Arc<Node>>; MAX_HOSTS]> = RefCell::default();
 }
 
 /// Runs a closure on a host's persistent state.
 pub(crate) fn host<T>(host: usize, work: impl FnOnce(&mut Host) -> T) -> T {
-    HOSTS_KEPT.with_borrow_mut(|hosts| work(&mut hosts[host]))
+    HOST_STATES.with_borrow_mut(|hosts| work(&mut hosts[host]))
 }
 
 /// Returns the node daemon running on a host, if any.
@@ -65,28 +65,28 @@ pub(crate) fn running(host: usize) -> Option<Arc<Node>> {
 }
 
 /// Resets all hosts.
-pub(crate) fn forget_all() {
+pub(crate) fn reset_all() {
     drop(RUNNING.take());
-    HOSTS_KEPT.set(Default::default());
+    HOST_STATES.set(Default::default());
 }
 
 pub(crate) struct Node {
     pub(crate) host: usize,
     pub(crate) id: NodeId,
-    pub(crate) place: u64,
-    pub(crate) raft: TheRaft,
+    pub(crate) pid: u64,
+    pub(crate) raft: SimRaft,
     store: LogStore<SimConfig>,
     state: watch::Receiver<Arc<ClusterState>>,
     changed: Arc<Notify>,
-    pub(crate) patience: Profile,
-    timing: Timing,
-    quiet: Quiet,
+    pub(crate) election_delay: Profile,
+    timing: RaftSettings,
+    vote_delay: VoteDelay,
     sole: bool,
-    kept: Mutex<Kept>,
+    inner: Mutex<NodeState>,
 }
 
-struct Kept {
-    holder: Holder,
+struct NodeState {
+    holder: LeaseHolder,
     leader: Leader,
     elected: Option<Elected>,
     transferring: u64,
@@ -96,22 +96,22 @@ struct Kept {
 }
 
 fn boot_ms() -> i64 {
-    world(|w| w.boot_ms(w.host_of(place())))
+    world(|w| w.boot_ms(w.host_of(current_pid())))
 }
 
 /// Kills a host's node daemon. If `machine` is set, also kills its service and loses unsynced disk writes.
 pub(crate) fn crash(at: usize, machine: bool) {
-    let (agent, server) = host(at, |host| {
+    let (daemon, server) = host(at, |host| {
         host.up = false;
-        (host.agent_place, host.server_place)
+        (host.daemon_pid, host.service_pid)
     });
     let mut wakers = world(|w| {
-        w.note(|| format!("host {at} stops"));
-        let mut wakers = w.kill(agent);
-        w.seats[at].clear();
+        w.log(|| format!("host {at} stops"));
+        let mut wakers = w.kill(daemon);
+        w.acked_releases[at].clear();
         if machine {
             wakers.extend(w.kill(server));
-            w.check.rights[at] = None;
+            w.check.leases[at] = None;
         }
         wakers
     });
@@ -127,14 +127,14 @@ pub(crate) fn crash(at: usize, machine: bool) {
 }
 
 /// Starts a host's node daemon, and its service if that is not running.
-pub(crate) fn start(at: usize, timing: Timing) {
-    let (id, server_place) = host(at, |host| (host.id, host.server_place));
-    let agent = world(|w| w.process(at));
-    host(at, |host| (host.agent_place, host.up) = (agent, true));
-    spawn_local_at(agent, async move {
-        if let Err(error) = Node::open(at, id, agent, timing).await {
-            let alive = world(|w| w.alive(agent));
-            if alive && host(at, |host| host.agent_place) == agent {
+pub(crate) fn start(at: usize, timing: RaftSettings) {
+    let (id, service_pid) = host(at, |host| (host.id, host.service_pid));
+    let daemon = world(|w| w.create_process(at));
+    host(at, |host| (host.daemon_pid, host.up) = (daemon, true));
+    spawn_local_at(daemon, async move {
+        if let Err(error) = Node::open(at, id, daemon, timing).await {
+            let alive = world(|w| w.is_alive(daemon));
+            if alive && host(at, |host| host.daemon_pid) == daemon {
                 // A disk failure during startup means that a crash is in progress. Any other error is a
                 // violation.
                 sleep_ms(50).await;
@@ -142,36 +142,37 @@ pub(crate) fn start(at: usize, timing: Timing) {
             }
         }
     });
-    if !world(|w| w.alive(server_place)) {
-        Server::start(at);
+    if !world(|w| w.is_alive(service_pid)) {
+        Service::start(at);
     }
 }
 
 impl Node {
-    async fn open(at: usize, id: NodeId, place: u64, timing: Timing) -> std::io::Result<()> {
-        let backend = host(at, |host| host.disk.open(at, place));
+    async fn open(at: usize, id: NodeId, pid: u64, timing: RaftSettings) -> std::io::Result<()> {
+        let backend = host(at, |host| host.disk.open(at, pid));
         let mut store = LogStore::<SimConfig>::open_backend(backend).await?;
         // Once the cluster has been formed, no simulated node is ever the only member.
         let sole = store.get_log_state().await?.last_log_id.is_none() && store.read_vote().await?.is_none();
         let (machine, state) = StateMachine::open(store.clone()).await?;
         let changed = Arc::new(Notify::new());
-        let machine = Checked::new(machine, at, state.clone(), Arc::clone(&changed));
-        let patience = host(at, |host| host.kept).map_or(timing.profile, |kept| kept.patience);
+        let machine = CheckedStateMachine::new(machine, at, state.clone(), Arc::clone(&changed));
+        let election_delay =
+            host(at, |host| host.saved_profile).map_or(timing.profile, |inner| inner.election_delay);
         let config = openraft::Config {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(timing.snapshot_after),
             max_in_snapshot_log_to_keep: 10,
-            ..raft_config("sim", &patience.timings())
+            ..raft_config("sim", &election_delay.timings())
         };
         let config = Arc::new(config.validate().map_err(std::io::Error::other)?);
-        let raft = TheRaft::build(id, config, Factory, store.clone(), machine)
+        let raft = SimRaft::build(id, config, Factory, store.clone(), machine)
             .await
             .map_err(std::io::Error::other)?;
         raft.runtime_config().elect(false);
         raft.run();
-        let quiet = Quiet::new(boot_ms(), patience.timings().election_max_ms);
-        let kept = Kept {
-            holder: Holder::new(LeaseTimings::of(patience)),
-            leader: Leader::new(id, patience),
+        let vote_delay = VoteDelay::new(boot_ms(), election_delay.timings().election_max_ms);
+        let inner = NodeState {
+            holder: LeaseHolder::new(LeaseTimings::for_profile(election_delay)),
+            leader: Leader::new(id, election_delay),
             elected: None,
             transferring: 0,
             caught_up_at: None,
@@ -181,34 +182,34 @@ impl Node {
         let node = Arc::new(Node {
             host: at,
             id,
-            place,
+            pid,
             raft,
             store,
             state,
             changed,
-            patience,
+            election_delay,
             timing,
-            quiet,
+            vote_delay,
             sole,
-            kept: Mutex::new(kept),
+            inner: Mutex::new(inner),
         });
         RUNNING.with_borrow_mut(|nodes| nodes[at] = Some(Arc::clone(&node)));
-        world(|w| w.note(|| format!("host {at} runs as node {id}")));
-        let wait = quiet.stands_in_ms(boot_ms(), sole);
-        let standing = Arc::clone(&node);
-        spawn_at(place, async move {
+        world(|w| w.log(|| format!("host {at} runs as node {id}")));
+        let wait = vote_delay.campaign_delay_ms(boot_ms(), sole);
+        let candidate = Arc::clone(&node);
+        spawn_at(pid, async move {
             sleep_ms(wait).await;
-            standing.raft.runtime_config().elect(true);
+            candidate.raft.runtime_config().elect(true);
         });
-        spawn_at(place, Arc::clone(&node).watch_elections());
-        spawn_at(place, Arc::clone(&node).renew());
-        spawn_at(place, Arc::clone(&node).publish());
-        spawn_at(place, node.lead());
+        spawn_at(pid, Arc::clone(&node).watch_elections());
+        spawn_at(pid, Arc::clone(&node).renew());
+        spawn_at(pid, Arc::clone(&node).publish());
+        spawn_at(pid, node.run_leader_loop());
         Ok(())
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn inner(&self) -> MutexGuard<'_, NodeState> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn state(&self) -> Arc<ClusterState> {
@@ -225,23 +226,23 @@ impl Node {
     pub(crate) fn view(&self) -> RaftView {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let kept = self.kept();
+        let inner = self.inner();
         let boot = self.boot_ms();
         let time_of = |age: Duration| Some(boot - i64::try_from(age.as_millis()).ok()? - 1);
-        raft_view_of(&metrics, kept.elected, kept.transferring, boot, time_of)
+        raft_view_of(&metrics, inner.elected, inner.transferring, boot, time_of)
     }
 
     /// Returns (term, is leader, leader, last applied index). Can be called from any task.
-    pub(crate) fn hint(&self) -> (u64, bool, Option<NodeId>, u64) {
+    pub(crate) fn raft_status(&self) -> (u64, bool, Option<NodeId>, u64) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let applied = metrics.last_applied.map_or(0, |id| id.index);
         (metrics.current_term, metrics.state == ServerState::Leader, metrics.current_leader, applied)
     }
 
-    pub(crate) fn may_vote(&self) -> Result<(), NetFail> {
-        if self.quiet.silent(self.boot_ms(), self.sole) {
-            return Err(NetFail::Said("this voter has only just started".to_owned()));
+    pub(crate) fn may_vote(&self) -> Result<(), NetError> {
+        if self.vote_delay.blocks_votes(self.boot_ms(), self.sole) {
+            return Err(NetError::Remote("this voter has only just started".to_owned()));
         }
         Ok(())
     }
@@ -250,15 +251,15 @@ impl Node {
         let mut metrics = self.raft.server_metrics();
         loop {
             let (state, term) = {
-                let seen = metrics.borrow_watched();
-                (seen.state, seen.vote.leader_id.term)
+                let current = metrics.borrow_watched();
+                (current.state, current.vote.leader_id.term)
             };
-            let known = self.kept().elected.is_some_and(|elected| elected.term == term);
+            let known = self.inner().elected.is_some_and(|elected| elected.term == term);
             if state == ServerState::Leader && !known {
                 let at_boot_ms = boot_ms();
-                world(|w| w.leads(self.id, term));
-                if let Ok(predecessor) = self.store.leader_before(term, self.id).await {
-                    self.kept().elected = Some(Elected { term, at_boot_ms, predecessor });
+                world(|w| w.record_leader(self.id, term));
+                if let Ok(predecessor) = self.store.previous_leader(term, self.id).await {
+                    self.inner().elected = Some(Elected { term, at_boot_ms, predecessor });
                 }
             }
             if metrics.changed().await.is_err() {
@@ -270,7 +271,7 @@ impl Node {
     async fn renew(self: Arc<Self>) {
         loop {
             let node = Arc::clone(&self);
-            spawn_at(self.place, async move { node.renew_once().await });
+            spawn_at(self.pid, async move { node.renew_once().await });
             sleep_ms(200).await;
         }
     }
@@ -280,65 +281,69 @@ impl Node {
         let Some(leader) = view.leader else { return };
         let state = self.state();
         let released = world(|w| {
-            let acked = &w.seats[self.host];
-            let mine = state.moves().filter(|one| one.from == self.id);
-            let mine = mine.filter(|one| acked.get(&one.shard).is_some_and(|epoch| *epoch >= one.epoch));
-            mine.map(|one| (one.shard, one.epoch)).collect()
+            let acked = &w.acked_releases[self.host];
+            let own_moves = state.moves().filter(|one| one.from == self.id);
+            let own_moves =
+                own_moves.filter(|one| acked.get(&one.shard).is_some_and(|epoch| *epoch >= one.epoch));
+            own_moves.map(|one| (one.shard, one.epoch)).collect()
         });
-        let step = host(self.host, |host| host.kept).map_or(0, |kept| kept.step);
+        let step = host(self.host, |host| host.saved_profile).map_or(0, |inner| inner.step);
         let renewal = Renewal {
             version: VERSION,
             session: state.nodes.get(&self.id).map_or(0, |node| node.session),
             applied_index: view.applied_index,
             unix_ms: world(|w| w.unix_ms(self.host)),
             released,
-            shown: Some(Shown { patience: self.patience, step }),
-            duties: Some(Duties {
-                cannot_probe: world(|w| w.prober_trouble(self.host)),
-                ..Duties::default()
+            reported_profile: Some(ReportedProfile { election_delay: self.election_delay, step }),
+            capabilities: Some(Capabilities {
+                cannot_probe: world(|w| w.prober_error(self.host)),
+                ..Capabilities::default()
             }),
             ..Renewal::default()
         };
         let (me, to) = (self.id, world(|w| w.hosts.get(&leader).copied().unwrap_or(0)));
         let sent = boot_ms();
-        let answer = call(to, CALL, move |node| async move { Ok(node.renewal(me, &renewal)) }).await;
-        let Ok((grant, leader_applied, anew)) = answer else { return };
+        let response = call(to, RPC_TIMEOUT, move |node| async move { Ok(node.renewal(me, &renewal)) }).await;
+        let Ok((grant, leader_applied, restart)) = response else { return };
         let view = self.view();
         if grant.term < view.term {
             return;
         }
-        self.start_anew(anew);
-        let mut kept = self.kept();
+        self.restart_for_profile(restart);
+        let mut inner = self.inner();
         if grant.cluster_now_ms > 0 {
             let offset = grant.cluster_now_ms - (sent + (boot_ms() - sent) / 2);
-            if kept.offset_ms.is_none_or(|held| (held - offset).abs() > 25) {
-                kept.offset_ms = Some(offset);
+            if inner.offset_ms.is_none_or(|held| (held - offset).abs() > 25) {
+                inner.offset_ms = Some(offset);
             }
             if !view.is_leader {
-                let heard = kept.holder.heard_boot_ms();
-                kept.leader.follow(offset, heard);
+                let heard = inner.holder.last_contact_boot_ms();
+                inner.leader.sync_from_leader(offset, heard);
             }
         }
         if grant.lease_ms > 0 {
-            kept.caught_up_at.get_or_insert(leader_applied);
+            inner.caught_up_at.get_or_insert(leader_applied);
         }
-        kept.holder.granted(sent, &grant, &view);
-        drop(kept);
+        inner.holder.accept_grant(sent, &grant, &view);
+        drop(inner);
         self.changed.notify_one();
     }
 
     /// Restarts the node daemon for a profile change, if the leader has requested it.
-    fn start_anew(&self, anew: bool) {
-        let kept = host(self.host, |host| host.kept);
-        if !anew || kept.is_none_or(|kept| kept.patience == self.patience) || world(|w| w.calm) {
+    fn restart_for_profile(&self, restart: bool) {
+        let saved = host(self.host, |host| host.saved_profile);
+        if !restart
+            || saved.is_none_or(|saved| saved.election_delay == self.election_delay)
+            || world(|w| w.faults_disabled)
+        {
             return;
         }
-        let (at, agent, timing) = (self.host, self.place, self.timing);
+        let (at, daemon, timing) = (self.host, self.pid, self.timing);
         spawn_at(0, async move {
-            if host(at, |host| !host.up || host.agent_place != agent) {
+            if host(at, |host| !host.up || host.daemon_pid != daemon) {
                 return;
             }
-            world(|w| w.check.anew += 1);
+            world(|w| w.check.profile_restarts += 1);
             crash(at, false);
             sleep_ms(300).await;
             if !host(at, |host| host.up) {
@@ -349,19 +354,23 @@ impl Node {
 
     /// Checks that a leader that may grant leases never uses a lease validity above any member's election
     /// delay, whether running or saved.
-    fn check_claim(&self, view: &RaftView, state: &ClusterState) {
-        let claim = state.profile.claims(self.patience);
-        let mut granter = Granter::new(LeaseTimings::of(self.patience));
-        granter.claims(LeaseTimings::of(claim));
-        if granter.may_grant(view, self.boot_ms()).is_err() {
+    fn check_lease_validity(&self, view: &RaftView, state: &ClusterState) {
+        let validity = state.profile.lease_validity_for(self.election_delay);
+        let mut granter = LeaseGranter::new(LeaseTimings::for_profile(self.election_delay));
+        granter.set_validity(LeaseTimings::for_profile(validity));
+        if granter.check_can_grant(view, self.boot_ms()).is_err() {
             return;
         }
-        let kept = (1..HOSTS).filter_map(|at| host(at, |host| host.kept)).map(|kept| kept.patience);
-        let runs = (1..HOSTS).filter_map(running).map(|node| node.patience);
-        let least = kept.chain(runs).min();
-        if least.is_some_and(|least| claim > least) {
+        let saved = (1..MAX_HOSTS)
+            .filter_map(|at| host(at, |host| host.saved_profile))
+            .map(|saved| saved.election_delay);
+        let runs = (1..MAX_HOSTS).filter_map(running).map(|node| node.election_delay);
+        let min_delay = saved.chain(runs).min();
+        if min_delay.is_some_and(|min_delay| validity > min_delay) {
             let id = self.id;
-            world(|w| w.breaks_claim(id, claim.name(), least.map_or("none", Profile::name)));
+            world(|w| {
+                w.report_unsafe_lease_validity(id, validity.name(), min_delay.map_or("none", Profile::name))
+            });
         }
     }
 
@@ -373,11 +382,11 @@ impl Node {
         }
         let state = self.state();
         let (boot_ms, unix_ms) = (self.boot_ms(), world(|w| w.unix_ms(self.host)));
-        let now = Now { boot_ms, unix_ms, view: &view, state: &state };
-        let leader = &mut self.kept().leader;
-        let grant = leader.renewal(from, renewal, &now);
-        let anew = grant.refused.is_empty() && leader.turn(&now) == Some(from);
-        (grant, view.applied_index, anew)
+        let now = LeaderContext { boot_ms, unix_ms, view: &view, state: &state };
+        let leader = &mut self.inner().leader;
+        let grant = leader.handle_renewal(from, renewal, &now);
+        let restart = grant.refused.is_empty() && leader.next_restart(&now) == Some(from);
+        (grant, view.applied_index, restart)
     }
 
     /// Publishes the lease and the shard map to the service.
@@ -385,66 +394,73 @@ impl Node {
         loop {
             let view = self.view();
             let state = self.state();
-            let standing = state.nodes.get(&self.id);
-            let session = standing.filter(|node| node.live()).map(|node| node.session);
-            host(self.host, |host| host.kept = profile::Kept::after(host.kept, &state.profile).or(host.kept));
+            let member = state.nodes.get(&self.id);
+            let session = member.filter(|node| node.is_live()).map(|node| node.session);
+            host(self.host, |host| {
+                host.saved_profile =
+                    profile::SavedProfile::updated(host.saved_profile, &state.profile).or(host.saved_profile)
+            });
             let lease = {
-                let mut kept = self.kept();
-                kept.holder.claims(LeaseTimings::of(state.profile.claims(self.patience)));
-                let mut held = kept.holder.lease(&view, session);
-                let behind = !view.is_leader && kept.caught_up_at.is_none_or(|at| view.applied_index < at);
-                if behind || kept.offset_ms.is_none() {
+                let mut inner = self.inner();
+                inner.holder.set_validity(LeaseTimings::for_profile(
+                    state.profile.lease_validity_for(self.election_delay),
+                ));
+                let mut held = inner.holder.lease(&view, session);
+                let behind = !view.is_leader && inner.caught_up_at.is_none_or(|at| view.applied_index < at);
+                if behind || inner.offset_ms.is_none() {
                     held.until_boot_ms = 0;
                 }
                 Lease {
-                    session: standing.map_or(0, |node| node.session),
+                    session: member.map_or(0, |node| node.session),
                     until_boot_ms: if session == Some(held.session) { held.until_boot_ms } else { 0 },
-                    cluster_offset_ms: kept.offset_ms.unwrap_or(0),
+                    cluster_offset_ms: inner.offset_ms.unwrap_or(0),
                     term: view.term,
                     master: view.leader,
                     level: 0,
                 }
             };
-            Server::frame(self.host, lease, state);
+            Service::send_frame(self.host, lease, state);
             let _ = Rt::timeout(Duration::from_millis(100), self.changed.notified()).await;
             // Do not publish faster than a frame can be delivered.
             sleep_us(1000).await;
         }
     }
 
-    async fn lead(self: Arc<Self>) {
+    async fn run_leader_loop(self: Arc<Self>) {
         loop {
             sleep_ms(50).await;
-            if !self.hint().1 || self.kept().proposing {
+            if !self.raft_status().1 || self.inner().proposing {
                 continue;
             }
             let view = self.view();
             let state = self.state();
             let (boot_ms, unix_ms) = (boot_ms(), world(|w| w.unix_ms(self.host)));
-            let now = Now { boot_ms, unix_ms, view: &view, state: &state };
-            self.check_claim(&view, &state);
-            let (command, hands_over) = {
-                let leader = &mut self.kept().leader;
-                (leader.tick(&now), leader.hands_over(&now))
+            let now = LeaderContext { boot_ms, unix_ms, view: &view, state: &state };
+            self.check_lease_validity(&view, &state);
+            let (command, should_transfer) = {
+                let leader = &mut self.inner().leader;
+                (leader.tick(&now), leader.should_transfer_for_restart(&now))
             };
-            if let Some(to) = view.voters.iter().find(|to| hands_over && **to != self.id && state.live(**to))
+            if let Some(to) =
+                view.voters.iter().find(|to| should_transfer && **to != self.id && state.is_live(**to))
             {
                 self.transfer(*to).await;
             }
             let Some(command) = command else { continue };
-            self.kept().proposing = true;
+            self.inner().proposing = true;
             let node = Arc::clone(&self);
-            spawn_at(self.place, async move {
+            spawn_at(self.pid, async move {
                 let _ = node.write(command).await;
-                node.kept().proposing = false;
+                node.inner().proposing = false;
             });
         }
     }
 
     /// Proposes a command. Returns `None` unless this node is the leader and commits it in time.
     pub(crate) async fn write(&self, command: Command) -> Option<ClientWriteResponse<SimConfig>> {
-        let written = Rt::timeout(PROPOSE, self.raft.client_write(Proposal(command))).await.ok()?.ok()?;
-        world(|w| w.acknowledged(written.log_id.index, written.log_id.leader_id.term));
+        let written =
+            Rt::timeout(PROPOSE_TIMEOUT, self.raft.client_write(Proposal(command))).await.ok()?.ok()?;
+        world(|w| w.record_ack(written.log_id.index, written.log_id.leader_id.term));
         Some(written)
     }
 
@@ -454,16 +470,16 @@ impl Node {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let matched =
             metrics.replication.as_ref().and_then(|all| all.get(&to).cloned()).flatten().map(|id| id.index);
-        let settled = view.elected_at_boot_ms.is_some_and(|at| boot_ms() - at >= SETTLE_MS);
+        let settled = view.elected_at_boot_ms.is_some_and(|at| boot_ms() - at >= MIN_LEADER_TENURE_MS);
         if !view.is_leader || !settled || !view.voters.contains(&to) || matched < metrics.last_log_index {
             return false;
         }
-        self.kept().transferring = view.term;
-        world(|w| w.note(|| format!("node {} transfers leadership of term {} to {to}", self.id, view.term)));
+        self.inner().transferring = view.term;
+        world(|w| w.log(|| format!("node {} transfers leadership of term {} to {to}", self.id, view.term)));
         self.raft.trigger().transfer_leader(to).await.is_ok()
     }
 
     pub(crate) fn lease_timings(&self) -> LeaseTimings {
-        LeaseTimings::of(self.patience)
+        LeaseTimings::for_profile(self.election_delay)
     }
 }

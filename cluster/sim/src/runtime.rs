@@ -5,7 +5,7 @@
 //! when the process is dead, and does not poll it while the process is paused. `Instant` is the monotonic
 //! clock of the host whose task reads it.
 
-use crate::world::{Poll as Allowed, World, world};
+use crate::world::{TaskState as Allowed, World, world};
 use openraft::AsyncRuntime;
 use openraft::Instant as _;
 use openraft_rt_sim::{SimJoinError, SimJoinHandle, SimRuntime, SimSleep};
@@ -19,15 +19,15 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 thread_local! {
-    static PLACE: Cell<u64> = const { Cell::new(0) };
+    static CURRENT_PID: Cell<u64> = const { Cell::new(0) };
     /// Virtual time of the current poll. It is cached because it cannot advance during a poll and the
     /// runtime's own clock is behind a lock.
     static NOW: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Returns the id of the process whose task is being polled, or 0 for the simulator itself.
-pub(crate) fn place() -> u64 {
-    PLACE.with(Cell::get)
+pub(crate) fn current_pid() -> u64 {
+    CURRENT_PID.with(Cell::get)
 }
 
 /// Returns the virtual time since the start, in nanoseconds.
@@ -36,7 +36,7 @@ pub(crate) fn virtual_ns() -> u64 {
 }
 
 /// Refreshes the cached virtual time at the start of a poll.
-fn look_at_clock() {
+fn refresh_clock() {
     NOW.set(
         openraft_rt_sim::SimInstant::try_now()
             .map_or(0, |now| u64::try_from(now.elapsed_since_start().as_nanos()).unwrap_or(u64::MAX)),
@@ -63,19 +63,19 @@ impl Rt {
     }
 }
 
-struct Cage<F> {
-    place: u64,
+struct ProcessTask<F> {
+    pid: u64,
     id: u64,
     future: Option<Pin<Box<F>>>,
 }
 
-impl<F: Future> Future for Cage<F> {
+impl<F: Future> Future for ProcessTask<F> {
     type Output = Option<F::Output>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        look_at_clock();
-        match world(|w| w.may_poll(this.place, this.id, cx.waker())) {
+        refresh_clock();
+        match world(|w| w.may_poll(this.pid, this.id, cx.waker())) {
             Allowed::Paused => return Poll::Pending,
             Allowed::Dead => {
                 this.future = None;
@@ -84,13 +84,13 @@ impl<F: Future> Future for Cage<F> {
             Allowed::Run => {}
         }
         let Some(future) = &mut this.future else { return Poll::Ready(None) };
-        let before = PLACE.replace(this.place);
+        let before = CURRENT_PID.replace(this.pid);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx)));
-        PLACE.set(before);
+        CURRENT_PID.set(before);
         match polled {
             Ok(Poll::Pending) => Poll::Pending,
             Ok(Poll::Ready(output)) => {
-                world(|w| w.done(this.place, this.id));
+                world(|w| w.finish_task(this.pid, this.id));
                 Poll::Ready(Some(output))
             }
             Err(panic) => {
@@ -100,7 +100,7 @@ impl<F: Future> Future for Cage<F> {
                     .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
                     .unwrap_or_default();
                 world(|w| {
-                    w.done(this.place, this.id);
+                    w.finish_task(this.pid, this.id);
                     w.violation(format!("a task panicked: {text}"));
                 });
                 Poll::Ready(None)
@@ -110,25 +110,25 @@ impl<F: Future> Future for Cage<F> {
 }
 
 /// Spawns a task in the given process.
-pub(crate) fn spawn_at<F>(place: u64, future: F)
+pub(crate) fn spawn_at<F>(pid: u64, future: F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let id = world(World::cage);
-    drop(SimRuntime::spawn(Cage { place, id, future: Some(Box::pin(future)) }));
+    let id = world(World::next_task_id);
+    drop(SimRuntime::spawn(ProcessTask { pid, id, future: Some(Box::pin(future)) }));
 }
 
 type Task = Pin<Box<dyn Future<Output = Option<()>>>>;
 
 thread_local! {
-    static LOCAL: RefCell<(Vec<Task>, Option<Waker>)> = const { RefCell::new((Vec::new(), None)) };
+    static LOCAL_TASKS: RefCell<(Vec<Task>, Option<Waker>)> = const { RefCell::new((Vec::new(), None)) };
 }
 
 /// Spawns a `!Send` future (openraft's startup) in the given process. It is polled by [`with_locals`].
-pub(crate) fn spawn_local_at(place: u64, future: impl Future<Output = ()> + 'static) {
-    let id = world(World::cage);
-    let waker = LOCAL.with_borrow_mut(|(tasks, waker)| {
-        tasks.push(Box::pin(Cage { place, id, future: Some(Box::pin(future)) }));
+pub(crate) fn spawn_local_at(pid: u64, future: impl Future<Output = ()> + 'static) {
+    let id = world(World::next_task_id);
+    let waker = LOCAL_TASKS.with_borrow_mut(|(tasks, waker)| {
+        tasks.push(Box::pin(ProcessTask { pid, id, future: Some(Box::pin(future)) }));
         waker.clone()
     });
     if let Some(waker) = waker {
@@ -140,17 +140,17 @@ pub(crate) fn spawn_local_at(place: u64, future: impl Future<Output = ()> + 'sta
 pub(crate) async fn with_locals<T>(main: impl Future<Output = T>) -> T {
     let mut main = Box::pin(main);
     let done = std::future::poll_fn(|cx| {
-        look_at_clock();
-        let mut tasks = LOCAL.with_borrow_mut(|(tasks, waker)| {
+        refresh_clock();
+        let mut tasks = LOCAL_TASKS.with_borrow_mut(|(tasks, waker)| {
             *waker = Some(cx.waker().clone());
             std::mem::take(tasks)
         });
         tasks.retain_mut(|task| task.as_mut().poll(cx).is_pending());
-        LOCAL.with_borrow_mut(|(kept, _)| kept.append(&mut tasks));
+        LOCAL_TASKS.with_borrow_mut(|(queued, _)| queued.append(&mut tasks));
         main.as_mut().poll(cx)
     });
     let done = done.await;
-    LOCAL.set((Vec::new(), None));
+    LOCAL_TASKS.set((Vec::new(), None));
     done
 }
 
@@ -166,43 +166,43 @@ impl<T> Future for Handle<T> {
 
 /// An instant on a host's monotonic clock, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Local(u64);
+pub(crate) struct HostInstant(u64);
 
 fn ns(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX / 4)
 }
 
-impl Add<Duration> for Local {
-    type Output = Local;
-    fn add(self, by: Duration) -> Local {
-        Local(self.0.saturating_add(ns(by)))
+impl Add<Duration> for HostInstant {
+    type Output = HostInstant;
+    fn add(self, by: Duration) -> HostInstant {
+        HostInstant(self.0.saturating_add(ns(by)))
     }
 }
-impl AddAssign<Duration> for Local {
+impl AddAssign<Duration> for HostInstant {
     fn add_assign(&mut self, by: Duration) {
         *self = *self + by;
     }
 }
-impl Sub<Duration> for Local {
-    type Output = Local;
-    fn sub(self, by: Duration) -> Local {
-        Local(self.0.saturating_sub(ns(by)))
+impl Sub<Duration> for HostInstant {
+    type Output = HostInstant;
+    fn sub(self, by: Duration) -> HostInstant {
+        HostInstant(self.0.saturating_sub(ns(by)))
     }
 }
-impl SubAssign<Duration> for Local {
+impl SubAssign<Duration> for HostInstant {
     fn sub_assign(&mut self, by: Duration) {
         *self = *self - by;
     }
 }
-impl Sub<Local> for Local {
+impl Sub<HostInstant> for HostInstant {
     type Output = Duration;
-    fn sub(self, earlier: Local) -> Duration {
+    fn sub(self, earlier: HostInstant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
-impl openraft::Instant for Local {
-    fn now() -> Local {
-        Local(world(|w| w.local_ns(w.host_of(place()))))
+impl openraft::Instant for HostInstant {
+    fn now() -> HostInstant {
+        HostInstant(world(|w| w.local_ns(w.host_of(current_pid()))))
     }
 }
 
@@ -218,11 +218,11 @@ impl Future for Sleep {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
         loop {
-            let left = world(|w| w.virtual_left(this.host, this.until));
-            if left == 0 {
+            let remaining = world(|w| w.virtual_ns_until(this.host, this.until));
+            if remaining == 0 {
                 return Poll::Ready(());
             }
-            let inner = this.inner.get_or_insert_with(|| SimRuntime::sleep(Duration::from_nanos(left)));
+            let inner = this.inner.get_or_insert_with(|| SimRuntime::sleep(Duration::from_nanos(remaining)));
             match Pin::new(inner).poll(cx) {
                 Poll::Ready(()) => this.inner = None,
                 Poll::Pending => return Poll::Pending,
@@ -262,7 +262,7 @@ impl AsyncRuntime for Rt {
     type JoinError = SimJoinError;
     type JoinHandle<T: Send + 'static> = Handle<T>;
     type Sleep = Sleep;
-    type Instant = Local;
+    type Instant = HostInstant;
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R> + Send> = Timeout<T>;
     type ThreadLocalRng = <SimRuntime as AsyncRuntime>::ThreadLocalRng;
@@ -276,23 +276,23 @@ impl AsyncRuntime for Rt {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        let id = world(World::cage);
-        Handle(SimRuntime::spawn(Cage { place: place(), id, future: Some(Box::pin(future)) }))
+        let id = world(World::next_task_id);
+        Handle(SimRuntime::spawn(ProcessTask { pid: current_pid(), id, future: Some(Box::pin(future)) }))
     }
 
     fn sleep(duration: Duration) -> Sleep {
-        Self::sleep_until(Local::now() + duration)
+        Self::sleep_until(HostInstant::now() + duration)
     }
 
-    fn sleep_until(deadline: Local) -> Sleep {
-        Sleep { until: deadline.0, host: world(|w| w.host_of(place())), inner: None }
+    fn sleep_until(deadline: HostInstant) -> Sleep {
+        Sleep { until: deadline.0, host: world(|w| w.host_of(current_pid())), inner: None }
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Timeout<F> {
         Timeout { future: Box::pin(future), sleep: Self::sleep(duration) }
     }
 
-    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Local, future: F) -> Timeout<F> {
+    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: HostInstant, future: F) -> Timeout<F> {
         Timeout { future: Box::pin(future), sleep: Self::sleep_until(deadline) }
     }
 

@@ -11,34 +11,34 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
-pub(crate) struct Checked {
+pub(crate) struct CheckedStateMachine {
     inner: StateMachine<SimConfig>,
     host: usize,
     state: watch::Receiver<Arc<ClusterState>>,
     changed: Arc<Notify>,
 }
 
-impl Checked {
+impl CheckedStateMachine {
     pub(crate) fn new(
         inner: StateMachine<SimConfig>,
         host: usize,
         state: watch::Receiver<Arc<ClusterState>>,
         changed: Arc<Notify>,
-    ) -> Checked {
-        Checked { inner, host, state, changed }
+    ) -> CheckedStateMachine {
+        CheckedStateMachine { inner, host, state, changed }
     }
 
-    async fn applied(&mut self) -> io::Result<()> {
+    async fn on_applied(&mut self) -> io::Result<()> {
         if let (Some(last), _) = self.inner.applied_state().await? {
             let state = Arc::clone(&self.state.borrow());
-            world(|w| w.applied(self.host, last.index, &state));
+            world(|w| w.check_applied_state(self.host, last.index, &state));
         }
         self.changed.notify_one();
         Ok(())
     }
 }
 
-impl RaftStateMachine<SimConfig> for Checked {
+impl RaftStateMachine<SimConfig> for CheckedStateMachine {
     type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Builder<SimConfig>;
 
@@ -53,13 +53,13 @@ impl RaftStateMachine<SimConfig> for Checked {
         Strm: Stream<Item = Result<EntryResponder<SimConfig>, io::Error>> + Unpin + Send,
     {
         let host = self.host;
-        let watched = entries.inspect(|next| {
+        let inspected = entries.inspect(|next| {
             if let Ok((entry, _)) = next {
-                world(|w| w.entry(host, entry));
+                world(|w| w.check_entry(host, entry));
             }
         });
-        self.inner.apply(watched).await?;
-        self.applied().await
+        self.inner.apply(inspected).await?;
+        self.on_applied().await
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
@@ -72,8 +72,8 @@ impl RaftStateMachine<SimConfig> for Checked {
         data: Vec<u8>,
     ) -> Result<(), io::Error> {
         self.inner.install_snapshot(meta, data).await?;
-        world(|w| w.note(|| format!("host {} installs a snapshot", self.host)));
-        self.applied().await
+        world(|w| w.log(|| format!("host {} installs a snapshot", self.host)));
+        self.on_applied().await
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<SimConfig, Vec<u8>>>, io::Error> {

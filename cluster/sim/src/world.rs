@@ -2,7 +2,7 @@
 //! the violations.
 
 use crate::db::Db;
-use crate::invariants::Check;
+use crate::invariants::Checker;
 use crate::runtime::{virtual_ms, virtual_ns};
 use elpis_node_api::NodeId;
 use std::cell::RefCell;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::task::Waker;
 
 /// Number of host slots. Slot 0 is the simulator itself.
-pub(crate) const HOSTS: usize = 6;
+pub(crate) const MAX_HOSTS: usize = 6;
 
 /// A small seeded generator (SplitMix64).
 #[derive(Clone, Debug)]
@@ -33,12 +33,12 @@ impl Rng {
     pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }
-    pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
-        if of.is_empty() {
+    pub(crate) fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        if items.is_empty() {
             return None;
         }
-        let at = self.next() % of.len() as u64;
-        of.get(usize::try_from(at).unwrap_or(0)).copied()
+        let at = self.next() % items.len() as u64;
+        items.get(usize::try_from(at).unwrap_or(0)).copied()
     }
 }
 
@@ -60,18 +60,18 @@ impl Clock {
             return self.base;
         }
         let passed = i64::try_from(virtual_ns - self.base_virtual).unwrap_or(i64::MAX);
-        self.base.saturating_add_signed(passed + share(passed, self.ppm))
+        self.base.saturating_add_signed(passed + scale_ppm(passed, self.ppm))
     }
 }
 
 /// Returns `ppm` millionths of a value.
-fn share(of: i64, ppm: i64) -> i64 {
-    of / 1_000_000 * ppm + of % 1_000_000 * ppm / 1_000_000
+fn scale_ppm(value: i64, ppm: i64) -> i64 {
+    value / 1_000_000 * ppm + value % 1_000_000 * ppm / 1_000_000
 }
 
 /// A simulated process.
 #[derive(Debug)]
-struct Place {
+struct Process {
     host: usize,
     alive: bool,
     paused: bool,
@@ -79,7 +79,7 @@ struct Place {
 }
 
 /// Whether a task may be polled.
-pub(crate) enum Poll {
+pub(crate) enum TaskState {
     Run,
     Paused,
     Dead,
@@ -98,32 +98,32 @@ pub(crate) struct Link {
 
 pub(crate) struct World {
     pub(crate) rng: Rng,
-    clocks: [Clock; HOSTS],
+    clocks: [Clock; MAX_HOSTS],
     /// Processes, indexed by id - 1.
-    places: Vec<Place>,
-    next: u64,
-    pub(crate) links: [[Link; HOSTS]; HOSTS],
+    processes: Vec<Process>,
+    last_task_id: u64,
+    pub(crate) links: [[Link; MAX_HOSTS]; MAX_HOSTS],
     pub(crate) hosts: BTreeMap<NodeId, usize>,
     /// Maximum added disk latency per host, in milliseconds.
-    pub(crate) slow_disk: [u64; HOSTS],
+    pub(crate) slow_disk: [u64; MAX_HOSTS],
     /// Whether the next voter that grants a vote is killed immediately and its candidate isolated.
     pub(crate) kill_after_vote: bool,
     /// Whether clients are paused, for faults that need logs of equal length.
-    pub(crate) still_clients: bool,
+    pub(crate) clients_paused: bool,
     /// Hosts that cannot run checks because their network server is down.
-    pub(crate) no_prober: [bool; HOSTS],
+    pub(crate) prober_down: [bool; MAX_HOSTS],
     /// Shard releases per host that the service has acknowledged to its node daemon.
-    pub(crate) seats: [BTreeMap<u16, u64>; HOSTS],
+    pub(crate) acked_releases: [BTreeMap<u16, u64>; MAX_HOSTS],
     /// Virtual time until which frozen clocks may allow two nodes to work on the same shard.
     pub(crate) frozen_until_ms: u64,
     /// The hosts that are voters.
     pub(crate) voters: Vec<usize>,
     /// Virtual time until which cluster time may be wrong, because no quorum with correct clocks was
     /// reachable.
-    pub(crate) unsure_until_ms: u64,
-    pub(crate) calm: bool,
+    pub(crate) time_unreliable_until_ms: u64,
+    pub(crate) faults_disabled: bool,
     pub(crate) faults: u32,
-    pub(crate) check: Check,
+    pub(crate) check: Checker,
     pub(crate) db: Db,
     pub(crate) trace: u64,
     pub(crate) verbose: bool,
@@ -156,30 +156,30 @@ pub(crate) fn begin(seed: u64, verbose: bool) {
         let wall_ms = i64::try_from(rng.between(0, 40)).unwrap_or(0) - 20;
         Clock { base, base_virtual: 0, ppm: ppm / 2, frozen: false, wall_ms }
     });
-    let made = World {
+    let new_world = World {
         clocks,
-        places: Vec::new(),
-        next: 1,
+        processes: Vec::new(),
+        last_task_id: 1,
         links: Default::default(),
         hosts: BTreeMap::new(),
-        slow_disk: [0; HOSTS],
+        slow_disk: [0; MAX_HOSTS],
         kill_after_vote: false,
-        still_clients: false,
-        no_prober: [false; HOSTS],
-        seats: Default::default(),
+        clients_paused: false,
+        prober_down: [false; MAX_HOSTS],
+        acked_releases: Default::default(),
         frozen_until_ms: 0,
         voters: Vec::new(),
-        unsure_until_ms: 0,
-        calm: false,
+        time_unreliable_until_ms: 0,
+        faults_disabled: false,
         faults: 0,
-        check: Check::default(),
+        check: Checker::default(),
         db: Db::default(),
         trace: 0xCBF2_9CE4_8422_2325,
         verbose,
         violations: Vec::new(),
         rng,
     };
-    WORLD.with_borrow_mut(|world| *world = Some(made));
+    WORLD.with_borrow_mut(|world| *world = Some(new_world));
 }
 
 /// Removes and returns this thread's world.
@@ -189,17 +189,17 @@ pub(crate) fn end() -> World {
 
 /// Returns the index of a process in `processes`. Id 0, the simulator itself, maps to an index that is out of
 /// range.
-fn at(place: u64) -> usize {
-    usize::try_from(place).unwrap_or(0).wrapping_sub(1)
+fn at(pid: u64) -> usize {
+    usize::try_from(pid).unwrap_or(0).wrapping_sub(1)
 }
 
 impl World {
-    fn place(&mut self, place: u64) -> Option<&mut Place> {
-        self.places.get_mut(at(place))
+    fn process_mut(&mut self, pid: u64) -> Option<&mut Process> {
+        self.processes.get_mut(at(pid))
     }
 
     /// Adds a line to the trace hash, and prints it in verbose mode.
-    pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
+    pub(crate) fn log(&mut self, line: impl FnOnce() -> String) {
         let line = line();
         for byte in line.bytes().chain(virtual_ns().to_be_bytes()) {
             self.trace = (self.trace ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);
@@ -209,15 +209,15 @@ impl World {
         }
     }
 
-    pub(crate) fn violation(&mut self, what: impl std::fmt::Display) {
-        self.note(|| format!("VIOLATION {what}"));
+    pub(crate) fn violation(&mut self, message: impl std::fmt::Display) {
+        self.log(|| format!("VIOLATION {message}"));
         if self.violations.len() < 10 {
-            self.violations.push(format!("at {} ms: {what}", virtual_ms()));
+            self.violations.push(format!("at {} ms: {message}", virtual_ms()));
         }
     }
 
-    pub(crate) fn host_of(&self, place: u64) -> usize {
-        self.places.get(at(place)).map_or(0, |place| place.host)
+    pub(crate) fn host_of(&self, pid: u64) -> usize {
+        self.processes.get(at(pid)).map_or(0, |pid| pid.host)
     }
 
     pub(crate) fn local_ns(&self, host: usize) -> u64 {
@@ -238,20 +238,20 @@ impl World {
     }
 
     /// Returns whether a host's wall clock is far off.
-    pub(crate) fn wall_is_wrong(&self, host: usize) -> bool {
+    pub(crate) fn is_wall_clock_off(&self, host: usize) -> bool {
         self.clocks[host].wall_ms.abs() > 5_000
     }
 
     /// Returns the virtual nanoseconds until a host's clock reaches `until`, or 0 if it already has.
-    pub(crate) fn virtual_left(&self, host: usize, until: u64) -> u64 {
+    pub(crate) fn virtual_ns_until(&self, host: usize, until: u64) -> u64 {
         let clock = &self.clocks[host];
-        let left = until.saturating_sub(self.local_ns(host));
-        match left {
+        let remaining = until.saturating_sub(self.local_ns(host));
+        match remaining {
             0 => 0,
             _ if clock.frozen => 10_000_000,
-            left => {
-                let left = i64::try_from(left).unwrap_or(i64::MAX / 2);
-                u64::try_from(left - share(left, clock.ppm)).unwrap_or(1).max(1)
+            remaining => {
+                let remaining = i64::try_from(remaining).unwrap_or(i64::MAX / 2);
+                u64::try_from(remaining - scale_ppm(remaining, clock.ppm)).unwrap_or(1).max(1)
             }
         }
     }
@@ -266,65 +266,65 @@ impl World {
         self.clocks[host].frozen
     }
 
-    pub(crate) fn cage(&mut self) -> u64 {
-        self.next += 1;
-        self.next
+    pub(crate) fn next_task_id(&mut self) -> u64 {
+        self.last_task_id += 1;
+        self.last_task_id
     }
 
     /// Creates a process on a host and returns its id.
-    pub(crate) fn process(&mut self, host: usize) -> u64 {
-        self.places.push(Place { host, alive: true, paused: false, wakers: BTreeMap::new() });
-        self.places.len() as u64
+    pub(crate) fn create_process(&mut self, host: usize) -> u64 {
+        self.processes.push(Process { host, alive: true, paused: false, wakers: BTreeMap::new() });
+        self.processes.len() as u64
     }
 
-    pub(crate) fn may_poll(&mut self, place: u64, cage: u64, waker: &Waker) -> Poll {
-        let Some(place) = self.place(place) else { return Poll::Run };
-        if !place.alive {
-            return Poll::Dead;
+    pub(crate) fn may_poll(&mut self, process: u64, task: u64, waker: &Waker) -> TaskState {
+        let Some(process) = self.process_mut(process) else { return TaskState::Run };
+        if !process.alive {
+            return TaskState::Dead;
         }
-        place.wakers.entry(cage).or_insert_with(|| waker.clone());
-        if place.paused { Poll::Paused } else { Poll::Run }
+        process.wakers.entry(task).or_insert_with(|| waker.clone());
+        if process.paused { TaskState::Paused } else { TaskState::Run }
     }
 
-    pub(crate) fn done(&mut self, place: u64, cage: u64) {
-        if let Some(place) = self.place(place) {
-            place.wakers.remove(&cage);
+    pub(crate) fn finish_task(&mut self, process: u64, task: u64) {
+        if let Some(process) = self.process_mut(process) {
+            process.wakers.remove(&task);
         }
     }
 
     /// Kills a process. The caller must wake the returned wakers.
     #[must_use]
-    pub(crate) fn kill(&mut self, place: u64) -> Vec<Waker> {
-        let Some(place) = self.place(place) else { return Vec::new() };
-        place.alive = false;
-        std::mem::take(&mut place.wakers).into_values().collect()
+    pub(crate) fn kill(&mut self, process: u64) -> Vec<Waker> {
+        let Some(process) = self.process_mut(process) else { return Vec::new() };
+        process.alive = false;
+        std::mem::take(&mut process.wakers).into_values().collect()
     }
 
-    pub(crate) fn alive(&self, place: u64) -> bool {
-        self.places.get(at(place)).is_some_and(|place| place.alive)
+    pub(crate) fn is_alive(&self, process: u64) -> bool {
+        self.processes.get(at(process)).is_some_and(|process| process.alive)
     }
 
     /// Pauses or resumes all processes of a host. The caller must wake the returned wakers.
     #[must_use]
     pub(crate) fn pause(&mut self, host: usize, paused: bool) -> Vec<Waker> {
         let mut wakers = Vec::new();
-        for place in self.places.iter_mut().filter(|place| place.host == host && place.alive) {
-            place.paused = paused;
-            wakers.extend(place.wakers.values().cloned());
+        for process in self.processes.iter_mut().filter(|process| process.host == host && process.alive) {
+            process.paused = paused;
+            wakers.extend(process.wakers.values().cloned());
         }
         wakers
     }
 
     /// Pauses or resumes one process. The caller must wake the returned wakers.
     #[must_use]
-    pub(crate) fn pause_place(&mut self, place: u64, paused: bool) -> Vec<Waker> {
-        let Some(place) = self.place(place) else { return Vec::new() };
-        place.paused = paused;
-        place.wakers.values().cloned().collect()
+    pub(crate) fn pause_process(&mut self, process: u64, paused: bool) -> Vec<Waker> {
+        let Some(process) = self.process_mut(process) else { return Vec::new() };
+        process.paused = paused;
+        process.wakers.values().cloned().collect()
     }
 
     /// Returns the delay of a message in microseconds, or `None` if the message is lost.
-    pub(crate) fn send(&mut self, from: usize, to: usize) -> Option<u64> {
+    pub(crate) fn message_delay(&mut self, from: usize, to: usize) -> Option<u64> {
         if from == to {
             return Some(10);
         }

@@ -2,11 +2,13 @@
 //! the machine's screen and receives its join request. If all checks pass, it sends the machine an address
 //! and a join code.
 
-use super::admission::{audit, clip};
-use super::checks::{Found, reasons};
-use super::joiner::{Steps, connect};
-use super::proof::{Role, Tie, derive, exporter};
-use super::protocol::{Going, Offer, Proof, Request, STEP, Welcome, receive, refuse, send};
+use super::admission::{audit, sanitize};
+use super::checks::{AdmissionInput, reasons};
+use super::joiner::{StepTimer, connect};
+use super::proof::{ChannelBinding, ProofRole, derive_key, exporter};
+use super::protocol::{
+    JoinRequest, Offer, OfferAccepted, Proof, STEP_TIMEOUT, Welcome, receive, send, send_rejection,
+};
 use super::{JoinError, Progress, Step, add_node};
 use crate::raft_node::RaftNode;
 use crate::state::{JoinCode, Secret};
@@ -15,7 +17,7 @@ use elpis_tls::spki_pin;
 use std::time::Duration;
 
 /// Timeout for the machine's join request. The machine first counts its agents to check that it may be reset.
-const LOOKS: Duration = Duration::from_secs(25);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Invites the machine that waits at `address` (its cluster port, as `host:port`) and displays the code
 /// `words`. Returns the machine's name once it has been sent the invitation; a normal join follows.
@@ -31,17 +33,18 @@ pub async fn accept(
 ) -> Result<String, JoinError> {
     let inner = node.inner();
     let bits = join_code::decode(words)?;
-    let mut steps = Steps::new(&progress);
+    let mut steps = StepTimer::new(&progress);
     steps.begin(Step::Connect);
     let mut stream = connect(inner.identity(), address, tls::ALPN_ACCEPT).await?;
-    let from = stream.get_ref().0.peer_addr().map_err(|error| JoinError::Talk(error.to_string()))?;
+    let peer_address =
+        stream.get_ref().0.peer_addr().map_err(|error| JoinError::Protocol(error.to_string()))?;
     let connection = stream.get_ref().1;
     if connection.alpn_protocol() != Some(tls::ALPN_ACCEPT) {
-        return Err(JoinError::Talk("the address is not the cluster port of a node".to_owned()));
+        return Err(JoinError::Protocol("the address is not the cluster port of a node".to_owned()));
     }
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Protocol("the peer presented no key".to_owned()))?;
     if spki == inner.spki() {
         let why = "that is the address of this node itself; enter the address shown on the other machine's \
              screen";
@@ -49,44 +52,60 @@ pub async fn accept(
     }
 
     steps.begin(Step::Prove);
-    let welcome: Welcome = receive(&mut stream, STEP).await?;
+    let welcome: Welcome = receive(&mut stream, STEP_TIMEOUT).await?;
     if !(8..=64).contains(&welcome.cluster.len()) {
-        return Err(JoinError::Talk("the peer sent no valid cluster ID".to_owned()));
+        return Err(JoinError::Protocol("the peer sent no valid cluster ID".to_owned()));
     }
-    let key = derive(bits, &welcome.cluster).await?;
-    let mine = Tie { role: Role::Host, exporter: &exporter, spki: inner.spki() };
-    send(&mut stream, &Proof { mac: key.prove(&mine) }).await?;
-    let proof: Proof = receive(&mut stream, STEP).await?;
-    if !key.proven(&Tie { role: Role::Guest, exporter: &exporter, spki: &spki }, &proof.mac) {
-        return Err(JoinError::NotTheMachine);
+    let key = derive_key(bits, &welcome.cluster).await?;
+    let own_binding = ChannelBinding { role: ProofRole::Inviter, exporter: &exporter, spki: inner.spki() };
+    send(&mut stream, &Proof { mac: key.prove(&own_binding) }).await?;
+    let proof: Proof = receive(&mut stream, STEP_TIMEOUT).await?;
+    if !key
+        .verify(&ChannelBinding { role: ProofRole::Candidate, exporter: &exporter, spki: &spki }, &proof.mac)
+    {
+        return Err(JoinError::MachineProofFailed);
     }
 
     steps.begin(Step::Check);
-    let request: Request = receive(&mut stream, LOOKS).await?;
+    let request: JoinRequest = receive(&mut stream, REQUEST_TIMEOUT).await?;
     let leader = inner.catch_up().await;
     let now_ms = inner.cluster_time_ms().await;
     // Run the checks of the join now, before the machine discards its state. This connection proves that it
     // is reachable.
     let code = JoinCode { verifier: Secret::default(), expires_ms: i64::MAX, tries: 1, replaces: None };
-    let found = Found { request: &request, spki: &spki, code: &code, now_ms, unreachable: None, leader };
-    let reasons = reasons(&inner.snapshot(), &found);
+    let input = AdmissionInput {
+        request: &request,
+        spki: &spki,
+        code: &code,
+        now_ms,
+        unreachable: None,
+        has_leader: leader,
+    };
+    let reasons = reasons(&inner.snapshot(), &input);
     if !reasons.is_empty() {
-        audit(inner, from, format!("node {} not added: {}", clip(&request.name), reasons.join("; ")), now_ms)
-            .await;
-        refuse(&mut stream, &reasons).await?;
+        audit(
+            inner,
+            peer_address,
+            format!("node {} not added: {}", sanitize(&request.name), reasons.join("; ")),
+            now_ms,
+        )
+        .await;
+        send_rejection(&mut stream, &reasons).await?;
         return Err(JoinError::Refused(reasons));
     }
 
     steps.begin(Step::Offer);
-    let open = add_node(node).await?;
-    send(&mut stream, &Offer { address: open.address, words: Secret(open.words) }).await?;
-    match receive::<_, Going>(&mut stream, STEP).await {
-        Ok(Going {}) => {}
+    let invitation = add_node(node).await?;
+    send(&mut stream, &Offer { address: invitation.address, words: Secret(invitation.words) }).await?;
+    match receive::<_, OfferAccepted>(&mut stream, STEP_TIMEOUT).await {
+        Ok(OfferAccepted {}) => {}
         Err(JoinError::Refused(reasons)) => return Err(JoinError::Refused(reasons)),
         // The machine is resetting itself, so its confirmation may be lost.
-        Err(error) => tracing::info!(%from, %error, "the invited machine did not confirm the invitation"),
+        Err(error) => {
+            tracing::info!(%peer_address, %error, "the invited machine did not confirm the invitation")
+        }
     }
     steps.end();
-    audit(inner, from, format!("node {} invited with its join code", request.name), now_ms).await;
+    audit(inner, peer_address, format!("node {} invited with its join code", request.name), now_ms).await;
     Ok(request.name)
 }

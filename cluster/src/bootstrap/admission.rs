@@ -1,14 +1,14 @@
 //! The member's side of a join: it verifies the proof, runs all checks, and writes one entry that admits the
 //! node and consumes the code.
 
-use super::checks::{Found, admitted_before, reasons};
-use super::proof::{Key, Role, Tie, exporter};
-use super::protocol::{Admitted, Proof, Request, STEP, Welcome, receive, refuse, send};
-use super::{JoinError, TRIES};
+use super::checks::{AdmissionInput, find_already_admitted, reasons};
+use super::proof::{ChannelBinding, JoinKey, ProofRole, exporter};
+use super::protocol::{Admitted, JoinRequest, Proof, STEP_TIMEOUT, Welcome, receive, send, send_rejection};
+use super::{JoinError, MAX_ATTEMPTS};
 use crate::identity::Peer;
 use crate::key::ClusterKey;
-use crate::network::GREETING_MAX;
-use crate::profile::{Agreed, Kept, Profile};
+use crate::network::MAX_HANDSHAKE_FRAME_BYTES;
+use crate::profile::{Profile, ProfileState, SavedProfile};
 use crate::raft_node::{Inner, NodeError};
 use crate::state::{ClusterState, Command, JoinCode, Secret};
 use crate::tls;
@@ -26,40 +26,40 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::server::TlsStream;
 
 /// Maximum number of concurrent joins.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_JOINS: usize = 8;
 /// Timeout for connecting back to the joining node.
-const DIAL: Duration = Duration::from_secs(4);
+const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(4);
 /// Minimum interval between audit records of failed attempts while no code is active, in milliseconds.
-const AUDIT_MS: i64 = 10_000;
+const AUDIT_INTERVAL_MS: i64 = 10_000;
 
 /// Limits concurrent joins and serializes their attempts.
 #[derive(Debug)]
-pub(crate) struct Door {
-    places: Semaphore,
+pub(crate) struct JoinLimiter {
+    permits: Semaphore,
     /// Serializes attempts, so that none is verified while an earlier one is still being counted. Holds the
     /// monotonic time of the last audit record of an attempt without an active code.
-    tries: Mutex<i64>,
+    attempt_lock: Mutex<i64>,
 }
 
-impl Default for Door {
+impl Default for JoinLimiter {
     fn default() -> Self {
-        Door { places: Semaphore::new(AT_ONCE), tries: Mutex::new(i64::MIN / 2) }
+        JoinLimiter { permits: Semaphore::new(MAX_CONCURRENT_JOINS), attempt_lock: Mutex::new(i64::MIN / 2) }
     }
 }
 
 /// Serves one join connection.
 pub(crate) async fn serve(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
-    let served = match inner.door.places.try_acquire() {
-        Ok(_place) => talk(&inner, &mut stream, from).await,
+    let result = match inner.join_limiter.permits.try_acquire() {
+        Ok(_permit) => handle_join(&inner, &mut stream, from).await,
         Err(_) => Err(JoinError::Refused(vec![
             "too many nodes are joining at once; try again in a minute".to_owned(),
         ])),
     };
-    match &served {
+    match &result {
         Ok(node) => tracing::info!(%from, node, "admitted a node"),
         Err(JoinError::Refused(reasons)) => {
             tracing::warn!(%from, ?reasons, "rejected a join");
-            if let Err(error) = refuse(&mut stream, reasons).await {
+            if let Err(error) = send_rejection(&mut stream, reasons).await {
                 tracing::debug!(%from, %error, "cannot send the rejection");
             }
         }
@@ -68,42 +68,43 @@ pub(crate) async fn serve(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, f
     let _ = tokio::time::timeout(Duration::from_secs(1), stream.shutdown()).await;
 }
 
-async fn talk(
+async fn handle_join(
     inner: &Arc<Inner>,
     stream: &mut TlsStream<TcpStream>,
     from: SocketAddr,
 ) -> Result<u64, JoinError> {
     // Catch up first, so that a lagging member does not reject a code that the others know.
-    let leader = inner.catch_up().await;
+    let has_leader = inner.catch_up().await;
     let connection = stream.get_ref().1;
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Protocol("the peer presented no key".to_owned()))?;
     send(stream, &Welcome { cluster: inner.snapshot().uuid.clone() }).await?;
-    let proof: Proof = receive(stream, STEP).await?;
-    let tie = Tie { role: Role::Joiner, exporter: &exporter, spki: &spki };
-    let (code, key) = judge(inner, &tie, &proof.mac, from).await?;
-    let mine = Tie { role: Role::Member, exporter: &exporter, spki: inner.spki() };
-    send(stream, &Proof { mac: key.prove(&mine) }).await?;
+    let proof: Proof = receive(stream, STEP_TIMEOUT).await?;
+    let binding = ChannelBinding { role: ProofRole::Joiner, exporter: &exporter, spki: &spki };
+    let (code, key) = verify_code(inner, &binding, &proof.mac, from).await?;
+    let own_binding = ChannelBinding { role: ProofRole::Member, exporter: &exporter, spki: inner.spki() };
+    send(stream, &Proof { mac: key.prove(&own_binding) }).await?;
 
-    let request: Request = receive(stream, STEP).await?;
+    let request: JoinRequest = receive(stream, STEP_TIMEOUT).await?;
     let (now_ms, unreachable) =
         tokio::join!(inner.cluster_time_ms(), dial_back(inner, &request.address, &spki));
     let state = inner.snapshot();
-    let lost = JoinCode { verifier: Default::default(), expires_ms: 0, tries: 0, replaces: None };
-    let join = state.joins.get(&code).unwrap_or(&lost);
-    let found = Found { request: &request, spki: &spki, code: join, now_ms, unreachable, leader };
-    let reasons = reasons(&state, &found);
-    let open = join.tries > 0 && now_ms < join.expires_ms;
+    let missing_code = JoinCode { verifier: Default::default(), expires_ms: 0, tries: 0, replaces: None };
+    let join = state.joins.get(&code).unwrap_or(&missing_code);
+    let input =
+        AdmissionInput { request: &request, spki: &spki, code: join, now_ms, unreachable, has_leader };
+    let reasons = reasons(&state, &input);
+    let is_active = join.tries > 0 && now_ms < join.expires_ms;
     if !reasons.is_empty() {
-        let what = format!("node {} refused: {}", clip(&request.name), reasons.join("; "));
+        let what = format!("node {} refused: {}", sanitize(&request.name), reasons.join("; "));
         audit(inner, from, what, now_ms).await;
         return Err(JoinError::Refused(reasons));
     }
-    if admitted_before(&state, &request, &spki).is_none() {
-        let place = join.replaces.and_then(|dead| Some((dead, state.nodes.get(&dead)?.name.clone())));
-        admit(inner, &code, &request, &spki, from, place).await?;
-    } else if open && let Err(error) = inner.propose(Command::BurnJoin { code, whole: true }).await {
+    if find_already_admitted(&state, &request, &spki).is_none() {
+        let replaced = join.replaces.and_then(|dead| Some((dead, state.nodes.get(&dead)?.name.clone())));
+        admit(inner, &code, &request, &spki, from, replaced).await?;
+    } else if is_active && let Err(error) = inner.propose(Command::BurnJoin { code, whole: true }).await {
         tracing::warn!(%error, "cannot revoke the join code; it stays valid until it expires");
     }
     let state = inner.snapshot();
@@ -120,7 +121,7 @@ async fn talk(
         cluster: state.uuid.clone(),
         generation: state.generation,
         peers: peers(&state, node, inner.leader()),
-        profile: Some(newcomers(&state.profile, inner.patience())),
+        profile: Some(profile_for_new_node(&state.profile, inner.election_profile())),
         cluster_key: Secret(inner.identity().cluster_key.as_ref().map(ClusterKey::text).unwrap_or_default()),
     };
     send(stream, &admitted).await?;
@@ -129,37 +130,37 @@ async fn talk(
 
 /// Returns the timing profile for a joining node. If the cluster has not agreed on one, it gets this
 /// member's.
-fn newcomers(agreed: &Agreed, host: Profile) -> Kept {
-    let patience = if agreed.step == 0 { host } else { agreed.patience };
-    Kept { patience, step: agreed.step }
+fn profile_for_new_node(agreed: &ProfileState, host: Profile) -> SavedProfile {
+    let election_profile = if agreed.step == 0 { host } else { agreed.election_delay };
+    SavedProfile { election_delay: election_profile, step: agreed.step }
 }
 
 /// Finds the join code that the proof matches. If there is none, counts a failed attempt against every active
 /// code, because one guess tests them all.
-async fn judge(
+async fn verify_code(
     inner: &Arc<Inner>,
-    tie: &Tie<'_>,
+    binding: &ChannelBinding<'_>,
     proof: &str,
     from: SocketAddr,
-) -> Result<(String, Key), JoinError> {
-    let mut audited = inner.door.tries.lock().await;
+) -> Result<(String, JoinKey), JoinError> {
+    let mut last_audit_ms = inner.join_limiter.attempt_lock.lock().await;
     let state = inner.snapshot();
-    let known = state.joins.iter().find_map(|(code, join)| {
-        let key = Key::read(&join.verifier.0)?;
-        key.proven(tie, proof).then(|| (code.clone(), key))
+    let matched = state.joins.iter().find_map(|(code, join)| {
+        let key = JoinKey::from_verifier(&join.verifier.0)?;
+        key.verify(binding, proof).then(|| (code.clone(), key))
     });
-    if let Some(known) = known {
-        return Ok(known);
+    if let Some(matched) = matched {
+        return Ok(matched);
     }
     let now_ms = inner.cluster_time_ms().await;
-    let open = |state: &ClusterState| -> Vec<String> {
-        let open = state.joins.iter().filter(|(_, join)| join.tries > 0 && now_ms < join.expires_ms);
-        open.map(|(code, _)| code.clone()).collect()
+    let active_codes = |state: &ClusterState| -> Vec<String> {
+        let active_codes = state.joins.iter().filter(|(_, join)| join.tries > 0 && now_ms < join.expires_ms);
+        active_codes.map(|(code, _)| code.clone()).collect()
     };
-    let codes = open(&state);
+    let codes = active_codes(&state);
     if codes.is_empty() {
-        if monotonic_ms() - *audited >= AUDIT_MS {
-            *audited = monotonic_ms();
+        if monotonic_ms() - *last_audit_ms >= AUDIT_INTERVAL_MS {
+            *last_audit_ms = monotonic_ms();
             audit(inner, from, "join attempted while no join code is active".to_owned(), now_ms).await;
         }
         let why = "no matching join code is active: it has expired, was already used or had five failed \
@@ -171,17 +172,17 @@ async fn judge(
     batch.push(Command::Audit {
         at_ms: now_ms,
         who: format!("join from {}", from.ip()),
-        what: format!("wrong join code; one of {TRIES} attempts used"),
+        what: format!("wrong join code; one of {MAX_ATTEMPTS} attempts used"),
     });
     let counted = inner.propose(Command::Batch(batch)).await;
-    drop(audited);
+    drop(last_audit_ms);
     let mut why = "the join code is wrong; enter the six words that `elpis cluster add-node` printed most \
          recently"
         .to_owned();
     match counted {
         Ok(_) => {
             inner.catch_up().await;
-            let left = open(&inner.snapshot()).len();
+            let left = active_codes(&inner.snapshot()).len();
             if left < codes.len() {
                 why.push_str("; that was the fifth failed attempt, so the code is revoked: create a new one");
             }
@@ -199,15 +200,15 @@ async fn judge(
 async fn admit(
     inner: &Arc<Inner>,
     code: &str,
-    request: &Request,
+    request: &JoinRequest,
     spki: &str,
     from: SocketAddr,
-    place: Option<(u64, String)>,
+    replaced: Option<(u64, String)>,
 ) -> Result<(), JoinError> {
     let mut request = request.clone();
     let mut what = format!("node {} at {} admitted with code {code}", request.name, request.address);
     let mut batch = vec![Command::BurnJoin { code: code.to_owned(), whole: true }];
-    if let Some((node, name)) = place {
+    if let Some((node, name)) = replaced {
         what.push_str(&format!(", replacing node {node} ({name})"));
         batch.push(Command::Replace { node });
         request.name = name;
@@ -233,9 +234,9 @@ async fn admit(
         Err(NodeError::Refused(why)) => return Err(JoinError::Refused(vec![why.to_string()])),
         Err(error) => return Err(JoinError::Refused(vec![error.to_string()])),
     }
-    let mut watching = inner.watch();
-    let here = watching.wait_for(|state| state.members().any(|(_, node)| node.spki == spki));
-    match tokio::time::timeout(STEP / 2, here).await {
+    let mut state_rx = inner.watch();
+    let admitted = state_rx.wait_for(|state| state.members().any(|(_, node)| node.spki == spki));
+    match tokio::time::timeout(STEP_TIMEOUT / 2, admitted).await {
         Ok(Ok(_)) => Ok(()),
         _ => Err(JoinError::Refused(vec![
             "cannot confirm whether the node was admitted; run the same join again".to_owned(),
@@ -246,10 +247,10 @@ async fn admit(
 /// Returns the members for the new node's `node.json`, with the leader first, and as many as fit in a frame.
 fn peers(state: &ClusterState, newcomer: u64, leader: Option<u64>) -> BTreeMap<u64, Peer> {
     let mut all: Vec<_> = state.members().filter(|(id, _)| *id != newcomer).collect();
-    all.sort_by_key(|(id, node)| (Some(*id) != leader, !node.live(), *id));
-    let mut room = GREETING_MAX - 1024;
+    all.sort_by_key(|(id, node)| (Some(*id) != leader, !node.is_live(), *id));
+    let mut bytes_left = MAX_HANDSHAKE_FRAME_BYTES - 1024;
     let fitting = all.into_iter().map_while(|(id, node)| {
-        room = room.checked_sub(node.spki.len() + 2 * node.address.len() + 64)?;
+        bytes_left = bytes_left.checked_sub(node.spki.len() + 2 * node.address.len() + 64)?;
         Some((id, Peer { spki: node.spki.clone(), address: node.address.clone() }))
     });
     fitting.collect()
@@ -259,35 +260,35 @@ fn peers(state: &ClusterState, newcomer: u64, leader: Option<u64>) -> BTreeMap<u
 /// message on failure.
 async fn dial_back(inner: &Inner, address: &str, spki: &str) -> Option<String> {
     let dial = async {
-        let config =
-            tls::client(inner.identity(), Some(spki), tls::ALPN_JOIN).map_err(std::io::Error::other)?;
+        let config = tls::client_config(inner.identity(), Some(spki), tls::ALPN_JOIN)
+            .map_err(std::io::Error::other)?;
         let tcp = TcpStream::connect(address).await?;
         let name = ServerName::try_from("elpis").map_err(std::io::Error::other)?;
         let mut stream = TlsConnector::from(config).connect(name, tcp).await?;
         stream.shutdown().await
     };
-    let why = match tokio::time::timeout(DIAL, dial).await {
+    let why = match tokio::time::timeout(DIAL_BACK_TIMEOUT, dial).await {
         Ok(Ok(())) => return None,
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no response within {} s", DIAL.as_secs()),
+        Err(_) => format!("no response within {} s", DIAL_BACK_TIMEOUT.as_secs()),
     };
     Some(format!(
         "node {} cannot reach the cluster port of the new node at {}: {why}; open the port, or set the \
          correct address with --advertise",
         inner.id(),
-        clip(address)
+        sanitize(address)
     ))
 }
 
 /// Writes an audit record that names the peer's IP address as the actor.
 pub(super) async fn audit(inner: &Inner, from: SocketAddr, what: String, at_ms: i64) {
     let what = what.chars().take(1000).collect();
-    let line = Command::Audit { at_ms, who: format!("join from {}", from.ip()), what };
-    if let Err(error) = inner.propose(line).await {
+    let record = Command::Audit { at_ms, who: format!("join from {}", from.ip()), what };
+    if let Err(error) = inner.propose(record).await {
         tracing::warn!(%error, "cannot write the audit record of a join");
     }
 }
 
-pub(super) fn clip(text: &str) -> String {
+pub(super) fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(128).collect()
 }

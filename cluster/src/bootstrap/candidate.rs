@@ -3,9 +3,12 @@
 //! cluster.
 
 use super::admission::audit;
-use super::proof::{Key, Role, Tie, derive, exporter, new_bits};
-use super::protocol::{Going, Offer, Proof, Request, STEP, Welcome, plain, receive, refuse, send};
-use super::{JoinError, JoinWords, OPEN_MS, TRIES};
+use super::proof::{ChannelBinding, JoinKey, ProofRole, derive_key, exporter, random_code_bits};
+use super::protocol::{
+    JoinRequest, Offer, OfferAccepted, Proof, STEP_TIMEOUT, Welcome, receive, sanitize_reasons, send,
+    send_rejection,
+};
+use super::{CODE_LIFETIME_MS, JoinError, JoinInvitation, MAX_ATTEMPTS};
 use crate::join_code;
 use crate::raft_node::{Inner, RaftNode};
 use crate::types::monotonic_ms;
@@ -20,94 +23,94 @@ use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 
 /// Maximum number of members served concurrently.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_INVITATIONS: usize = 4;
 /// Lockout after the last failed attempt, in milliseconds. It limits both the rate of guesses and the number
 /// of audit records.
-const PAUSE_MS: i64 = 60_000;
+const LOCKOUT_MS: i64 = 60_000;
 /// Timeout for the member to run its checks and create a join code.
-const CHECKS: Duration = Duration::from_secs(20);
+const OFFER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The actions of a waiting machine for a member that has proven its code.
-pub trait Guest: Send + Sync {
+pub trait Candidate: Send + Sync {
     /// Returns a message for each reason why the machine cannot join another cluster.
-    fn against(&self) -> BoxFuture<'static, Vec<String>>;
+    fn blockers(&self) -> BoxFuture<'static, Vec<String>>;
     /// Makes the machine discard its state and join with this invitation. Returns once that is certain to
     /// happen, not when the join is complete.
-    fn go(&self, offer: JoinWords) -> BoxFuture<'static, Result<(), String>>;
+    fn start_join(&self, offer: JoinInvitation) -> BoxFuture<'static, Result<(), String>>;
 }
 
 /// The state of a machine that may be waiting to join. It has a code only while it waits.
 #[derive(Debug)]
-pub(crate) struct Waits {
-    places: Semaphore,
-    words: Mutex<Words>,
+pub(crate) struct CandidateState {
+    permits: Semaphore,
+    code: Mutex<CodeState>,
 }
 
-impl Default for Waits {
+impl Default for CandidateState {
     fn default() -> Self {
-        Waits { places: Semaphore::new(AT_ONCE), words: Mutex::default() }
+        CandidateState { permits: Semaphore::new(MAX_CONCURRENT_INVITATIONS), code: Mutex::default() }
     }
 }
 
 #[derive(Debug, Default)]
-struct Words {
-    open: Option<Open>,
+struct CodeState {
+    active: Option<ActiveCode>,
     /// End of the lockout, in milliseconds of `CLOCK_MONOTONIC`. No new code is generated before then.
-    pause_until_ms: i64,
+    locked_until_ms: i64,
 }
 
 /// A code that is valid until it expires or runs out of attempts.
-struct Open {
+struct ActiveCode {
     bits: u64,
-    key: Key,
-    tries: u32,
-    until_ms: i64,
-    guest: Arc<dyn Guest>,
+    key: JoinKey,
+    attempts_left: u32,
+    expires_ms: i64,
+    candidate: Arc<dyn Candidate>,
 }
 
-impl std::fmt::Debug for Open {
+impl std::fmt::Debug for ActiveCode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "ActiveCode({} attempts, until {})", self.tries, self.until_ms)
+        write!(f, "ActiveCode({} attempts, until {})", self.attempts_left, self.expires_ms)
     }
 }
 
 /// The result of verifying a proof.
 #[derive(Debug, PartialEq, Eq)]
-enum Judged {
+enum ProofResult {
     /// The proof matches the code.
-    Right,
+    Valid,
     /// The proof does not match. Holds the number of attempts left.
-    Wrong(u32),
+    Invalid(u32),
     /// No code is active.
-    Closed,
+    NoCode,
 }
 
-impl Words {
-    fn open_at(&self, now_ms: i64) -> Option<&Open> {
-        self.open.as_ref().filter(|open| now_ms < open.until_ms)
+impl CodeState {
+    fn active_at(&self, now_ms: i64) -> Option<&ActiveCode> {
+        self.active.as_ref().filter(|open| now_ms < open.expires_ms)
     }
 
     /// Verifies a proof and counts a failure. The last failed attempt revokes the code and starts the
     /// lockout.
-    fn judge(&mut self, now_ms: i64, known: impl FnOnce(&Key) -> bool) -> Judged {
-        let Some(open) = self.open.as_mut().filter(|open| now_ms < open.until_ms) else {
-            return Judged::Closed;
+    fn verify(&mut self, now_ms: i64, is_valid: impl FnOnce(&JoinKey) -> bool) -> ProofResult {
+        let Some(open) = self.active.as_mut().filter(|open| now_ms < open.expires_ms) else {
+            return ProofResult::NoCode;
         };
-        if known(&open.key) {
-            return Judged::Right;
+        if is_valid(&open.key) {
+            return ProofResult::Valid;
         }
-        open.tries = open.tries.saturating_sub(1);
-        let left = open.tries;
+        open.attempts_left = open.attempts_left.saturating_sub(1);
+        let left = open.attempts_left;
         if left == 0 {
-            (self.open, self.pause_until_ms) = (None, now_ms + PAUSE_MS);
+            (self.active, self.locked_until_ms) = (None, now_ms + LOCKOUT_MS);
         }
-        Judged::Wrong(left)
+        ProofResult::Invalid(left)
     }
 }
 
-impl Waits {
-    fn words(&self) -> MutexGuard<'_, Words> {
-        self.words.lock().unwrap_or_else(PoisonError::into_inner)
+impl CandidateState {
+    fn code(&self) -> MutexGuard<'_, CodeState> {
+        self.code.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -117,47 +120,48 @@ impl Waits {
 ///
 /// # Errors
 /// If the system cannot provide random numbers or memory.
-pub async fn wait(node: &RaftNode, guest: Arc<dyn Guest>) -> Result<(), JoinError> {
+pub async fn wait_for_invitation(node: &RaftNode, candidate: Arc<dyn Candidate>) -> Result<(), JoinError> {
     let inner = node.inner();
     {
-        let words = inner.waits.words();
+        let words = inner.candidate.code();
         let now_ms = monotonic_ms();
-        if words.open_at(now_ms).is_some() || now_ms < words.pause_until_ms {
+        if words.active_at(now_ms).is_some() || now_ms < words.locked_until_ms {
             return Ok(());
         }
     }
-    let bits = new_bits()?;
-    let key = derive(bits, &inner.snapshot().uuid).await?;
-    let until_ms = monotonic_ms() + OPEN_MS;
-    inner.waits.words().open = Some(Open { bits, key, tries: TRIES, until_ms, guest });
+    let bits = random_code_bits()?;
+    let key = derive_key(bits, &inner.snapshot().uuid).await?;
+    let expires_ms = monotonic_ms() + CODE_LIFETIME_MS;
+    inner.candidate.code().active =
+        Some(ActiveCode { bits, key, attempts_left: MAX_ATTEMPTS, expires_ms, candidate });
     Ok(())
 }
 
 /// Stops waiting for an invitation and discards the code.
 pub fn stop_waiting(node: &RaftNode) {
-    node.inner().waits.words().open = None;
+    node.inner().candidate.code().active = None;
 }
 
 /// Returns the code to display, as words separated by spaces, or `None` if the node is not waiting. The code
 /// is a secret.
 #[must_use]
-pub fn own_words(node: &RaftNode) -> Option<String> {
-    node.inner().waits.words().open_at(monotonic_ms()).map(|open| join_code::encode(open.bits))
+pub fn displayed_code(node: &RaftNode) -> Option<String> {
+    node.inner().candidate.code().active_at(monotonic_ms()).map(|open| join_code::encode(open.bits))
 }
 
 /// Serves a connection from a member that wants to invite this machine.
-pub(crate) async fn serve_host(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
-    let served = match inner.waits.places.try_acquire() {
-        Ok(_place) => talk(&inner, &mut stream, from).await,
+pub(crate) async fn serve_invitation(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
+    let result = match inner.candidate.permits.try_acquire() {
+        Ok(_permit) => handle_invitation(&inner, &mut stream, from).await,
         Err(_) => Err(JoinError::Refused(vec![
             "the machine is handling too many invitations; try again".to_owned(),
         ])),
     };
-    match &served {
+    match &result {
         Ok(address) => tracing::info!(%from, address, "accepted an invitation to join a cluster"),
         Err(JoinError::Refused(reasons)) => {
             tracing::warn!(%from, ?reasons, "rejected an invitation to join a cluster");
-            if let Err(error) = refuse(&mut stream, reasons).await {
+            if let Err(error) = send_rejection(&mut stream, reasons).await {
                 tracing::debug!(%from, %error, "cannot send the rejection");
             }
         }
@@ -166,14 +170,14 @@ pub(crate) async fn serve_host(inner: Arc<Inner>, mut stream: TlsStream<TcpStrea
     let _ = tokio::time::timeout(Duration::from_secs(1), stream.shutdown()).await;
 }
 
-fn closed() -> JoinError {
+fn not_waiting_error() -> JoinError {
     let why = "no machine is waiting at that address: it has agents or other nodes, is not an appliance, or had \
      five failed attempts in the last minute; see its screen for details, or run `elpis cluster \
      add-node` and enter the join code on that machine";
     JoinError::Refused(vec![why.to_owned()])
 }
 
-async fn talk(
+async fn handle_invitation(
     inner: &Arc<Inner>,
     stream: &mut TlsStream<TcpStream>,
     from: SocketAddr,
@@ -181,23 +185,23 @@ async fn talk(
     let connection = stream.get_ref().1;
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
-    if inner.waits.words().open_at(monotonic_ms()).is_none() {
-        return Err(closed());
+    let spki = spki.ok_or_else(|| JoinError::Protocol("the peer presented no key".to_owned()))?;
+    if inner.candidate.code().active_at(monotonic_ms()).is_none() {
+        return Err(not_waiting_error());
     }
     send(stream, &Welcome { cluster: inner.snapshot().uuid.clone() }).await?;
-    let proof: Proof = receive(stream, STEP).await?;
-    let tie = Tie { role: Role::Host, exporter: &exporter, spki: &spki };
-    let judged = inner.waits.words().judge(monotonic_ms(), |key| key.proven(&tie, &proof.mac));
-    match judged {
-        Judged::Right => {}
-        Judged::Closed => return Err(closed()),
-        Judged::Wrong(left) => {
+    let proof: Proof = receive(stream, STEP_TIMEOUT).await?;
+    let binding = ChannelBinding { role: ProofRole::Inviter, exporter: &exporter, spki: &spki };
+    let result = inner.candidate.code().verify(monotonic_ms(), |key| key.verify(&binding, &proof.mac));
+    match result {
+        ProofResult::Valid => {}
+        ProofResult::NoCode => return Err(not_waiting_error()),
+        ProofResult::Invalid(left) => {
             let now_ms = inner.cluster_time_ms().await;
             audit(
                 inner,
                 from,
-                format!("wrong join code for this machine; {left} of {TRIES} attempts left"),
+                format!("wrong join code for this machine; {left} of {MAX_ATTEMPTS} attempts left"),
                 now_ms,
             )
             .await;
@@ -211,30 +215,31 @@ async fn talk(
             return Err(JoinError::Refused(vec![why]));
         }
     }
-    let (mac, guest) = {
-        let words = inner.waits.words();
-        let open = words.open_at(monotonic_ms()).ok_or_else(closed)?;
-        let mine = Tie { role: Role::Guest, exporter: &exporter, spki: inner.spki() };
-        (open.key.prove(&mine), Arc::clone(&open.guest))
+    let (mac, candidate) = {
+        let words = inner.candidate.code();
+        let open = words.active_at(monotonic_ms()).ok_or_else(not_waiting_error)?;
+        let own_binding =
+            ChannelBinding { role: ProofRole::Candidate, exporter: &exporter, spki: inner.spki() };
+        (open.key.prove(&own_binding), Arc::clone(&open.candidate))
     };
     send(stream, &Proof { mac }).await?;
-    send(stream, &Request::of(inner.config(), guest.against().await)?).await?;
+    send(stream, &JoinRequest::new(inner.config(), candidate.blockers().await)?).await?;
 
-    let offer: Offer = match receive(stream, CHECKS).await {
+    let offer: Offer = match receive(stream, OFFER_TIMEOUT).await {
         // The member has already reported the rejection to its operator, so do not send it back.
-        Err(JoinError::Refused(reasons)) => return Err(JoinError::Talk(reasons.join("; "))),
+        Err(JoinError::Refused(reasons)) => return Err(JoinError::Protocol(reasons.join("; "))),
         other => other?,
     };
-    let address = plain(vec![offer.address]).remove(0);
+    let address = sanitize_reasons(vec![offer.address]).remove(0);
     join_code::decode(&offer.words.0)?;
-    let offer = JoinWords { address: address.clone(), words: offer.words.0, expires_ms: i64::MAX };
+    let offer = JoinInvitation { address: address.clone(), words: offer.words.0, expires_ms: i64::MAX };
     // Take the code out, so that it is used only once and by one member at a time.
-    let taken = inner.waits.words().open.take().ok_or_else(closed)?;
-    if let Err(why) = guest.go(offer).await {
-        inner.waits.words().open = Some(taken);
+    let taken = inner.candidate.code().active.take().ok_or_else(not_waiting_error)?;
+    if let Err(why) = candidate.start_join(offer).await {
+        inner.candidate.code().active = Some(taken);
         return Err(JoinError::Refused(vec![why]));
     }
-    send(stream, &Going {}).await?;
+    send(stream, &OfferAccepted {}).await?;
     Ok(address)
 }
 
@@ -242,35 +247,40 @@ async fn talk(
 mod tests {
     use super::*;
 
-    struct Nobody;
+    struct NoopCandidate;
 
-    impl Guest for Nobody {
-        fn against(&self) -> BoxFuture<'static, Vec<String>> {
+    impl Candidate for NoopCandidate {
+        fn blockers(&self) -> BoxFuture<'static, Vec<String>> {
             Box::pin(async { Vec::new() })
         }
 
-        fn go(&self, _: JoinWords) -> BoxFuture<'static, Result<(), String>> {
+        fn start_join(&self, _: JoinInvitation) -> BoxFuture<'static, Result<(), String>> {
             Box::pin(async { Ok(()) })
         }
     }
 
     #[test]
-    fn five_wrong_tries_end_the_words_and_time_does() {
-        let key = Key::read(&"07".repeat(32)).unwrap();
-        let open =
-            || Open { bits: 1, key: key.clone(), tries: TRIES, until_ms: 100, guest: Arc::new(Nobody) };
-        let mut words = Words { open: Some(open()), pause_until_ms: 0 };
-        assert_eq!(words.judge(99, |_| true), Judged::Right);
-        assert_eq!(words.judge(100, |_| true), Judged::Closed, "expired");
-        for left in (0..TRIES).rev() {
-            assert_eq!(words.judge(50, |_| false), Judged::Wrong(left));
+    fn code_ends_after_five_failed_attempts_or_expiry() {
+        let key = JoinKey::from_verifier(&"07".repeat(32)).unwrap();
+        let open = || ActiveCode {
+            bits: 1,
+            key: key.clone(),
+            attempts_left: MAX_ATTEMPTS,
+            expires_ms: 100,
+            candidate: Arc::new(NoopCandidate),
+        };
+        let mut words = CodeState { active: Some(open()), locked_until_ms: 0 };
+        assert_eq!(words.verify(99, |_| true), ProofResult::Valid);
+        assert_eq!(words.verify(100, |_| true), ProofResult::NoCode, "expired");
+        for left in (0..MAX_ATTEMPTS).rev() {
+            assert_eq!(words.verify(50, |_| false), ProofResult::Invalid(left));
         }
         assert_eq!(
-            words.judge(50, |_| true),
-            Judged::Closed,
+            words.verify(50, |_| true),
+            ProofResult::NoCode,
             "the correct code is rejected after the lockout begins"
         );
-        assert_eq!(words.pause_until_ms, 50 + PAUSE_MS);
+        assert_eq!(words.locked_until_ms, 50 + LOCKOUT_MS);
         assert!(!format!("{:?}", open()).contains("07"), "the debug output must not contain the key");
     }
 }

@@ -1,19 +1,19 @@
 //! Admission checks for a joining node (pure). All failures are reported together.
 
-use super::protocol::Request;
+use super::protocol::JoinRequest;
 use crate::state::{ClusterState, JoinCode, MAX_NODES, Node, NodeState, history};
-use crate::types::PROTOCOL;
+use crate::types::PROTOCOL_VERSION;
 
 /// Maximum clock difference between the joining node and the cluster, in milliseconds.
-const SKEW_MS: i64 = 5 * 60 * 1000;
+const MAX_CLOCK_SKEW_MS: i64 = 5 * 60 * 1000;
 /// Maximum lengths of the joining node's address, name and version, in bytes.
-const ADDRESS: usize = 128;
-const NAME: usize = 64;
-const VERSION: usize = 32;
+const MAX_ADDRESS_LEN: usize = 128;
+const MAX_NAME_LEN: usize = 64;
+const MAX_VERSION_LEN: usize = 32;
 
 /// Input to the admission checks, collected by the member.
-pub(super) struct Found<'a> {
-    pub(super) request: &'a Request,
+pub(super) struct AdmissionInput<'a> {
+    pub(super) request: &'a JoinRequest,
     /// Pin of the key that the joining node presented in TLS.
     pub(super) spki: &'a str,
     pub(super) code: &'a JoinCode,
@@ -21,14 +21,14 @@ pub(super) struct Found<'a> {
     pub(super) now_ms: i64,
     /// The error, if the node's cluster port was unreachable or did not present its key.
     pub(super) unreachable: Option<String>,
-    pub(super) leader: bool,
+    pub(super) has_leader: bool,
 }
 
 /// Finds the member for which this request is a retry after a lost response: it has the same key and address,
 /// and was admitted but has never been up.
-pub(super) fn admitted_before<'a>(
+pub(super) fn find_already_admitted<'a>(
     state: &'a ClusterState,
-    request: &Request,
+    request: &JoinRequest,
     spki: &str,
 ) -> Option<(u64, &'a Node)> {
     state.members().find(|(_, node)| {
@@ -40,39 +40,39 @@ pub(super) fn admitted_before<'a>(
 }
 
 /// Returns a message for each failed check. An empty list means that the node can be admitted.
-pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
-    let request = found.request;
-    let mut reasons = super::protocol::plain(request.reasons.clone());
-    let again = admitted_before(state, request, found.spki).is_some();
-    if !again {
-        if found.code.tries == 0 {
+pub(super) fn reasons(state: &ClusterState, input: &AdmissionInput<'_>) -> Vec<String> {
+    let request = input.request;
+    let mut reasons = super::protocol::sanitize_reasons(request.reasons.clone());
+    let is_retry = find_already_admitted(state, request, input.spki).is_some();
+    if !is_retry {
+        if input.code.tries == 0 {
             reasons.push(
                 "the join code was already used or had five failed attempts; create a new one with \
                  `elpis cluster add-node`"
                     .to_owned(),
             );
-        } else if found.now_ms >= found.code.expires_ms {
+        } else if input.now_ms >= input.code.expires_ms {
             reasons
                 .push("the join code has expired; create a new one with `elpis cluster add-node`".to_owned());
         }
-        taken(state, found, &mut reasons);
+        check_conflicts(state, input, &mut reasons);
     }
-    let skew = request.wall_ms.saturating_sub(found.now_ms);
-    if skew.saturating_abs() > SKEW_MS {
+    let skew = request.wall_ms.saturating_sub(input.now_ms);
+    if skew.saturating_abs() > MAX_CLOCK_SKEW_MS {
         let direction = if skew > 0 { "ahead of" } else { "behind" };
         reasons.push(format!(
             "the new node's clock is {} s {direction} the cluster's; correct it (the maximum \
              difference is {} s)",
             skew.saturating_abs() / 1000,
-            SKEW_MS / 1000
+            MAX_CLOCK_SKEW_MS / 1000
         ));
     }
-    if request.protocol != PROTOCOL {
+    if request.protocol != PROTOCOL_VERSION {
         reasons.push(format!(
-            "the new node uses protocol {} (version {}), but the cluster uses protocol {PROTOCOL} \
+            "the new node uses protocol {} (version {}), but the cluster uses protocol {PROTOCOL_VERSION} \
              (version {}); update the older one",
             request.protocol,
-            clip(&request.version, VERSION),
+            sanitize(&request.version, MAX_VERSION_LEN),
             env!("CARGO_PKG_VERSION")
         ));
     }
@@ -88,46 +88,47 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
             .to_owned(),
         );
     }
-    if request.level < history::LEVEL && state.history.is_some() {
+    if request.level < history::MIN_HISTORY_LEVEL && state.history.is_some() {
         reasons.push(
             "the new node's version is too old to support the history database that the nodes run; \
              update it"
                 .to_owned(),
         );
     }
-    if let Some(why) = &found.unreachable {
+    if let Some(why) = &input.unreachable {
         reasons.push(why.clone());
     }
-    if !found.leader {
+    if !input.has_leader {
         reasons.push(
             "the cluster has no master, so it cannot add nodes; start the nodes that are down".to_owned(),
         );
     }
-    shape(request, &mut reasons);
+    check_format(request, &mut reasons);
     reasons
 }
 
 /// Checks for conflicting keys, names and addresses, that the node to be replaced is replaceable, and that
 /// the cluster is not full.
-fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
-    let request = found.request;
-    let mine = [&request.address, &request.spool_address, &request.console_address, &request.gate_address];
+fn check_conflicts(state: &ClusterState, input: &AdmissionInput<'_>, reasons: &mut Vec<String>) {
+    let request = input.request;
+    let new_addresses =
+        [&request.address, &request.spool_address, &request.console_address, &request.gate_address];
     for (id, node) in &state.nodes {
-        if node.spki == found.spki || node.uuid == request.uuid {
-            let rest = if node.state == NodeState::Removed { ", which was removed" } else { "" };
+        if node.spki == input.spki || node.uuid == request.uuid {
+            let removed_note = if node.state == NodeState::Removed { ", which was removed" } else { "" };
             reasons.push(format!(
-                "the new node has the same key as node {id} ({}){rest}; empty the new node's data \
+                "the new node has the same key as node {id} ({}){removed_note}; empty the new node's data \
                  directory so that it generates its own key",
                 node.name
             ));
         }
     }
-    let place = found.code.replaces;
-    if let Some(id) = place {
-        reasons.extend(against_place(state, id));
+    let replaced = input.code.replaces;
+    if let Some(id) = replaced {
+        reasons.extend(replacement_blocker(state, id));
     }
-    for (id, node) in state.members().filter(|(id, _)| Some(*id) != place) {
-        if node.name == request.name && place.is_none() {
+    for (id, node) in state.members().filter(|(id, _)| Some(*id) != replaced) {
+        if node.name == request.name && replaced.is_none() {
             reasons.push(format!(
                 "the name {} belongs to node {id}; choose a different name with --name, or remove that \
                  node first",
@@ -135,7 +136,7 @@ fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
             ));
         }
         for address in [&node.address, &node.spool_address, &node.console_address, &node.gate_address] {
-            if !address.is_empty() && mine.contains(&address) {
+            if !address.is_empty() && new_addresses.contains(&address) {
                 reasons.push(format!(
                     "the address {address} belongs to node {id} ({}); choose another address or port",
                     node.name
@@ -143,13 +144,13 @@ fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
             }
         }
     }
-    if state.members().count() >= MAX_NODES && place.is_none() {
+    if state.members().count() >= MAX_NODES && replaced.is_none() {
         reasons.push(format!("the cluster already has the maximum of {MAX_NODES} nodes; remove one first"));
     }
 }
 
 /// Returns the reason why this node cannot be replaced, if there is one. Pure.
-pub(super) fn against_place(state: &ClusterState, id: u64) -> Option<String> {
+pub(super) fn replacement_blocker(state: &ClusterState, id: u64) -> Option<String> {
     let node = match state.nodes.get(&id) {
         Some(node) if node.state != NodeState::Removed => node,
         _ => {
@@ -159,15 +160,15 @@ pub(super) fn against_place(state: &ClusterState, id: u64) -> Option<String> {
             ));
         }
     };
-    if node.live() {
+    if node.is_live() {
         return Some(format!(
             "{0} is up, so it cannot be replaced; to remove it, run `elpis node drain {0}` and `elpis \
              node remove {0}`",
             node.name
         ));
     }
-    let leads = state.group.as_ref().is_some_and(|group| group.primary == id);
-    leads.then(|| {
+    let is_primary = state.group.as_ref().is_some_and(|group| group.primary == id);
+    is_primary.then(|| {
         format!(
             "{} is still the database primary; wait until another node is promoted, or see `elpis \
              cluster status` for how to continue without it",
@@ -176,35 +177,39 @@ pub(super) fn against_place(state: &ClusterState, id: u64) -> Option<String> {
     })
 }
 
-fn shape(request: &Request, reasons: &mut Vec<String>) {
+fn check_format(request: &JoinRequest, reasons: &mut Vec<String>) {
     let name = &request.name;
-    let well = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    if name.is_empty() || name.len() > NAME || !name.chars().all(well) || name.parse::<u64>().is_ok() {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    if name.is_empty()
+        || name.len() > MAX_NAME_LEN
+        || !name.chars().all(is_allowed)
+        || name.parse::<u64>().is_ok()
+    {
         reasons.push(format!(
-            "{:?} is not a valid node name; use at most {NAME} letters, digits, dots, hyphens and \
+            "{:?} is not a valid node name; use at most {MAX_NAME_LEN} letters, digits, dots, hyphens and \
              underscores, and not just a number",
-            clip(name, NAME)
+            sanitize(name, MAX_NAME_LEN)
         ));
     }
     let port = |address: &str| address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     let others = [&request.spool_address, &request.console_address, &request.gate_address];
     let addresses = std::iter::once((&request.address, true)).chain(others.map(|address| (address, false)));
-    for (address, needed) in addresses {
-        let fits = address.len() <= ADDRESS && port(address).is_some_and(|port| port > 0);
-        if (needed || !address.is_empty()) && !fits {
+    for (address, required) in addresses {
+        let is_valid = address.len() <= MAX_ADDRESS_LEN && port(address).is_some_and(|port| port > 0);
+        if (required || !address.is_empty()) && !is_valid {
             reasons.push(format!(
-                "{:?} is not a valid address; use host:port with at most {ADDRESS} characters",
-                clip(address, ADDRESS)
+                "{:?} is not a valid address; use host:port with at most {MAX_ADDRESS_LEN} characters",
+                sanitize(address, MAX_ADDRESS_LEN)
             ));
         }
     }
-    if request.uuid.is_empty() || request.uuid.len() > 64 || request.version.len() > VERSION {
+    if request.uuid.is_empty() || request.uuid.len() > 64 || request.version.len() > MAX_VERSION_LEN {
         reasons.push("the join request is malformed; run the same version on both nodes".to_owned());
     }
 }
 
-fn clip(text: &str, most: usize) -> String {
-    text.chars().filter(|c| !c.is_control()).take(most).collect()
+fn sanitize(text: &str, max_chars: usize) -> String {
+    text.chars().filter(|c| !c.is_control()).take(max_chars).collect()
 }
 
 #[cfg(test)]

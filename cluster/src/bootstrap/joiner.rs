@@ -1,9 +1,9 @@
 //! The joining node's side of a join.
 
-use super::proof::{Role, Tie, derive, exporter};
-use super::protocol::{Admitted, Proof, Request, STEP, Welcome, receive, send};
+use super::proof::{ChannelBinding, ProofRole, derive_key, exporter};
+use super::protocol::{Admitted, JoinRequest, Proof, STEP_TIMEOUT, Welcome, receive, send};
 use super::{JoinError, Progress, Step};
-use crate::identity::{Identity, Place};
+use crate::identity::{Enrollment, Identity};
 use crate::key::ClusterKey;
 use crate::raft_node::{Config, NodeError, RaftNode};
 use crate::types::monotonic_ms;
@@ -19,32 +19,32 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Timeout for the member to run its checks and admit this node.
-const CHECKS: Duration = Duration::from_secs(20);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for receiving the state from the leader, which first lets the previous membership change settle.
-const FOLLOW: Duration = Duration::from_secs(60);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent connections accepted while the member connects back.
-const DIALS: usize = 16;
+const MAX_DIAL_BACKS: usize = 16;
 
 /// Times the steps of a join and reports the start and end of each.
-pub(super) struct Steps<'a, F: Fn(Progress)> {
-    tell: &'a F,
-    now: Option<(Step, i64)>,
+pub(super) struct StepTimer<'a, F: Fn(Progress)> {
+    report: &'a F,
+    current: Option<(Step, i64)>,
 }
 
-impl<'a, F: Fn(Progress)> Steps<'a, F> {
-    pub(super) fn new(tell: &'a F) -> Self {
-        Steps { tell, now: None }
+impl<'a, F: Fn(Progress)> StepTimer<'a, F> {
+    pub(super) fn new(report: &'a F) -> Self {
+        StepTimer { report, current: None }
     }
 
     pub(super) fn begin(&mut self, step: Step) {
         self.end();
-        self.now = Some((step, monotonic_ms()));
-        (self.tell)(Progress { step, ms: None });
+        self.current = Some((step, monotonic_ms()));
+        (self.report)(Progress { step, ms: None });
     }
 
     pub(super) fn end(&mut self) {
-        if let Some((step, since)) = self.now.take() {
-            (self.tell)(Progress { step, ms: u64::try_from(monotonic_ms() - since).ok() });
+        if let Some((step, since)) = self.current.take() {
+            (self.report)(Progress { step, ms: u64::try_from(monotonic_ms() - since).ok() });
         }
     }
 }
@@ -66,37 +66,37 @@ pub async fn join(
     words: &str,
     progress: impl Fn(Progress) + Send + Sync,
 ) -> Result<RaftNode, JoinError> {
-    let mut steps = Steps::new(&progress);
+    let mut steps = StepTimer::new(&progress);
     let bits = join_code::decode(words)?;
     let mut reasons = Vec::new();
-    if let Some(place) = &identity.place {
-        reasons.push(NodeError::HasCluster(place.cluster.clone()).to_string());
+    if let Some(enrollment) = &identity.enrollment {
+        reasons.push(NodeError::AlreadyInCluster(enrollment.cluster.clone()).to_string());
     }
     let listener = match TcpListener::bind(config.listen).await {
         Ok(listener) => Some(listener),
         Err(source) => {
-            reasons.push(NodeError::Port { address: config.listen.to_string(), source }.to_string());
+            reasons.push(NodeError::Listen { address: config.listen.to_string(), source }.to_string());
             None
         }
     };
-    let talked = talk(&config, identity, address, bits, &reasons, &mut steps);
+    let admission = request_admission(&config, identity, address, bits, &reasons, &mut steps);
     let admitted = match &listener {
         Some(listener) => {
-            let acceptor = TlsAcceptor::from(tls::server(identity).map_err(NodeError::from)?);
+            let acceptor = TlsAcceptor::from(tls::server_config(identity).map_err(NodeError::from)?);
             tokio::select! {
-                talked = talked => talked,
-                never = answer_dials(listener, acceptor) => match never {},
+                admission = admission => admission,
+                never = serve_dial_backs(listener, acceptor) => match never {},
             }
         }
-        None => talked.await,
+        None => admission.await,
     };
     let admitted = match (admitted, listener) {
         (Ok(admitted), Some(listener)) if reasons.is_empty() => (admitted, listener),
-        (Err(JoinError::Refused(theirs)), _) => {
+        (Err(JoinError::Refused(remote_reasons)), _) => {
             // The member's reasons include the local ones, unless it rejected the join before it received
             // them.
-            reasons.retain(|reason| !theirs.contains(reason));
-            reasons.extend(theirs);
+            reasons.retain(|reason| !remote_reasons.contains(reason));
+            reasons.extend(remote_reasons);
             return Err(JoinError::Refused(reasons));
         }
         (Err(error), _) if reasons.is_empty() => return Err(error),
@@ -109,11 +109,12 @@ pub async fn join(
 
     steps.begin(Step::Start);
     if !admitted.cluster_key.0.is_empty() {
-        let key = ClusterKey::read(&admitted.cluster_key.0);
-        let key = key.ok_or_else(|| JoinError::Talk("the peer sent an invalid cluster key".to_owned()))?;
-        identity.keep_cluster_key(key).map_err(NodeError::from)?;
+        let key = ClusterKey::from_hex(&admitted.cluster_key.0);
+        let key =
+            key.ok_or_else(|| JoinError::Protocol("the peer sent an invalid cluster key".to_owned()))?;
+        identity.save_cluster_key(key).map_err(NodeError::from)?;
     }
-    let place = Place {
+    let enrollment = Enrollment {
         version: 1,
         node: admitted.node,
         uuid: admitted.uuid,
@@ -122,67 +123,69 @@ pub async fn join(
         peers: admitted.peers,
         profile: admitted.profile,
     };
-    let node = RaftNode::start_new(config, identity, place, listener).await?;
+    let node = RaftNode::start_new(config, identity, enrollment, listener).await?;
     steps.begin(Step::Follow);
-    if tokio::time::timeout(FOLLOW, listed(&node)).await.is_err() {
+    if tokio::time::timeout(REPLICATION_TIMEOUT, wait_until_listed(&node)).await.is_err() {
         let id = node.id();
         node.shutdown().await;
-        return Err(JoinError::NotListed(id));
+        return Err(JoinError::StateNotReceived(id));
     }
     steps.end();
     Ok(node)
 }
 
 /// Waits until there is a leader and both the state and the Raft membership list this node.
-async fn listed(node: &RaftNode) {
+async fn wait_until_listed(node: &RaftNode) {
     let id = node.id();
     loop {
         let view = node.raft_view();
-        let member = view.voters.contains(&id) || view.learners.contains(&id);
-        if member && view.leader.is_some() && node.state().borrow().members().any(|(known, _)| known == id) {
+        let is_member = view.voters.contains(&id) || view.learners.contains(&id);
+        if is_member && view.leader.is_some() && node.state().borrow().members().any(|(known, _)| known == id)
+        {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-async fn talk<F: Fn(Progress)>(
+async fn request_admission<F: Fn(Progress)>(
     config: &Config,
     identity: &Identity,
     address: &str,
     bits: u64,
     reasons: &[String],
-    steps: &mut Steps<'_, F>,
+    steps: &mut StepTimer<'_, F>,
 ) -> Result<Admitted, JoinError> {
     steps.begin(Step::Connect);
     let mut stream = connect(identity, address, tls::ALPN_JOIN).await?;
     let connection = stream.get_ref().1;
     if connection.alpn_protocol() != Some(tls::ALPN_JOIN) {
-        return Err(JoinError::Talk("the address is not the cluster port of a node".to_owned()));
+        return Err(JoinError::Protocol("the address is not the cluster port of a node".to_owned()));
     }
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Protocol("the peer presented no key".to_owned()))?;
 
     steps.begin(Step::Prove);
-    let welcome: Welcome = receive(&mut stream, STEP).await?;
+    let welcome: Welcome = receive(&mut stream, STEP_TIMEOUT).await?;
     if !(8..=64).contains(&welcome.cluster.len()) {
-        return Err(JoinError::Talk("the peer sent no valid cluster ID".to_owned()));
+        return Err(JoinError::Protocol("the peer sent no valid cluster ID".to_owned()));
     }
-    let key = derive(bits, &welcome.cluster).await?;
-    let mine = Tie { role: Role::Joiner, exporter: &exporter, spki: &identity.spki };
-    send(&mut stream, &Proof { mac: key.prove(&mine) }).await?;
-    let proof: Proof = receive(&mut stream, STEP).await?;
-    if !key.proven(&Tie { role: Role::Member, exporter: &exporter, spki: &spki }, &proof.mac) {
-        return Err(JoinError::NotTheCluster);
+    let key = derive_key(bits, &welcome.cluster).await?;
+    let own_binding = ChannelBinding { role: ProofRole::Joiner, exporter: &exporter, spki: &identity.spki };
+    send(&mut stream, &Proof { mac: key.prove(&own_binding) }).await?;
+    let proof: Proof = receive(&mut stream, STEP_TIMEOUT).await?;
+    if !key.verify(&ChannelBinding { role: ProofRole::Member, exporter: &exporter, spki: &spki }, &proof.mac)
+    {
+        return Err(JoinError::ClusterProofFailed);
     }
 
     steps.begin(Step::Check);
-    let request = Request::of(config, reasons.to_vec())?;
+    let request = JoinRequest::new(config, reasons.to_vec())?;
     send(&mut stream, &request).await?;
-    let admitted: Admitted = receive(&mut stream, CHECKS).await?;
+    let admitted: Admitted = receive(&mut stream, ADMISSION_TIMEOUT).await?;
     if admitted.cluster != welcome.cluster {
-        return Err(JoinError::Talk("the peer sent two different cluster IDs".to_owned()));
+        return Err(JoinError::Protocol("the peer sent two different cluster IDs".to_owned()));
     }
     Ok(admitted)
 }
@@ -193,24 +196,24 @@ pub(super) async fn connect(
     address: &str,
     alpn: &[u8],
 ) -> Result<TlsStream<TcpStream>, JoinError> {
-    let failed = |why: String| JoinError::Dial { address: address.chars().take(128).collect(), why };
-    let config = tls::client(identity, None, alpn).map_err(NodeError::from)?;
+    let failed = |why: String| JoinError::Connect { address: address.chars().take(128).collect(), why };
+    let config = tls::client_config(identity, None, alpn).map_err(NodeError::from)?;
     let dial = async {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
         let name = ServerName::try_from("elpis").map_err(std::io::Error::other)?;
         TlsConnector::from(config).connect(name, tcp).await
     };
-    match tokio::time::timeout(STEP, dial).await {
+    match tokio::time::timeout(STEP_TIMEOUT, dial).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(_) => Err(failed(format!("no response within {} s", STEP.as_secs()))),
+        Err(_) => Err(failed(format!("no response within {} s", STEP_TIMEOUT.as_secs()))),
     }
 }
 
 /// Completes the TLS handshake for each connection to this node's cluster port. The member connects back only
 /// to see this node's key.
-async fn answer_dials(listener: &TcpListener, acceptor: TlsAcceptor) -> std::convert::Infallible {
+async fn serve_dial_backs(listener: &TcpListener, acceptor: TlsAcceptor) -> std::convert::Infallible {
     let acceptor = Arc::new(acceptor);
     let mut dials = JoinSet::new();
     loop {
@@ -219,16 +222,16 @@ async fn answer_dials(listener: &TcpListener, acceptor: TlsAcceptor) -> std::con
             continue;
         };
         while dials.try_join_next().is_some() {}
-        if dials.len() >= DIALS {
+        if dials.len() >= MAX_DIAL_BACKS {
             continue;
         }
         let acceptor = Arc::clone(&acceptor);
         dials.spawn(async move {
-            let shown = async {
+            let handshake = async {
                 let mut stream = acceptor.accept(tcp).await?;
                 stream.read(&mut [0; 1]).await
             };
-            let _ = tokio::time::timeout(crate::network::HANDSHAKE, shown).await;
+            let _ = tokio::time::timeout(crate::network::HANDSHAKE_TIMEOUT, handshake).await;
         });
     }
 }

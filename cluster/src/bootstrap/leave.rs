@@ -7,7 +7,7 @@ use elpis_node_api::Role;
 
 /// Finds a member by name or ID. A matching name takes precedence.
 #[must_use]
-pub fn find(state: &ClusterState, node: &str) -> Option<u64> {
+pub fn find_member(state: &ClusterState, node: &str) -> Option<u64> {
     let by_name = state.members().find(|(_, known)| known.name == node).map(|(id, _)| id);
     by_name.or_else(|| node.parse().ok().filter(|id| state.members().any(|(known, _)| known == *id)))
 }
@@ -46,7 +46,7 @@ async fn propose(node: &RaftNode, command: Command) -> Result<(), JoinError> {
 /// performs the change.
 pub async fn remove(node: &RaftNode, target: u64) -> Result<(), JoinError> {
     node.inner().catch_up().await;
-    let reasons = against(&node.state().borrow().clone(), &node.raft_view(), target);
+    let reasons = removal_blockers(&node.state().borrow().clone(), &node.raft_view(), target);
     if !reasons.is_empty() {
         return Err(JoinError::Refused(reasons));
     }
@@ -56,8 +56,8 @@ pub async fn remove(node: &RaftNode, target: u64) -> Result<(), JoinError> {
 
 /// Returns all reasons why the node cannot be replaced. Pure.
 #[must_use]
-pub fn against_replacement(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
-    let mut reasons: Vec<String> = super::checks::against_place(state, target).into_iter().collect();
+pub fn replacement_blockers(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
+    let mut reasons: Vec<String> = super::checks::replacement_blocker(state, target).into_iter().collect();
     if view.leader.is_none() {
         reasons.push("the cluster has no master; start the nodes that are down".to_owned());
     }
@@ -65,7 +65,7 @@ pub fn against_replacement(state: &ClusterState, view: &RaftView, target: u64) -
 }
 
 /// Returns all reasons why the node cannot be removed. Pure.
-fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
+fn removal_blockers(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     let Some(node) = state.nodes.get(&target) else {
         return vec![format!("node {target} is not a member; list the members with `elpis cluster status`")];
     };
@@ -83,8 +83,9 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
         ));
     }
     let has_copy = state.group.as_ref().is_some_and(|group| group.members.contains_key(&target));
-    let others_could = state.members().any(|(id, _)| id != target && state.roles.bare.contains(&id));
-    if node.live() && has_copy && others_could && state.other_copies(target) < 2 {
+    let others_lack_copy =
+        state.members().any(|(id, _)| id != target && state.roles.no_copy_nodes.contains(&id));
+    if node.is_live() && has_copy && others_lack_copy && state.other_copies(target) < 2 {
         reasons.push(format!(
             "without {}, fewer than two nodes would have a complete copy of the database; first enable \
              the database on another node with `elpis cluster roles NODE all`, and wait until it is a \
@@ -92,18 +93,21 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
             node.name
         ));
     }
-    let leads_history = state.history.as_ref().is_some_and(|it| !it.rests && it.group.primary == target);
-    if node.live() && leads_history {
+    let is_history_primary =
+        state.history.as_ref().is_some_and(|it| !it.disabled && it.group.primary == target);
+    if node.is_live() && is_history_primary {
         reasons.push(format!(
             "{} is the primary of the history database; a drain switches over to its replica, so wait \
              until `elpis history status` shows that node first",
             node.name
         ));
     }
-    let others = |role: Role| state.members().any(|(id, _)| id != target && state.has_role(id, role));
-    let last = Role::SWITCHED.into_iter().filter(|role| state.has_role(target, *role) && !others(*role));
+    let others_have_role =
+        |role: Role| state.members().any(|(id, _)| id != target && state.has_role(id, role));
+    let sole_roles =
+        Role::SWITCHABLE.into_iter().filter(|role| state.has_role(target, *role) && !others_have_role(*role));
     if state.members().count() > 1 {
-        reasons.extend(last.map(|role| {
+        reasons.extend(sole_roles.map(|role| {
             format!(
                 "no other node has the role {}; first assign it to another node with `elpis cluster \
                  roles`",
@@ -111,11 +115,11 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
             )
         }));
     }
-    if node.live() {
+    if node.is_live() {
         if !node.draining {
             reasons.push(format!("{0} is up and not drained; run `elpis node drain {0}` first", node.name));
         }
-        let owned = state.owned(target);
+        let owned = state.owned_count(target);
         if owned > 0 {
             reasons.push(format!(
                 "{} owns {owned} shards; wait until the drain has moved them to other nodes",
@@ -138,8 +142,8 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     if view.voters.contains(&target) && view.voters.len() > 1 {
         // Only `Down` counts as dead: a node that has just joined is running before its state becomes `Up`.
         let dead = |id: &u64| state.nodes.get(id).is_none_or(|node| node.state == NodeState::Down);
-        let rest = view.voters.iter().filter(|id| **id != target && !dead(id)).count();
-        if rest < view.voters.len() / 2 + 1 {
+        let live_voters = view.voters.iter().filter(|id| **id != target && !dead(id)).count();
+        if live_voters < view.voters.len() / 2 + 1 {
             let names: Vec<&str> = view
                 .voters
                 .iter()
@@ -162,49 +166,56 @@ mod tests {
     use super::*;
     use crate::state::history;
 
-    fn three() -> (ClusterState, RaftView) {
-        let state = crate::state::testing::live(3);
+    fn three_nodes() -> (ClusterState, RaftView) {
+        let state = crate::state::testing::live_cluster(3);
         let view = RaftView { leader: Some(2), voters: vec![2, 3, 4], ..RaftView::default() };
         (state, view)
     }
 
     #[test]
-    fn a_node_is_found_by_name_and_id() {
-        let (state, _) = three();
-        assert_eq!((find(&state, "n3"), find(&state, "4"), find(&state, "5")), (Some(3), Some(4), None));
+    fn finds_member_by_name_or_id() {
+        let (state, _) = three_nodes();
+        assert_eq!(
+            (find_member(&state, "n3"), find_member(&state, "4"), find_member(&state, "5")),
+            (Some(3), Some(4), None)
+        );
     }
 
     #[test]
-    fn all_that_stands_against_a_removal_is_said_at_once() {
-        let (mut state, view) = three();
+    fn reports_all_removal_blockers_together() {
+        let (mut state, view) = three_nodes();
         state.apply(20, &Command::Assign { shards: vec![(1, 3)] }).unwrap();
-        let over = Command::LeaseOver { node: 4, session: 1, at_ms: 0, reason: String::new() };
-        state.apply(21, &over).unwrap();
-        let reasons = against(&state, &view, 3);
+        let lease_over = Command::LeaseOver { node: 4, session: 1, at_ms: 0, reason: String::new() };
+        state.apply(21, &lease_over).unwrap();
+        let reasons = removal_blockers(&state, &view, 3);
         assert_eq!(reasons.len(), 3, "{reasons:?}");
         assert!(reasons[0].contains("not drained") && reasons[1].contains("owns 1 shards"));
         assert!(reasons[2].contains("n4 is down"), "{reasons:?}");
-        assert_eq!(against(&state, &view, 4), Vec::<String>::new(), "the node that is down can be removed");
-        let begin = |primary| Command::History(history::Change::Begin { primary });
+        assert_eq!(
+            removal_blockers(&state, &view, 4),
+            Vec::<String>::new(),
+            "the node that is down can be removed"
+        );
+        let begin = |primary| Command::History(history::HistoryChange::Enable { primary });
         let mut with_history = state.clone();
         with_history.apply(22, &begin(3)).unwrap();
-        let reasons = against(&with_history, &view, 3);
+        let reasons = removal_blockers(&with_history, &view, 3);
         assert!(
             reasons.len() == 4 && reasons[0].contains("is the primary of the history database"),
             "{reasons:?}"
         );
-        assert_eq!(against(&state, &view, 9).len(), 1);
+        assert_eq!(removal_blockers(&state, &view, 9).len(), 1);
     }
 
     #[test]
-    fn the_last_node_with_a_role_stays() {
-        let (mut state, view) = three();
+    fn rejects_removing_last_node_with_a_role() {
+        let (mut state, view) = three_nodes();
         for node in [2, 4] {
             let roles = [Role::Console].into();
-            let off = Command::Roles(crate::state::roles::Change::Off { node, roles, bare: false });
+            let off = Command::Roles(crate::state::roles::RoleChange::Off { node, roles, no_copy: false });
             state.apply(20 + node, &off).unwrap();
         }
-        let reasons = |node| against(&state, &view, node);
+        let reasons = |node| removal_blockers(&state, &view, node);
         assert!(
             reasons(3).iter().any(|why| why.contains("no other node has the role console")),
             "{:?}",
@@ -214,62 +225,64 @@ mod tests {
     }
 
     #[test]
-    fn two_copies_of_the_database_stay_where_others_could_have_one() {
-        let (mut state, view) = three();
-        let says = |state: &ClusterState| {
-            against(state, &view, 3).iter().any(|why| why.contains("fewer than two nodes would have"))
+    fn keeps_two_database_copies_if_another_node_could_host_one() {
+        let (mut state, view) = three_nodes();
+        let is_blocked = |state: &ClusterState| {
+            removal_blockers(state, &view, 3)
+                .iter()
+                .any(|why| why.contains("fewer than two nodes would have"))
         };
         let member = crate::database::Member { verified: true };
         let mut group = crate::database::Group::new(2);
         group.members = [2, 3, 4].map(|node| (node, member)).into();
         state.group = Some(group);
-        assert!(!says(&state));
-        let bare = crate::state::roles::Change::Off { node: 4, roles: [].into(), bare: true };
+        assert!(!is_blocked(&state));
+        let bare = crate::state::roles::RoleChange::Off { node: 4, roles: [].into(), no_copy: true };
         state.apply(20, &Command::Roles(bare)).unwrap();
-        assert!(says(&state));
+        assert!(is_blocked(&state));
     }
 
     #[test]
-    fn only_a_dead_node_is_replaced() {
-        let (mut state, view) = three();
-        assert!(against_replacement(&state, &view, 3)[0].contains("n3 is up"));
-        let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
-        state.apply(21, &over).unwrap();
-        assert_eq!(against_replacement(&state, &view, 3), Vec::<String>::new());
-        let nobody = RaftView { leader: None, ..view };
-        assert_eq!(against_replacement(&state, &nobody, 3).len(), 1);
-        assert_eq!(against_replacement(&state, &nobody, 9).len(), 2);
+    fn replaces_only_dead_nodes() {
+        let (mut state, view) = three_nodes();
+        assert!(replacement_blockers(&state, &view, 3)[0].contains("n3 is up"));
+        let lease_over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
+        state.apply(21, &lease_over).unwrap();
+        assert_eq!(replacement_blockers(&state, &view, 3), Vec::<String>::new());
+        let leaderless = RaftView { leader: None, ..view };
+        assert_eq!(replacement_blockers(&state, &leaderless, 3).len(), 1);
+        assert_eq!(replacement_blockers(&state, &leaderless, 9).len(), 2);
         // A code can name the node for replacement only while it is down. The same applies to the entry that
         // removes it.
         let open = Command::OpenJoin { code: "c".into(), verifier: "v".into(), expires_ms: 9, tries: 5 };
-        let tie = |code: &str| Command::CodeReplaces { code: code.into(), node: 3 };
+        let replacement = |code: &str| Command::CodeReplaces { code: code.into(), node: 3 };
         state.apply(22, &open).unwrap();
-        assert!(state.apply(23, &tie("d")).is_err());
-        state.apply(24, &tie("c")).unwrap();
+        assert!(state.apply(23, &replacement("d")).is_err());
+        state.apply(24, &replacement("c")).unwrap();
         assert_eq!(state.joins["c"].replaces, Some(3));
         state.apply(25, &Command::NodeUp { node: 3, session: 2 }).unwrap();
-        for command in [tie("c"), Command::Replace { node: 3 }] {
-            assert_eq!(state.apply(26, &command), Err(crate::state::Refused::StillLives(3)));
+        for command in [replacement("c"), Command::Replace { node: 3 }] {
+            assert_eq!(state.apply(26, &command), Err(crate::state::CommandError::StillLive(3)));
         }
-        let over = Command::LeaseOver { node: 3, session: 2, at_ms: 0, reason: String::new() };
-        state.apply(27, &over).unwrap();
-        let mut newcomer = crate::state::testing::admit(3);
-        if let Command::AdmitNode { uuid, spki, .. } = &mut newcomer {
+        let lease_over = Command::LeaseOver { node: 3, session: 2, at_ms: 0, reason: String::new() };
+        state.apply(27, &lease_over).unwrap();
+        let mut new_node = crate::state::testing::admit(3);
+        if let Command::AdmitNode { uuid, spki, .. } = &mut new_node {
             (*uuid, *spki) = ("new".into(), "new".into());
         }
-        state.apply(28, &Command::Batch(vec![Command::Replace { node: 3 }, newcomer])).unwrap();
+        state.apply(28, &Command::Batch(vec![Command::Replace { node: 3 }, new_node])).unwrap();
         assert_eq!((state.nodes[&3].state, state.nodes[&28].name.as_str()), (NodeState::Removed, "n3"));
     }
 
     #[test]
-    fn a_drained_node_may_go_and_the_last_one_not() {
-        let (mut state, view) = three();
+    fn allows_removing_drained_node_but_not_last_node() {
+        let (mut state, view) = three_nodes();
         state.apply(20, &Command::Drain { node: 3 }).unwrap();
-        assert_eq!(against(&state, &view, 3), Vec::<String>::new());
+        assert_eq!(removal_blockers(&state, &view, 3), Vec::<String>::new());
         for id in [2, 4] {
             state.apply(30 + id, &Command::Remove { node: id }).unwrap();
         }
         let alone = RaftView { leader: Some(3), voters: vec![3], ..RaftView::default() };
-        assert_eq!(against(&state, &alone, 3).len(), 1);
+        assert_eq!(removal_blockers(&state, &alone, 3).len(), 1);
     }
 }

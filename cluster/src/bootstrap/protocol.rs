@@ -3,21 +3,21 @@
 
 use super::JoinError;
 use crate::identity::{Peer, new_uuid};
-use crate::network::{GREETING_MAX, Kind, read_frame, write_frame};
-use crate::profile::Kept;
+use crate::network::{FrameKind, MAX_HANDSHAKE_FRAME_BYTES, read_frame, write_frame};
+use crate::profile::SavedProfile;
 use crate::raft_node::{Config, NodeError};
 use crate::state::Secret;
-use crate::types::{PROTOCOL, unix_ms};
+use crate::types::{PROTOCOL_VERSION, unix_ms};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Timeout for each step of the protocol.
-pub(super) const STEP: Duration = Duration::from_secs(10);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of reasons in a rejection, and maximum length of each in characters.
-const REASONS: usize = 24;
-const REASON: usize = 600;
+const MAX_REASONS: usize = 24;
+const MAX_REASON_LEN: usize = 600;
 
 /// The member's first message, sent before the peer is authenticated.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(super) struct Proof {
 
 /// The joining node's description of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Request {
+pub(super) struct JoinRequest {
     pub(super) protocol: u16,
     pub(super) version: String,
     pub(super) uuid: String,
@@ -56,16 +56,16 @@ pub(super) struct Request {
     /// Whether the node's version supports role entries in the log.
     #[serde(default)]
     pub(super) roles: bool,
-    /// The compatibility level ([`elpis_node_api::LEVEL`]) of the node's version.
+    /// The compatibility level ([`elpis_node_api::COMPATIBILITY_LEVEL`]) of the node's version.
     #[serde(default)]
     pub(super) level: u16,
 }
 
-impl Request {
+impl JoinRequest {
     /// Creates the request of a node with this configuration. `reasons` are the errors found locally.
-    pub(super) fn of(config: &Config, reasons: Vec<String>) -> Result<Request, JoinError> {
-        Ok(Request {
-            protocol: PROTOCOL,
+    pub(super) fn new(config: &Config, reasons: Vec<String>) -> Result<JoinRequest, JoinError> {
+        Ok(JoinRequest {
+            protocol: PROTOCOL_VERSION,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uuid: new_uuid().map_err(NodeError::from)?,
             name: config.name.clone(),
@@ -77,7 +77,7 @@ impl Request {
             reasons,
             profiles: true,
             roles: true,
-            level: elpis_node_api::LEVEL,
+            level: elpis_node_api::COMPATIBILITY_LEVEL,
         })
     }
 }
@@ -95,7 +95,7 @@ pub(super) struct Admitted {
     pub(super) cluster_key: Secret,
     /// The timing profile that the node must run with, taken from a state in which it is already a member.
     #[serde(default)]
-    pub(super) profile: Option<Kept>,
+    pub(super) profile: Option<SavedProfile>,
 }
 
 /// The invitation sent to a waiting machine.
@@ -109,52 +109,55 @@ pub(super) struct Offer {
 
 /// The machine's confirmation that it is abandoning its own cluster to join.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Going {}
+pub(super) struct OfferAccepted {}
 
 pub(super) async fn send<S: AsyncWrite + Unpin, T: Serialize>(
     stream: &mut S,
-    what: &T,
+    message: &T,
 ) -> Result<(), JoinError> {
-    frame(stream, Kind::Answer, what).await
+    frame(stream, FrameKind::Response, message).await
 }
 
 /// Sends a rejection with all its reasons.
-pub(super) async fn refuse<S: AsyncWrite + Unpin>(
+pub(super) async fn send_rejection<S: AsyncWrite + Unpin>(
     stream: &mut S,
     reasons: &[String],
 ) -> Result<(), JoinError> {
-    frame(stream, Kind::Error, &reasons).await
+    frame(stream, FrameKind::Error, &reasons).await
 }
 
 async fn frame<S: AsyncWrite + Unpin, T: Serialize>(
     stream: &mut S,
-    kind: Kind,
-    what: &T,
+    kind: FrameKind,
+    message: &T,
 ) -> Result<(), JoinError> {
-    let body = serde_json::to_vec(what).map_err(|e| JoinError::Talk(e.to_string()))?;
-    let sent = tokio::time::timeout(STEP, write_frame(stream, kind, &body)).await;
-    sent.map_err(|_| JoinError::Silent)?.map_err(|e| JoinError::Talk(e.to_string()))
+    let body = serde_json::to_vec(message).map_err(|e| JoinError::Protocol(e.to_string()))?;
+    let sent = tokio::time::timeout(STEP_TIMEOUT, write_frame(stream, kind, &body)).await;
+    sent.map_err(|_| JoinError::Timeout)?.map_err(|e| JoinError::Protocol(e.to_string()))
 }
 
 /// Receives the expected message. A rejection is returned as [`JoinError::Refused`].
 pub(super) async fn receive<S: AsyncRead + Unpin, T: DeserializeOwned>(
     stream: &mut S,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<T, JoinError> {
-    let read = tokio::time::timeout(within, read_frame(stream, GREETING_MAX)).await;
-    let (kind, body) = read.map_err(|_| JoinError::Silent)?.map_err(|e| JoinError::Talk(e.to_string()))?;
-    let odd = |e: serde_json::Error| JoinError::Talk(e.to_string());
+    let read = tokio::time::timeout(timeout, read_frame(stream, MAX_HANDSHAKE_FRAME_BYTES)).await;
+    let (kind, body) =
+        read.map_err(|_| JoinError::Timeout)?.map_err(|e| JoinError::Protocol(e.to_string()))?;
+    let malformed = |e: serde_json::Error| JoinError::Protocol(e.to_string());
     match kind {
-        Kind::Answer => serde_json::from_slice(&body).map_err(odd),
-        Kind::Error => Err(JoinError::Refused(plain(serde_json::from_slice(&body).map_err(odd)?))),
-        _ => Err(JoinError::Talk("received a frame of a different protocol".to_owned())),
+        FrameKind::Response => serde_json::from_slice(&body).map_err(malformed),
+        FrameKind::Error => {
+            Err(JoinError::Refused(sanitize_reasons(serde_json::from_slice(&body).map_err(malformed)?)))
+        }
+        _ => Err(JoinError::Protocol("received a frame of a different protocol".to_owned())),
     }
 }
 
 /// Makes text from a peer safe for a terminal: limits its size and removes control characters.
-pub(super) fn plain(reasons: Vec<String>) -> Vec<String> {
-    let clean = |reason: String| reason.chars().filter(|c| !c.is_control()).take(REASON).collect();
-    reasons.into_iter().take(REASONS).map(clean).collect()
+pub(super) fn sanitize_reasons(reasons: Vec<String>) -> Vec<String> {
+    let clean = |reason: String| reason.chars().filter(|c| !c.is_control()).take(MAX_REASON_LEN).collect();
+    reasons.into_iter().take(MAX_REASONS).map(clean).collect()
 }
 
 #[cfg(test)]
@@ -162,7 +165,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn bad_frames_are_errors_never_more() {
+    async fn malformed_frames_return_errors() {
         let long = [&0x7fff_ffffu32.to_be_bytes()[..], b"x"].concat();
         let frames: [&[u8]; 7] = [
             b"",
@@ -175,14 +178,14 @@ mod tests {
         ];
         for frame in frames {
             let mut stream = frame;
-            assert!(receive::<_, Proof>(&mut stream, STEP).await.is_err(), "{frame:?}");
+            assert!(receive::<_, Proof>(&mut stream, STEP_TIMEOUT).await.is_err(), "{frame:?}");
         }
     }
 
     #[test]
-    fn a_refusal_cannot_write_to_the_terminal() {
-        let plain = plain(vec!["a\u{1b}[2Jb\n".to_owned(), "x".repeat(5000)]);
-        assert_eq!(plain[0], "a[2Jb");
-        assert_eq!(plain[1].len(), REASON);
+    fn sanitizes_rejection_text() {
+        let sanitized = sanitize_reasons(vec!["a\u{1b}[2Jb\n".to_owned(), "x".repeat(5000)]);
+        assert_eq!(sanitized[0], "a[2Jb");
+        assert_eq!(sanitized[1].len(), MAX_REASON_LEN);
     }
 }

@@ -1,10 +1,10 @@
 //! Adds a waiting machine to the cluster, using the join code shown on that machine's screen. Handshakes run
 //! one at a time, and the status reports their progress.
 
-use super::formation::{JoinStatus, Joining};
+use super::formation::{JoinProgress, JoinStatus};
 use super::member::Member;
-use super::sock::No;
-use super::{Agent, locked};
+use super::sock::HttpError;
+use super::{Daemon, lock};
 use crate::bootstrap::{self, Progress, Step};
 use crate::state::{ClusterState, Secret};
 use crate::types::monotonic_ms;
@@ -15,38 +15,38 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Time allowed for an accepted machine to restart, join and start copying the database.
-const ARRIVES: Duration = Duration::from_secs(600);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long the status shows the outcome.
-const SAID: Duration = Duration::from_secs(600);
+const OUTCOME_RETENTION: Duration = Duration::from_secs(600);
 /// Maximum length of a machine's address, in bytes.
-const ADDRESS: usize = 128;
+const MAX_ADDRESS_LEN: usize = 128;
 
 /// The current or most recent admission.
 #[derive(Debug)]
-pub(super) struct Accepts {
-    last: Mutex<Option<Arc<Mutex<Accepting>>>>,
+pub(super) struct Admissions {
+    last: Mutex<Option<Arc<Mutex<Admission>>>>,
     /// Limits handshakes to one at a time. A machine may still be joining when the next handshake starts.
-    turn: Arc<Semaphore>,
+    handshake_permit: Arc<Semaphore>,
 }
 
-impl Default for Accepts {
+impl Default for Admissions {
     fn default() -> Self {
-        Accepts { last: Mutex::default(), turn: Arc::new(Semaphore::new(1)) }
+        Admissions { last: Mutex::default(), handshake_permit: Arc::new(Semaphore::new(1)) }
     }
 }
 
 #[derive(Debug, Default)]
-struct Accepting {
+struct Admission {
     address: String,
-    words: Secret,
+    join_code: Secret,
     name: String,
-    steps: Joining,
+    steps: JoinProgress,
 }
 
 /// Progress of adding a machine by its join code. The steps are `connect`, `prove`, `check`, `offer` and
 /// `join`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct AcceptLine {
+pub struct AdmissionStatus {
     /// Address of the waiting machine.
     pub address: String,
     /// Name of the machine; empty until the machine has reported it.
@@ -55,30 +55,30 @@ pub struct AcceptLine {
     pub progress: JoinStatus,
 }
 
-impl Accepts {
+impl Admissions {
     /// Returns whether this join code was accepted and its machine has not finished joining yet.
-    fn goes(&self, words: &Secret) -> bool {
-        let Some(last) = locked(&self.last).clone() else { return false };
-        let one = locked(&last);
-        one.words == *words && !one.name.is_empty() && !one.steps.status().done
+    fn is_joining(&self, join_code: &Secret) -> bool {
+        let Some(last) = lock(&self.last).clone() else { return false };
+        let admission = lock(&last);
+        admission.join_code == *join_code && !admission.name.is_empty() && !admission.steps.status().done
     }
 
     /// Returns the progress of the most recent admission, unless it ended more than [`OUTCOME_RETENTION`]
     /// ago.
-    pub(super) fn line(&self) -> Option<AcceptLine> {
-        let last = locked(&self.last).clone()?;
-        let one = locked(&last);
-        (one.steps.over_for() < SAID).then(|| AcceptLine {
-            address: one.address.clone(),
-            name: one.name.clone(),
-            progress: one.steps.status(),
+    pub(super) fn status(&self) -> Option<AdmissionStatus> {
+        let last = lock(&self.last).clone()?;
+        let admission = lock(&last);
+        (admission.steps.time_since_finish() < OUTCOME_RETENTION).then(|| AdmissionStatus {
+            address: admission.address.clone(),
+            name: admission.name.clone(),
+            progress: admission.steps.status(),
         })
     }
 }
 
 /// Body of `POST /v1/cluster/accept`.
 #[derive(Deserialize)]
-pub(super) struct Accept {
+pub(super) struct AcceptRequest {
     /// `host` or `host:port`.
     address: String,
     /// The join code shown on the machine's screen.
@@ -86,107 +86,120 @@ pub(super) struct Accept {
 }
 
 /// Starts adding a machine in a background task. The status reports the progress.
-pub(super) fn accept(agent: &Arc<Agent>, member: &Arc<Member>, order: &Accept) -> Result<(), No> {
-    let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
-    let bits = crate::join_code::decode(&order.words).map_err(|error| no(error.to_string()))?;
+pub(super) fn accept(
+    daemon: &Arc<Daemon>,
+    member: &Arc<Member>,
+    request: &AcceptRequest,
+) -> Result<(), HttpError> {
+    let unprocessable = |why: String| HttpError(StatusCode::UNPROCESSABLE_ENTITY, why);
+    let bits = crate::join_code::decode(&request.words).map_err(|error| unprocessable(error.to_string()))?;
     let words = Secret(crate::join_code::encode(bits));
-    let address = complete(&order.address, agent.config.raft.listen.port());
+    let address = normalize_address(&request.address, daemon.config.raft.listen.port());
     let address = address.ok_or_else(|| {
-        no("missing or invalid address; enter the one shown on the machine's screen, such as 10.0.0.7 or \
+        unprocessable(
+            "missing or invalid address; enter the one shown on the machine's screen, such as 10.0.0.7 or \
          10.0.0.7:7946"
-            .to_owned())
+                .to_owned(),
+        )
     })?;
-    if agent.accepts.goes(&words) {
-        return Err(no("that machine is already joining; its screen shows the progress".to_owned()));
+    if daemon.admissions.is_joining(&words) {
+        return Err(unprocessable(
+            "that machine is already joining; its screen shows the progress".to_owned(),
+        ));
     }
-    let Ok(turn) = Arc::clone(&agent.accepts.turn).try_acquire_owned() else {
-        return Err(no("another machine is being added; try again in 30 seconds".to_owned()));
+    let Ok(permit) = Arc::clone(&daemon.admissions.handshake_permit).try_acquire_owned() else {
+        return Err(unprocessable("another machine is being added; try again in 30 seconds".to_owned()));
     };
-    let one = Accepting { address: address.clone(), words, name: String::new(), steps: Joining::begin() };
-    let one = Arc::new(Mutex::new(one));
-    *locked(&agent.accepts.last) = Some(Arc::clone(&one));
-    let (agent, member) = (Arc::clone(agent), Arc::clone(member));
-    agent.tasks.clone().spawn(async move {
-        let work = let_in(&agent, &member, &one, turn);
-        let Some(done) = agent.stop.run_until_cancelled(work).await else { return };
+    let admission = Admission {
+        address: address.clone(),
+        join_code: words,
+        name: String::new(),
+        steps: JoinProgress::start(),
+    };
+    let admission = Arc::new(Mutex::new(admission));
+    *lock(&daemon.admissions.last) = Some(Arc::clone(&admission));
+    let (daemon, member) = (Arc::clone(daemon), Arc::clone(member));
+    daemon.tasks.clone().spawn(async move {
+        let work = admit(&daemon, &member, &admission, permit);
+        let Some(done) = daemon.stop.run_until_cancelled(work).await else { return };
         if let Err(why) = &done {
-            agent.note(None, "cluster", &format!("failed to add {address}: {why}"));
+            daemon.record_event(None, "cluster", &format!("failed to add {address}: {why}"));
         }
-        locked(&one).steps.end(done.err());
+        lock(&admission).steps.finish(done.err());
     });
     Ok(())
 }
 
-async fn let_in(
-    agent: &Agent,
+async fn admit(
+    daemon: &Daemon,
     member: &Member,
-    one: &Mutex<Accepting>,
-    turn: OwnedSemaphorePermit,
+    admission: &Mutex<Admission>,
+    permit: OwnedSemaphorePermit,
 ) -> Result<(), String> {
-    let saw = |seen: Progress| locked(one).steps.saw(seen);
-    let (address, words) = {
-        let one = locked(one);
-        (one.address.clone(), one.words.clone())
+    let on_progress = |progress: Progress| lock(admission).steps.record(progress);
+    let (address, join_code) = {
+        let admission = lock(admission);
+        (admission.address.clone(), admission.join_code.clone())
     };
-    let name = bootstrap::accept(&member.node, &address, &words.0, saw).await;
+    let name = bootstrap::accept(&member.node, &address, &join_code.0, on_progress).await;
     let name = name.map_err(|error| error.reasons().join("; "))?;
-    agent.note(None, "cluster", &format!("accepted {name} at {address}"));
-    locked(one).name.clone_from(&name);
-    drop(turn);
-    saw(Progress { step: Step::Join, ms: None });
-    let began = monotonic_ms();
+    daemon.record_event(None, "cluster", &format!("accepted {name} at {address}"));
+    lock(admission).name.clone_from(&name);
+    drop(permit);
+    on_progress(Progress { step: Step::Join, ms: None });
+    let started_ms = monotonic_ms();
     let mut states = member.node.state();
     let after = states.borrow().audit.last().map_or(0, |line| line.index);
-    let arrived = async {
+    let joined = async {
         loop {
-            if let Some(outcome) = outcome(&states.borrow_and_update(), &name, after) {
-                return outcome;
+            if let Some(result) = join_outcome(&states.borrow_and_update(), &name, after) {
+                return result;
             }
             if states.changed().await.is_err() {
                 return Err("this node daemon is stopping".to_owned());
             }
         }
     };
-    tokio::time::timeout(ARRIVES, arrived).await.unwrap_or_else(|_| {
+    tokio::time::timeout(JOIN_TIMEOUT, joined).await.unwrap_or_else(|_| {
         Err(format!(
             "{name} was accepted but did not join within {} minutes; its screen shows the reason",
-            ARRIVES.as_secs() / 60
+            JOIN_TIMEOUT.as_secs() / 60
         ))
     })?;
-    saw(Progress { step: Step::Join, ms: u64::try_from(monotonic_ms() - began).ok() });
+    on_progress(Progress { step: Step::Join, ms: u64::try_from(monotonic_ms() - started_ms).ok() });
     Ok(())
 }
 
 /// Returns `Ok` if the machine is a live member, `Err` if an audit entry after index `after` says that a
 /// member rejected it, and `None` otherwise.
-fn outcome(state: &ClusterState, name: &str, after: u64) -> Option<Result<(), String>> {
-    if state.members().any(|(_, node)| node.name == name && node.live()) {
+fn join_outcome(state: &ClusterState, name: &str, after: u64) -> Option<Result<(), String>> {
+    if state.members().any(|(_, node)| node.name == name && node.is_live()) {
         return Some(Ok(()));
     }
-    let refused = format!("node {name} refused: ");
+    let rejection_prefix = format!("node {name} refused: ");
     let mut later = state.audit.iter().rev().take_while(|line| line.index > after);
-    later.find_map(|line| line.what.strip_prefix(&refused)).map(|why| Err(why.to_owned()))
+    later.find_map(|line| line.what.strip_prefix(&rejection_prefix)).map(|why| Err(why.to_owned()))
 }
 
 /// Validates a user-supplied cluster address and appends `port` if it has none.
-fn complete(typed: &str, port: u16) -> Option<String> {
-    let typed = typed.trim();
-    let odd = |c: char| c.is_whitespace() || c.is_control() || c == '/';
-    if typed.is_empty() || typed.len() > ADDRESS || typed.contains(odd) {
+fn normalize_address(input: &str, port: u16) -> Option<String> {
+    let input = input.trim();
+    let is_invalid = |c: char| c.is_whitespace() || c.is_control() || c == '/';
+    if input.is_empty() || input.len() > MAX_ADDRESS_LEN || input.contains(is_invalid) {
         return None;
     }
-    Some(if typed.contains(':') { typed.to_owned() } else { format!("{typed}:{port}") })
+    Some(if input.contains(':') { input.to_owned() } else { format!("{input}:{port}") })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::state::Command;
-    use crate::state::testing::live;
+    use crate::state::testing::live_cluster;
 
     #[test]
-    fn an_address_needs_no_port() {
-        for (typed, whole) in [
+    fn appends_default_port_and_rejects_invalid_addresses() {
+        for (input, expected) in [
             (" 10.0.0.7 ", Some("10.0.0.7:7946")),
             ("10.0.0.7:1", Some("10.0.0.7:1")),
             ("wren-1177", Some("wren-1177:7946")),
@@ -195,21 +208,21 @@ mod tests {
             ("https://10.0.0.7/", None),
             ("10.0.0.7 a", None),
         ] {
-            assert_eq!(complete(typed, 7946).as_deref(), whole, "{typed:?}");
+            assert_eq!(normalize_address(input, 7946).as_deref(), expected, "{input:?}");
         }
-        assert_eq!(complete(&"x".repeat(ADDRESS + 1), 1), None);
+        assert_eq!(normalize_address(&"x".repeat(MAX_ADDRESS_LEN + 1), 1), None);
     }
 
     #[test]
-    fn it_is_in_when_it_lives_and_out_when_a_member_refused_it() {
-        let mut state = live(2);
+    fn join_succeeds_when_live_and_fails_when_rejected() {
+        let mut state = live_cluster(2);
         let audit = |what: &str| Command::Audit { at_ms: 1, who: "join".into(), what: what.into() };
         state.apply(50, &audit("node wren-1177 refused: old")).unwrap();
-        assert_eq!(outcome(&state, "wren-1177", 50), None, "an earlier rejection is ignored");
+        assert_eq!(join_outcome(&state, "wren-1177", 50), None, "an earlier rejection is ignored");
         state.apply(51, &audit("node other refused: x")).unwrap();
-        assert_eq!(outcome(&state, "wren-1177", 50), None);
+        assert_eq!(join_outcome(&state, "wren-1177", 50), None);
         state.apply(52, &audit("node wren-1177 refused: its clock")).unwrap();
-        assert_eq!(outcome(&state, "wren-1177", 50), Some(Err("its clock".to_owned())));
-        assert_eq!(outcome(&state, "n2", 50), Some(Ok(())));
+        assert_eq!(join_outcome(&state, "wren-1177", 50), Some(Err("its clock".to_owned())));
+        assert_eq!(join_outcome(&state, "n2", 50), Some(Ok(())));
     }
 }

@@ -1,10 +1,10 @@
 //! Administrative actions on a running cluster.
 
 use super::member::Member;
-use super::sock::No;
-use super::{Agent, accounts, audit, database, history, status};
+use super::sock::HttpError;
+use super::{Daemon, accounts, audit, database, history, status};
 use crate::bootstrap;
-use crate::database::{Entry, Room};
+use crate::database::{DiskLevel, Entry};
 use crate::state::{Command, MANAGED, Secret};
 use elpis_node_api::{NodeId, Role};
 use hyper::StatusCode;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 /// URL and admin credentials of an external database.
 #[derive(Deserialize)]
-pub(super) struct Endpoint {
+pub(super) struct ExternalDatabase {
     url: String,
     user: String,
     password: String,
@@ -23,7 +23,7 @@ pub(super) struct Endpoint {
 
 /// Options for a managed database, which runs on the nodes.
 #[derive(Default, Deserialize)]
-pub(super) struct Managed {
+pub(super) struct ManagedDatabase {
     /// Password of the admin account. A random one is generated if it is omitted.
     #[serde(default)]
     password: Option<String>,
@@ -33,11 +33,11 @@ fn yes() -> bool {
     true
 }
 
-impl Endpoint {
+impl ExternalDatabase {
     /// Builds the Raft command that sets this database, with the password encrypted.
-    fn command(self, member: &Member) -> Result<Command, No> {
-        let failed = |why| No(StatusCode::INTERNAL_SERVER_ERROR, why);
-        let password = accounts::seal(member, &self.password).map_err(failed)?;
+    fn into_command(self, member: &Member) -> Result<Command, HttpError> {
+        let failed = |why| HttpError(StatusCode::INTERNAL_SERVER_ERROR, why);
+        let password = accounts::encrypt_password(member, &self.password).map_err(failed)?;
         Ok(Command::SetDatabase {
             url: self.url,
             user: self.user,
@@ -50,28 +50,34 @@ impl Endpoint {
 
 /// Body of `POST /v1/node/…`.
 #[derive(Debug, Deserialize)]
-pub(super) struct Target {
+pub(super) struct NodeRequest {
     /// Name or ID of the node.
-    node: String,
+    #[serde(rename = "node")]
+    name_or_id: String,
 }
 
 /// Body of `POST /v1/cluster/address`.
 #[derive(Debug, Deserialize)]
-pub(super) struct Address {
+pub(super) struct VirtualIpRequest {
     /// The virtual IP, such as `10.0.0.50`.
-    address: String,
+    #[serde(rename = "address")]
+    ip: String,
     /// True adds the virtual IP; false removes it.
     keep: bool,
 }
 
 /// Adds or removes a virtual IP.
-pub(super) async fn address(agent: &Agent, member: &Member, order: Address) -> Result<(), No> {
-    if order.keep && !agent.config.roles.contains(&Role::AddressKeeper) {
+pub(super) async fn set_virtual_ip(
+    daemon: &Daemon,
+    member: &Member,
+    request: VirtualIpRequest,
+) -> Result<(), HttpError> {
+    if request.keep && !daemon.config.roles.contains(&Role::AddressKeeper) {
         let why = "the VIP manager is not enabled on this node; start the node daemon with --virtual-addresses \
          and run `elpis address-keeper`";
-        return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
+        return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
-    let command = Command::Address { address: order.address, keep: order.keep };
+    let command = Command::Address { address: request.ip, keep: request.keep };
     let what = command.to_string();
     member.node.propose(command).await?;
     audit::record(member, &what).await;
@@ -80,70 +86,79 @@ pub(super) async fn address(agent: &Agent, member: &Member, order: Address) -> R
 
 /// Response to `POST /v1/cluster/add-node`.
 #[derive(Serialize)]
-pub(super) struct Words {
+pub(super) struct JoinCodeResponse {
     words: String,
     /// Expiry of the join code in cluster time, Unix milliseconds.
     expires_ms: i64,
-    address: String,
+    #[serde(rename = "address")]
+    cluster_address: String,
 }
 
 /// Creates a join code.
-pub(super) async fn add_node(member: &Member) -> Result<Words, No> {
-    let open = bootstrap::add_node(&member.node).await?;
-    Ok(Words { words: open.words, expires_ms: open.expires_ms, address: open.address })
+pub(super) async fn add_node(member: &Member) -> Result<JoinCodeResponse, HttpError> {
+    let code = bootstrap::add_node(&member.node).await?;
+    Ok(JoinCodeResponse { words: code.words, expires_ms: code.expires_ms, cluster_address: code.address })
 }
 
 /// Creates a join code for a machine that replaces a dead node.
-pub(super) async fn replace(member: &Member, target: Target) -> Result<Words, No> {
+pub(super) async fn replace_node(
+    member: &Member,
+    target: NodeRequest,
+) -> Result<JoinCodeResponse, HttpError> {
     let state = member.state();
-    let Some(node) = bootstrap::find(&state, &target.node) else { return Err(unknown(&target.node)) };
-    let reasons = bootstrap::against_replacement(&state, &member.node.raft_view(), node);
+    let Some(node) = bootstrap::find_member(&state, &target.name_or_id) else {
+        return Err(unknown_node(&target.name_or_id));
+    };
+    let reasons = bootstrap::replacement_blockers(&state, &member.node.raft_view(), node);
     if !reasons.is_empty() {
-        return Err(No(StatusCode::UNPROCESSABLE_ENTITY, reasons.join("; ")));
+        return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, reasons.join("; ")));
     }
-    let open = bootstrap::replace_node(&member.node, node).await?;
-    Ok(Words { words: open.words, expires_ms: open.expires_ms, address: open.address })
+    let code = bootstrap::replace_node(&member.node, node).await?;
+    Ok(JoinCodeResponse { words: code.words, expires_ms: code.expires_ms, cluster_address: code.address })
 }
 
 /// Fails if the cluster has a managed database, which rules out an external one.
-pub(super) fn may_name(member: &Member) -> Result<(), No> {
+pub(super) fn ensure_not_managed(member: &Member) -> Result<(), HttpError> {
     if member.state().group.is_none() {
         return Ok(());
     }
     let why = "this cluster has a managed database and cannot also use an external one";
-    Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()))
+    Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()))
 }
 
 /// Tests the admin login to the database, because a wrong URL would stop the whole cluster.
-pub(super) async fn try_database(agent: &Agent, endpoint: &Endpoint) -> Result<(), No> {
+pub(super) async fn test_database(daemon: &Daemon, endpoint: &ExternalDatabase) -> Result<(), HttpError> {
     if !endpoint.ready {
         return Ok(());
     }
     let (url, user) = (endpoint.url.clone(), endpoint.user.clone());
-    let tried = accounts::try_in(agent, url, user, Secret(endpoint.password.clone())).await;
-    tried.map_err(|why| No(StatusCode::UNPROCESSABLE_ENTITY, format!("{why}; nothing was changed")))
+    let result = accounts::test_login(daemon, url, user, Secret(endpoint.password.clone())).await;
+    result.map_err(|why| HttpError(StatusCode::UNPROCESSABLE_ENTITY, format!("{why}; nothing was changed")))
 }
 
 /// Fails unless this node can initialize a managed database.
-pub(super) fn may_manage(agent: &Agent, names_another: bool) -> Result<(), No> {
-    if names_another {
-        return Err(No::bad("specify either a managed database or a database URL, not both"));
+pub(super) fn ensure_can_manage(daemon: &Daemon, has_external: bool) -> Result<(), HttpError> {
+    if has_external {
+        return Err(HttpError::bad_request("specify either a managed database or a database URL, not both"));
     }
-    if agent.config.database.is_none() {
+    if daemon.config.supervisor_launcher.is_none() {
         let why = "this node cannot run a managed database; start the node daemon with --gate-address, or \
          specify an external database";
-        return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
+        return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     Ok(())
 }
 
 /// Enables the managed database, with this node as its first primary.
-pub(super) async fn managed(member: &Member, managed: Managed) -> Result<(), No> {
-    let failed = |why: String| No(StatusCode::INTERNAL_SERVER_ERROR, why);
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
+pub(super) async fn enable_managed_database(
+    member: &Member,
+    managed: ManagedDatabase,
+) -> Result<(), HttpError> {
+    let failed = |why: String| HttpError(StatusCode::INTERNAL_SERVER_ERROR, why);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let password = match managed.password {
-        Some(password) if password.len() < 16 || !password.chars().all(plain) => {
-            return Err(No::bad(
+        Some(password) if password.len() < 16 || !password.chars().all(is_allowed) => {
+            return Err(HttpError::bad_request(
                 "the password must be at least 16 characters long and contain only letters, digits and \
                  dashes",
             ));
@@ -152,42 +167,47 @@ pub(super) async fn managed(member: &Member, managed: Managed) -> Result<(), No>
         None => crate::key::random_password()
             .ok_or_else(|| failed("the system's random number generator is unavailable".to_owned()))?,
     };
-    let password = accounts::seal(member, &password).map_err(failed)?;
-    let named = Command::SetDatabase {
+    let password = accounts::encrypt_password(member, &password).map_err(failed)?;
+    let set_command = Command::SetDatabase {
         url: String::new(),
-        user: database::ADMIN.to_owned(),
+        user: database::ADMIN_USER.to_owned(),
         password,
         mode: MANAGED.to_owned(),
         ready: false,
     };
     let formed = Command::Database(Entry::Formed { primary: member.id() });
-    member.node.propose(Command::Batch(vec![named, formed])).await?;
+    member.node.propose(Command::Batch(vec![set_command, formed])).await?;
     audit::record(member, "managed database enabled").await;
     Ok(())
 }
 
 /// Sets the external database. Call [`test_database`] first.
-pub(super) async fn set_database(member: &Member, endpoint: Endpoint) -> Result<(), No> {
-    member.node.propose(endpoint.command(member)?).await?;
+pub(super) async fn set_database(member: &Member, endpoint: ExternalDatabase) -> Result<(), HttpError> {
+    member.node.propose(endpoint.into_command(member)?).await?;
     audit::record(member, "database set").await;
     Ok(())
 }
 
 /// Drains, undrains or removes a node.
-pub(super) async fn node(agent: &Agent, member: &Member, order: &str, target: Target) -> Result<(), No> {
-    let Some(node) = bootstrap::find(&member.state(), &target.node) else {
-        return Err(unknown(&target.node));
+pub(super) async fn apply_node_action(
+    daemon: &Daemon,
+    member: &Member,
+    action: &str,
+    target: NodeRequest,
+) -> Result<(), HttpError> {
+    let Some(node) = bootstrap::find_member(&member.state(), &target.name_or_id) else {
+        return Err(unknown_node(&target.name_or_id));
     };
-    if order == "remove" && member.state().group.as_ref().is_some_and(|group| group.primary == node) {
+    if action == "remove" && member.state().group.as_ref().is_some_and(|group| group.primary == node) {
         let why =
             "this node is the database primary; move the primary first with `elpis database switchover`";
-        return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
+        return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
-    match order {
+    match action {
         "drain" => {
             bootstrap::drain(&member.node, node).await?;
-            give_database_away(agent, member, node).await;
-            history::give_away(agent, member, node).await;
+            move_primary_from(daemon, member, node).await;
+            history::move_primary_from(daemon, member, node).await;
         }
         "undrain" => bootstrap::undrain(&member.node, node).await?,
         _ => bootstrap::remove(&member.node, node).await?,
@@ -196,57 +216,66 @@ pub(super) async fn node(agent: &Agent, member: &Member, order: &str, target: Ta
 }
 
 /// Moves the database primary off a drained node, provided that another node has every commit.
-async fn give_database_away(agent: &Agent, member: &Member, node: NodeId) {
+async fn move_primary_from(daemon: &Daemon, member: &Member, node: NodeId) {
     let state = member.state();
     let Some(group) = state.group.as_ref().filter(|group| group.primary == node) else { return };
-    let takes = |id: &NodeId| state.nodes.get(id).filter(|node| node.live() && !node.draining);
-    let done = match group.heirs().iter().find_map(takes) {
-        Some(heir) => switchover(agent, member, Target { node: heir.name.clone() }).await,
-        None => Err(No::bad("no other node has every commit")),
+    let eligible = |id: &NodeId| state.nodes.get(id).filter(|node| node.is_live() && !node.draining);
+    let done = match group.failover_candidates().iter().find_map(eligible) {
+        Some(successor) => {
+            switchover(daemon, member, NodeRequest { name_or_id: successor.name.clone() }).await
+        }
+        None => Err(HttpError::bad_request("no other node has every commit")),
     };
-    if let Err(No(_, why)) = done {
-        agent.note(None, "database", &format!("the primary remains on a drained node: {why}"));
+    if let Err(HttpError(_, why)) = done {
+        daemon.record_event(None, "database", &format!("the primary remains on a drained node: {why}"));
     }
 }
 
 /// Makes another node the database primary.
-pub(super) async fn switchover(agent: &Agent, member: &Member, target: Target) -> Result<(), No> {
-    let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
+pub(super) async fn switchover(
+    daemon: &Daemon,
+    member: &Member,
+    target: NodeRequest,
+) -> Result<(), HttpError> {
+    let unprocessable = |why: String| HttpError(StatusCode::UNPROCESSABLE_ENTITY, why);
     let state = member.state();
-    let Some(to) = bootstrap::find(&state, &target.node) else { return Err(unknown(&target.node)) };
+    let Some(to) = bootstrap::find_member(&state, &target.name_or_id) else {
+        return Err(unknown_node(&target.name_or_id));
+    };
     let Some(group) = &state.group else {
-        return Err(no("this cluster has no managed database".to_owned()));
+        return Err(unprocessable("this cluster has no managed database".to_owned()));
     };
     if group.primary == to {
-        return Err(no(format!("{} is already the primary", target.node)));
+        return Err(unprocessable(format!("{} is already the primary", target.name_or_id)));
     }
-    if !group.heirs().contains(&to) {
-        return Err(no(format!(
+    if !group.failover_candidates().contains(&to) {
+        return Err(unprocessable(format!(
             "{} may not have every commit; `elpis cluster status` lists the semi-synchronous replicas",
-            target.node
+            target.name_or_id
         )));
     }
-    if let Some(why) = status::one_copy_of(agent, member).await {
-        return Err(no(format!("cannot switch over now: {why}")));
+    if let Some(why) = status::query_database_risk(daemon, member).await {
+        return Err(unprocessable(format!("cannot switch over now: {why}")));
     }
-    let known = status::ask_leader(agent, member, &member.node.raft_view()).await.unwrap_or_default();
-    let room = |node| known.database.get(node).map(|known| known.report.local.room).unwrap_or_default();
-    if room(&to) >= Room::Critical && room(&to) > room(&group.primary) {
-        return Err(no(format!(
+    let info = status::query_master(daemon, member, &member.node.raft_view()).await.unwrap_or_default();
+    let disk_level =
+        |node| info.database.get(node).map(|info| info.report.local.disk_level).unwrap_or_default();
+    if disk_level(&to) >= DiskLevel::Critical && disk_level(&to) > disk_level(&group.primary) {
+        return Err(unprocessable(format!(
             "the disk of {} is nearly full, so the primary would move away from it again; free up \
              space there first",
-            target.node
+            target.name_or_id
         )));
     }
     let entry = Entry::FailoverStart { epoch: group.epoch + 1, prefer: Some(to) };
     member.node.propose(Command::Database(entry)).await?;
-    audit::record(member, &format!("database switchover to {}", target.node)).await;
+    audit::record(member, &format!("database switchover to {}", target.name_or_id)).await;
     Ok(())
 }
 
-pub(super) fn unknown(node: &str) -> No {
+pub(super) fn unknown_node(node: &str) -> HttpError {
     let name: String = node.chars().take(64).collect();
-    No(
+    HttpError(
         StatusCode::NOT_FOUND,
         format!("node {name} does not exist; list the nodes with `elpis cluster status`"),
     )

@@ -2,11 +2,11 @@
 //! promote a replica without them.
 
 use super::member::Member;
-use super::messages::Knowledge;
-use super::sock::No;
-use super::{Agent, admin, status};
+use super::messages::MasterInfo;
+use super::sock::HttpError;
+use super::{Daemon, admin, status};
 use crate::bootstrap;
-use crate::database::{Entry, Group, Seen, Wait, may_adopt};
+use crate::database::{BlockedFailover, Entry, Group, LastPosition, check_adoption};
 use crate::state::{ClusterState, Command};
 use elpis_node_api::NodeId;
 use hyper::StatusCode;
@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Waiting time after which the status shows the command that declares the missing nodes lost.
-const HINT_MS: i64 = 120_000;
+const HINT_DELAY_MS: i64 = 120_000;
 
 /// Status of a database group that has no primary and is waiting for missing nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WaitLine {
+pub struct LostPrimaryStatus {
     /// Description for operators.
     pub text: String,
     /// Names of the missing nodes.
@@ -26,14 +26,14 @@ pub struct WaitLine {
     /// Start of the wait in Unix milliseconds; 0 if unknown.
     pub since: i64,
     /// Last reported position of each database server.
-    pub positions: Vec<PositionLine>,
+    pub positions: Vec<PositionStatus>,
     /// Command that continues without the missing nodes; empty for the first two minutes.
     pub command: String,
 }
 
 /// Last known replication position of a node's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PositionLine {
+pub struct PositionStatus {
     pub node: String,
     /// Whether the node is online.
     pub lives: bool,
@@ -45,7 +45,7 @@ pub struct PositionLine {
 
 /// Body of `POST /v1/database/adopt`. Without `confirm`, the request is a dry run.
 #[derive(Debug, Deserialize)]
-pub(super) struct Ask {
+pub(super) struct AdoptRequest {
     node: String,
     without: Vec<String>,
     /// Name of the lost primary, as confirmation.
@@ -55,7 +55,7 @@ pub(super) struct Ask {
 
 /// The consequences of promoting a replica without the lost nodes.
 #[derive(Debug, Serialize)]
-pub(super) struct Choice {
+pub(super) struct AdoptPlan {
     node: String,
     /// Name of the lost primary.
     primary: String,
@@ -63,7 +63,7 @@ pub(super) struct Choice {
     text: String,
     /// Number of transactions that the lost primary had and this replica lacks; `None` if unknown.
     may_lose: Option<u64>,
-    positions: Vec<PositionLine>,
+    positions: Vec<PositionStatus>,
     done: bool,
 }
 
@@ -72,14 +72,14 @@ fn name(state: &ClusterState, node: NodeId) -> String {
 }
 
 /// Returns the positions of all group members, primary first.
-fn positions(state: &ClusterState, group: &Group, known: &Knowledge) -> Vec<PositionLine> {
+fn positions(state: &ClusterState, group: &Group, info: &MasterInfo) -> Vec<PositionStatus> {
     let mut nodes: Vec<NodeId> = group.members.keys().copied().collect();
     nodes.sort_by_key(|node| (*node != group.primary, *node));
     let line = |node: NodeId| {
-        let seen = known.positions.get(&node);
-        PositionLine {
+        let seen = info.positions.get(&node);
+        PositionStatus {
             node: name(state, node),
-            lives: state.live(node),
+            lives: state.is_live(node),
             position: seen.map(|seen| seen.seq),
             heard: seen.map_or(0, |seen| seen.at_ms),
         }
@@ -88,13 +88,14 @@ fn positions(state: &ClusterState, group: &Group, known: &Knowledge) -> Vec<Posi
 }
 
 /// Describes what the group is waiting for. Returns `None` if it has a primary or is promoting one.
-pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> {
-    let (group, wait) = (state.group.as_ref()?, known.wait.as_ref()?);
+pub(super) fn wait_status(state: &ClusterState, info: &MasterInfo) -> Option<LostPrimaryStatus> {
+    let (group, wait) = (state.group.as_ref()?, info.wait.as_ref()?);
     let name = |node: &NodeId| name(state, *node);
     let names = |nodes: &BTreeSet<NodeId>| nodes.iter().map(name).collect::<Vec<_>>();
-    let nodes = names(&wait.on);
-    let died = state.failovers.iter().filter(|seen| wait.on.contains(&seen.node)).map(|seen| seen.at_ms);
-    let since = died.max().unwrap_or(0);
+    let nodes = names(&wait.waiting_for);
+    let failover =
+        state.failovers.iter().filter(|seen| wait.waiting_for.contains(&seen.node)).map(|seen| seen.at_ms);
+    let since = failover.max().unwrap_or(0);
     let mut text = match wait.adopting {
         Some(node) => format!(
             "promoting {} to primary without {}, as requested by an operator",
@@ -107,33 +108,41 @@ pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> 
         ),
     };
     if !wait.restarted.is_empty() {
-        let theirs = names(&wait.restarted).join(", ");
+        let restarted = names(&wait.restarted).join(", ");
         text.push_str(&format!(
-            "; {theirs} restarted and lost transactions that were received but not yet applied"
+            "; {restarted} restarted and lost transactions that were received but not yet applied"
         ));
     }
-    let command = match wait.best.filter(|_| known.cluster_now_ms - since >= HINT_MS) {
+    let command = match wait.best.filter(|_| info.cluster_now_ms - since >= HINT_DELAY_MS) {
         Some(best) => {
             format!("elpis database adopt {} --without {}", name(&best), names(&wait.without).join(","))
         }
         None => String::new(),
     };
-    Some(WaitLine { text, nodes, since, positions: positions(state, group, known), command })
+    Some(LostPrimaryStatus { text, nodes, since, positions: positions(state, group, info), command })
 }
 
 /// Describes what would be lost by promoting `node`.
-fn choice(state: &ClusterState, known: &Knowledge, group: &Group, wait: &Wait, node: NodeId) -> Choice {
+fn plan_adoption(
+    state: &ClusterState,
+    info: &MasterInfo,
+    group: &Group,
+    wait: &BlockedFailover,
+    node: NodeId,
+) -> AdoptPlan {
     let (chosen, primary) = (name(state, node), name(state, group.primary));
-    let seen = |node| known.positions.get(&node).copied();
-    let has = known.database.get(&node).map(|known| known.report.local.received());
-    let had: Option<Seen> = seen(group.primary);
-    let may_lose = had.zip(has).map(|(had, has)| had.seq.saturating_sub(has));
-    let mut text = match (had, has) {
-        (Some(had), Some(has)) => format!(
-            "{primary} last reported {} transactions and {chosen} has {has}: {} will be lost, plus \
+    let seen = |node| info.positions.get(&node).copied();
+    let received = info.database.get(&node).map(|info| info.report.local.received());
+    let primary_position: Option<LastPosition> = seen(group.primary);
+    let may_lose = primary_position
+        .zip(received)
+        .map(|(primary_position, received)| primary_position.seq.saturating_sub(received));
+    let mut text = match (primary_position, received) {
+        (Some(primary_position), Some(received)) => format!(
+            "{primary} last reported {} transactions and {chosen} has {received}: {} will be lost, plus \
              anything {primary} wrote later",
-            had.seq,
-            had.seq.saturating_sub(has)
+            primary_position.seq,
+            primary_position.seq.saturating_sub(received)
         ),
         _ => format!(
             "the number of transactions on {primary} is unknown; any that {chosen} lacks will be lost"
@@ -143,41 +152,47 @@ fn choice(state: &ClusterState, known: &Knowledge, group: &Group, wait: &Wait, n
         text.push_str(&format!("; the data on {chosen} has not been verified since that node was primary"));
     }
     if !wait.restarted.is_empty() {
-        let theirs: Vec<String> = wait.restarted.iter().map(|node| name(state, *node)).collect();
-        text.push_str(&format!("; {} lost data in a restart", theirs.join(", ")));
+        let restarted: Vec<String> = wait.restarted.iter().map(|node| name(state, *node)).collect();
+        text.push_str(&format!("; {} lost data in a restart", restarted.join(", ")));
     }
-    Choice { node: chosen, primary, text, may_lose, positions: positions(state, group, known), done: false }
+    AdoptPlan { node: chosen, primary, text, may_lose, positions: positions(state, group, info), done: false }
 }
 
 /// Returns what would be lost, and promotes the replica if the request confirms the name of the lost primary.
-pub(super) async fn order(agent: &Agent, member: &Member, ask: Ask) -> Result<Choice, No> {
-    let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
+pub(super) async fn handle_adopt(
+    daemon: &Daemon,
+    member: &Member,
+    request: AdoptRequest,
+) -> Result<AdoptPlan, HttpError> {
+    let unprocessable = |why: String| HttpError(StatusCode::UNPROCESSABLE_ENTITY, why);
     let state = member.state();
-    let find = |wanted: &String| bootstrap::find(&state, wanted).ok_or_else(|| admin::unknown(wanted));
-    let node = find(&ask.node)?;
-    let without: BTreeSet<NodeId> = ask.without.iter().map(find).collect::<Result<_, No>>()?;
+    let find = |node_name: &String| {
+        bootstrap::find_member(&state, node_name).ok_or_else(|| admin::unknown_node(node_name))
+    };
+    let node = find(&request.node)?;
+    let without: BTreeSet<NodeId> = request.without.iter().map(find).collect::<Result<_, HttpError>>()?;
     let Some(group) = &state.group else {
-        return Err(no("this cluster has no managed database".to_owned()));
+        return Err(unprocessable("this cluster has no managed database".to_owned()));
     };
-    let known = status::ask_leader(agent, member, &member.node.raft_view()).await;
-    let Some(known) = known else {
+    let info = status::query_master(daemon, member, &member.node.raft_view()).await;
+    let Some(info) = info else {
         let why = "there is no master because most nodes are unreachable; start them first";
-        return Err(No(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
+        return Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
     };
-    let reports = known.database.iter().map(|(node, known)| (*node, known.report.clone())).collect();
-    may_adopt(group, &state.live_nodes(), &reports, node, &without)
-        .map_err(|why| no(why.words(|node| name(&state, node))))?;
-    let wait = known.wait.clone().unwrap_or_default();
-    let mut choice = choice(&state, &known, group, &wait, node);
-    let Some(typed) = ask.confirm else { return Ok(choice) };
-    if typed != choice.primary {
-        return Err(no(format!(
+    let reports = info.database.iter().map(|(node, info)| (*node, info.report.clone())).collect();
+    check_adoption(group, &state.live_nodes(), &reports, node, &without)
+        .map_err(|why| unprocessable(why.describe(|node| name(&state, node))))?;
+    let wait = info.wait.clone().unwrap_or_default();
+    let mut plan = plan_adoption(&state, &info, group, &wait, node);
+    let Some(confirmation) = request.confirm else { return Ok(plan) };
+    if confirmation != plan.primary {
+        return Err(unprocessable(format!(
             "to confirm, enter the name of the lost primary, {}; nothing was changed",
-            choice.primary
+            plan.primary
         )));
     }
-    let given_up: Vec<String> = without.iter().map(|node| name(&state, *node)).collect();
-    let what = format!("database adopt {} without {}: {}", choice.node, given_up.join(", "), choice.text);
+    let lost_nodes: Vec<String> = without.iter().map(|node| name(&state, *node)).collect();
+    let what = format!("database adopt {} without {}: {}", plan.node, lost_nodes.join(", "), plan.text);
     let audit = Command::Audit {
         at_ms: member.cluster_now_ms(),
         who: format!("node {}", member.id()),
@@ -185,9 +200,9 @@ pub(super) async fn order(agent: &Agent, member: &Member, ask: Ask) -> Result<Ch
     };
     let entry = Entry::Adopt { epoch: group.epoch + 1, node, without };
     member.node.propose(Command::Batch(vec![Command::Database(entry), audit])).await?;
-    agent.note(None, "database", &what);
-    choice.done = true;
-    Ok(choice)
+    daemon.record_event(None, "database", &what);
+    plan.done = true;
+    Ok(plan)
 }
 
 #[cfg(test)]
@@ -196,23 +211,30 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_wait_is_said_and_the_way_out_after_two_minutes() {
-        let mut state = crate::state::testing::live(3);
+    fn reports_wait_and_suggests_command_after_two_minutes() {
+        let mut state = crate::state::testing::live_cluster(3);
         for entry in [Entry::Formed { primary: 2 }, Entry::Joined { node: 3 }, Entry::Joined { node: 4 }] {
             state.apply(300, &Command::Database(entry)).unwrap();
         }
         let over = Command::LeaseOver { node: 2, session: 1, at_ms: 1_000, reason: String::new() };
         state.apply(301, &over).unwrap();
-        let died = crate::state::Failover { node: 2, at_ms: 1_000, ..Default::default() };
-        state.apply(302, &Command::FailoverSeen(died)).unwrap();
+        let failover = crate::state::Failover { node: 2, at_ms: 1_000, ..Default::default() };
+        state.apply(302, &Command::FailoverSeen(failover)).unwrap();
         let on = BTreeSet::from([2]);
-        let wait = Wait { without: on.clone(), on, best: Some(4), ..Wait::default() };
-        let positions =
-            BTreeMap::from([(2, Seen { seq: 90, at_ms: 900 }), (4, Seen { seq: 70, at_ms: 950 })]);
-        let mut known = Knowledge { positions, cluster_now_ms: 60_000, ..Knowledge::default() };
-        assert_eq!(line(&state, &known), None);
-        known.wait = Some(wait);
-        let early = line(&state, &known).unwrap();
+        let wait = BlockedFailover {
+            without: on.clone(),
+            waiting_for: on,
+            best: Some(4),
+            ..BlockedFailover::default()
+        };
+        let positions = BTreeMap::from([
+            (2, LastPosition { seq: 90, at_ms: 900 }),
+            (4, LastPosition { seq: 70, at_ms: 950 }),
+        ]);
+        let mut info = MasterInfo { positions, cluster_now_ms: 60_000, ..MasterInfo::default() };
+        assert_eq!(wait_status(&state, &info), None);
+        info.wait = Some(wait);
+        let early = wait_status(&state, &info).unwrap();
         assert_eq!(
             (early.since, early.nodes.as_slice(), early.command.as_str()),
             (1_000, &["n2".to_owned()][..], "")
@@ -221,18 +243,18 @@ mod tests {
         let seen: Vec<_> =
             early.positions.iter().map(|line| (line.node.as_str(), line.lives, line.position)).collect();
         assert_eq!(seen, [("n2", false, Some(90)), ("n3", true, None), ("n4", true, Some(70))]);
-        known.cluster_now_ms = 121_000;
-        assert_eq!(line(&state, &known).unwrap().command, "elpis database adopt n4 --without n2");
+        info.cluster_now_ms = 121_000;
+        assert_eq!(wait_status(&state, &info).unwrap().command, "elpis database adopt n4 --without n2");
     }
 
     #[test]
-    fn a_choice_is_refused_while_the_lost_live_again() {
-        let mut state = crate::state::testing::live(3);
+    fn rejects_adoption_while_a_lost_node_is_online() {
+        let mut state = crate::state::testing::live_cluster(3);
         for entry in [Entry::Formed { primary: 2 }, Entry::Joined { node: 3 }] {
             state.apply(300, &Command::Database(entry)).unwrap();
         }
         let adopt = Command::Database(Entry::Adopt { epoch: 2, node: 3, without: BTreeSet::from([2]) });
-        assert_eq!(state.apply(301, &adopt), Err(crate::state::Refused::StillLives(2)));
+        assert_eq!(state.apply(301, &adopt), Err(crate::state::CommandError::StillLive(2)));
         let over = Command::LeaseOver { node: 2, session: 1, at_ms: 1_000, reason: String::new() };
         state.apply(302, &over).unwrap();
         state.apply(303, &adopt).unwrap();

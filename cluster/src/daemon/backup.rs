@@ -1,10 +1,10 @@
 //! Runs backups for the worker, which has neither the database's system user nor the cluster key. This module
 //! contains no file or process handling; a [`BackupRunner`] supplies it.
 
-use super::callback::Outside;
-use super::sock::No;
-use super::{Agent, locked};
-use elpis_node_api::{BackupOrder, BackupState};
+use super::callback::AsyncCallback;
+use super::sock::HttpError;
+use super::{Daemon, lock};
+use elpis_node_api::{BackupRequest, BackupState};
 use hyper::StatusCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,49 +12,54 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// Creates a backup if one is due.
-pub type Maker = Outside<BackupOrder, BackupState>;
+pub type BackupRunner = AsyncCallback<BackupRequest, BackupState>;
 
 /// Run number and progress of the most recent backup request.
-pub(super) type Last = Mutex<Option<(i64, watch::Receiver<BackupState>)>>;
+pub(super) type LastBackup = Mutex<Option<(i64, watch::Receiver<BackupState>)>>;
 
 /// Timeout for testing the backup destination. A user is waiting for the result, and the client times out
 /// after 30 s.
-const LOOK: Duration = Duration::from_secs(28);
+const DESTINATION_TEST_TIMEOUT: Duration = Duration::from_secs(28);
 
-fn no(why: &str) -> No {
-    No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned())
+fn unprocessable(why: &str) -> HttpError {
+    HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned())
 }
 
-fn maker(agent: &Agent) -> Result<Maker, No> {
-    agent.config.backups.clone().ok_or_else(|| no("this node has no database to back up"))
+fn backup_runner(daemon: &Daemon) -> Result<BackupRunner, HttpError> {
+    daemon.config.backup_runner.clone().ok_or_else(|| unprocessable("this node has no database to back up"))
 }
 
 /// Tests the backup destination without interrupting a running backup.
-pub(super) async fn look(agent: &Arc<Agent>, order: BackupOrder) -> Result<BackupState, No> {
-    let looked = timeout(LOOK, maker(agent)?.run(order)).await;
-    looked.map_err(|_| no("the backup destination is not responding; its disk or server may be unavailable"))
+pub(super) async fn test_destination(
+    daemon: &Arc<Daemon>,
+    request: BackupRequest,
+) -> Result<BackupState, HttpError> {
+    let result = timeout(DESTINATION_TEST_TIMEOUT, backup_runner(daemon)?.call(request)).await;
+    result.map_err(|_| {
+        unprocessable("the backup destination is not responding; its disk or server may be unavailable")
+    })
 }
 
 /// Starts a backup run, or returns its progress if the run number is already known.
-pub(super) fn order(agent: &Arc<Agent>, order: BackupOrder) -> Result<BackupState, No> {
-    let maker = maker(agent)?;
-    let mut last = locked(&agent.backup);
+pub(super) fn start_or_poll(daemon: &Arc<Daemon>, request: BackupRequest) -> Result<BackupState, HttpError> {
+    let runner = backup_runner(daemon)?;
+    let mut last = lock(&daemon.last_backup);
     if let Some((number, state)) = &*last {
         let state = state.borrow().clone();
-        if *number == order.number {
+        if *number == request.number {
             return Ok(state);
         }
         if state.running {
-            return Err(no("another backup is in progress on this node"));
+            return Err(unprocessable("another backup is in progress on this node"));
         }
     }
     let running = BackupState { running: true, ..BackupState::default() };
-    let (tell, state) = watch::channel(running.clone());
-    *last = Some((order.number, state));
-    let stop = agent.stop.clone();
-    agent.tasks.spawn(async move {
-        if let Some(done) = stop.run_until_cancelled(maker.run(order)).await {
-            tell.send_replace(done);
+    let (state_tx, state) = watch::channel(running.clone());
+    *last = Some((request.number, state));
+    let stop = daemon.stop.clone();
+    daemon.tasks.spawn(async move {
+        if let Some(done) = stop.run_until_cancelled(runner.call(request)).await {
+            state_tx.send_replace(done);
         }
     });
     Ok(running)

@@ -4,35 +4,35 @@ use futures_util::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 
-type Work<Order, Answer> = dyn Fn(Order) -> BoxFuture<'static, Answer> + Send + Sync;
+type CallbackFn<Request, Response> = dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync;
 
 /// A cloneable async function from a request to a response. Dropping the returned future cancels the work
 /// that it started.
-pub struct Outside<Order, Answer>(Arc<Work<Order, Answer>>);
+pub struct AsyncCallback<Request, Response>(Arc<CallbackFn<Request, Response>>);
 
-impl<Order, Answer> Clone for Outside<Order, Answer> {
+impl<Request, Response> Clone for AsyncCallback<Request, Response> {
     fn clone(&self) -> Self {
-        Outside(self.0.clone())
+        AsyncCallback(self.0.clone())
     }
 }
 
-impl<Order, Answer> fmt::Debug for Outside<Order, Answer> {
+impl<Request, Response> fmt::Debug for AsyncCallback<Request, Response> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("AsyncCallback")
     }
 }
 
-impl<Order, Answer> Outside<Order, Answer> {
+impl<Request, Response> AsyncCallback<Request, Response> {
     /// Wraps an async function.
-    pub fn new<F, Fut>(work: F) -> Self
+    pub fn new<F, Fut>(callback: F) -> Self
     where
-        F: Fn(Order) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Answer> + Send + 'static,
+        F: Fn(Request) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Response> + Send + 'static,
     {
-        Outside(Arc::new(move |order| Box::pin(work(order))))
+        AsyncCallback(Arc::new(move |request| Box::pin(callback(request))))
     }
 
-    pub(super) fn run(&self, order: Order) -> BoxFuture<'static, Answer> {
-        (self.0)(order)
+    pub(super) fn call(&self, request: Request) -> BoxFuture<'static, Response> {
+        (self.0)(request)
     }
 }

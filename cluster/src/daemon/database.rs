@@ -4,13 +4,13 @@
 //!
 //! Each managed database has its own group, supervisor and supervisor handle.
 
-use super::callback::Outside;
+use super::callback::AsyncCallback;
 use super::member::Member;
-use super::messages::{GroupOrder, GroupReport};
-use super::{Agent, accounts, locked};
-use crate::database::{Applied, Disks, Order, Report};
+use super::messages::{GroupCommand, GroupReport};
+use super::{Daemon, accounts, lock};
+use crate::database::{AppliedPositions, Disks, MemberReport, SupervisorCommand};
 use crate::state::{ClusterState, NodeState, Secret};
-use elpis_node_api::{ADDRESS_JOB, DatabaseKind, NodeId, Role, Traffic, TrafficDone};
+use elpis_node_api::{DatabaseKind, NodeId, Role, Traffic, TrafficAck, VIP_JOB_PREFIX};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::discriminant;
@@ -21,26 +21,26 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 /// Name of the admin account of a managed database.
-pub const ADMIN: &str = "elpis-admin";
+pub const ADMIN_USER: &str = "elpis-admin";
 /// Name of the account that consoles and workers use for the managed history database.
-pub const HISTORY: &str = "elpis-history";
+pub const HISTORY_USER: &str = "elpis-history";
 /// Minimum interval between lease renewals triggered by a changed report.
-const NEWS: Duration = Duration::from_millis(10);
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state that the supervisor must reach, and the data that it needs to do so.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Task {
+pub struct SupervisorTask {
     /// Term and round of the command. A supervisor follows the latest command.
-    pub newest: (u64, u64),
-    pub order: Order,
+    pub term_and_round: (u64, u64),
+    pub order: SupervisorCommand,
     /// Positions that the group members have applied; `None` if unknown.
-    pub applied: Option<Applied>,
-    pub context: Arc<Context>,
+    pub applied: Option<AppliedPositions>,
+    pub context: Arc<SupervisorContext>,
 }
 
 /// Cluster data that the supervisor's actions need.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Context {
+pub struct SupervisorContext {
     /// ID of this node.
     pub node: NodeId,
     /// Replication account of each node.
@@ -60,90 +60,91 @@ pub struct Login {
 
 /// The channels between a supervisor and its node daemon.
 #[derive(Debug)]
-pub struct Wires {
+pub struct SupervisorChannels {
     /// The database to supervise.
     pub kind: DatabaseKind,
     /// The current task; `None` until the cluster manages this database.
-    pub tasks: watch::Receiver<Option<Task>>,
-    pub reports: watch::Sender<Option<Told>>,
-    pub gate: GateOrders,
-    pub events: Events,
+    pub tasks: watch::Receiver<Option<SupervisorTask>>,
+    pub reports: watch::Sender<Option<SupervisorReport>>,
+    pub proxy: ProxyControl,
+    pub events: EventSink,
     pub stop: CancellationToken,
 }
 
 /// A supervisor's report, with the command that was in effect when it was created.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Told {
+pub struct SupervisorReport {
     pub term: u64,
-    pub order: Order,
+    pub order: SupervisorCommand,
     /// The report. Its `echo` field is the round of the command.
-    pub report: Report,
+    pub report: MemberReport,
     /// Disk usage, for the status only. A changed byte count does not trigger a renewal; `report` contains
     /// the resulting disk space level.
     pub disks: Disks,
 }
 
-impl Told {
+impl SupervisorReport {
     /// Returns whether the master must be informed immediately, which is the case for any change except a
     /// position.
-    fn is_news(&self, before: &Told) -> bool {
-        let still = |told: &Told| {
-            let mut report = told.report.clone();
-            report.echo = 0;
+    fn is_urgent_change(&self, before: &SupervisorReport) -> bool {
+        let without_positions = |entry: &SupervisorReport| {
+            let mut report = entry.report.clone();
+            report.seen_round = 0;
             (report.local.io_seq, report.local.applied_seq, report.local.binlog_seq) = (0, 0, 0);
-            (told.term, report)
+            (entry.term, report)
         };
-        still(self) != still(before) || discriminant(&self.order) != discriminant(&before.order)
+        without_positions(self) != without_positions(before)
+            || discriminant(&self.order) != discriminant(&before.order)
     }
 }
 
-type Say = dyn Fn(&str, &str) + Send + Sync;
+type EventFn = dyn Fn(&str, &str) + Send + Sync;
 
 /// Sink for the events that the supervisor reports to operators.
 #[derive(Clone)]
-pub struct Events(Arc<Say>);
+pub struct EventSink(Arc<EventFn>);
 
-impl Events {
+impl EventSink {
     /// Creates a sink from a function that receives each event's kind and text.
-    pub fn new(take: impl Fn(&str, &str) + Send + Sync + 'static) -> Events {
-        Events(Arc::new(take))
+    pub fn new(on_event: impl Fn(&str, &str) + Send + Sync + 'static) -> EventSink {
+        EventSink(Arc::new(on_event))
     }
 
     /// Records an event.
-    pub fn say(&self, kind: &str, text: &str) {
+    pub fn emit(&self, kind: &str, text: &str) {
         (self.0)(kind, text);
     }
 }
 
-impl fmt::Debug for Events {
+impl fmt::Debug for EventSink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("EventSink")
     }
 }
 
 /// Runs the supervisor of a node's database server until the token in its channels is cancelled.
-pub type Hand = Outside<Wires, ()>;
+pub type SupervisorLauncher = AsyncCallback<SupervisorChannels, ()>;
 
 /// Controls this node's database proxy. Clones share their state.
 #[derive(Clone, Debug)]
-pub struct GateOrders {
-    orders: Arc<watch::Sender<Option<Traffic>>>,
-    done: watch::Receiver<TrafficDone>,
+pub struct ProxyControl {
+    traffic: Arc<watch::Sender<Option<Traffic>>>,
+    done: watch::Receiver<TrafficAck>,
 }
 
-impl GateOrders {
+impl ProxyControl {
     /// Sets the traffic that the proxy allows and returns the command's sequence number. Unchanged settings
     /// keep their number.
-    pub fn set(&self, wanted: &Traffic) -> u64 {
+    pub fn set(&self, requested: &Traffic) -> u64 {
         let mut number = 0;
-        self.orders.send_if_modified(|held| {
-            let before = held.get_or_insert_with(Traffic::default);
-            let same = before.number > 0 && Traffic { number: before.number, ..wanted.clone() } == *before;
+        self.traffic.send_if_modified(|current| {
+            let before = current.get_or_insert_with(Traffic::default);
+            let same = before.number > 0 && Traffic { number: before.number, ..requested.clone() } == *before;
             number = before.number + u64::from(!same);
             if !same {
                 // The proxy outlives a daemon restart, so a restarted daemon must not reuse a number.
                 number = number.max(crate::types::boot_ms().unsigned_abs());
-                *before = Traffic { number, ..wanted.clone() };
+                *before = Traffic { number, ..requested.clone() };
             }
             !same
         });
@@ -152,8 +153,8 @@ impl GateOrders {
 
     /// Returns the current settings, or `None` if none have been set.
     #[must_use]
-    pub fn now(&self) -> Option<Traffic> {
-        self.orders.borrow().clone()
+    pub fn current(&self) -> Option<Traffic> {
+        self.traffic.borrow().clone()
     }
 
     /// Returns the port on which the proxy forwards the local server to its replication source, as last
@@ -165,7 +166,7 @@ impl GateOrders {
 
     /// Waits until the proxy has applied command `number` or a later one. Returns the proxy's replication
     /// port, or `None` on timeout.
-    pub async fn obeyed(&mut self, number: u64, limit: Duration) -> Option<u16> {
+    pub async fn wait_applied(&mut self, number: u64, limit: Duration) -> Option<u16> {
         let done = timeout(limit, self.done.wait_for(|done| done.number >= number)).await;
         done.ok()?.ok().map(|done| done.replication_port)
     }
@@ -173,36 +174,36 @@ impl GateOrders {
 
 /// The daemon's ends of the [`SupervisorChannels`].
 #[derive(Debug)]
-pub(super) struct Desk {
-    tasks: watch::Sender<Option<Task>>,
-    reports: watch::Receiver<Option<Told>>,
+pub(super) struct SupervisorHandle {
+    tasks: watch::Sender<Option<SupervisorTask>>,
+    reports: watch::Receiver<Option<SupervisorReport>>,
     pub(super) traffic: Arc<watch::Sender<Option<Traffic>>>,
-    done: watch::Sender<TrafficDone>,
+    done: watch::Sender<TrafficAck>,
     /// Sender for reports; moved to the supervisor when it starts.
-    report_to: Mutex<Option<watch::Sender<Option<Told>>>>,
+    report_tx: Mutex<Option<watch::Sender<Option<SupervisorReport>>>>,
 }
 
-impl Default for Desk {
-    fn default() -> Desk {
-        let (report_to, reports) = watch::channel(None);
-        Desk {
+impl Default for SupervisorHandle {
+    fn default() -> SupervisorHandle {
+        let (report_tx, reports) = watch::channel(None);
+        SupervisorHandle {
             tasks: watch::Sender::default(),
             reports,
             traffic: Arc::default(),
             done: watch::Sender::default(),
-            report_to: Mutex::new(Some(report_to)),
+            report_tx: Mutex::new(Some(report_tx)),
         }
     }
 }
 
-impl Desk {
+impl SupervisorHandle {
     /// Passes a command from the master to the supervisor, unless the supervisor already has a newer one.
-    pub(super) fn obey(&self, term: u64, order: &GroupOrder) {
+    pub(super) fn send_command(&self, term: u64, order: &GroupCommand) {
         self.tasks.send_if_modified(|task| {
-            let Some(task) = task.as_mut().filter(|task| (term, order.round) > task.newest) else {
+            let Some(task) = task.as_mut().filter(|task| (term, order.round) > task.term_and_round) else {
                 return false;
             };
-            task.newest = (term, order.round);
+            task.term_and_round = (term, order.round);
             task.order.clone_from(&order.order);
             task.applied.clone_from(&order.applied);
             true
@@ -211,58 +212,60 @@ impl Desk {
 
     /// Returns the supervisor's latest report for the master of `term`.
     pub(super) fn report(&self, term: u64) -> Option<GroupReport> {
-        let told = self.reports.borrow().clone()?;
-        let mut report = told.report;
-        if told.term != term {
+        let latest = self.reports.borrow().clone()?;
+        let mut report = latest.report;
+        if latest.term != term {
             // Rounds acknowledged to an earlier master are meaningless to the current one.
-            report.echo = 0;
+            report.seen_round = 0;
         }
-        Some(GroupReport { report, disks: told.disks })
+        Some(GroupReport { report, disks: latest.disks })
     }
 
     /// Returns the supervisor's latest report.
-    pub(super) fn told(&self) -> Option<Told> {
+    pub(super) fn last_report(&self) -> Option<SupervisorReport> {
         self.reports.borrow().clone()
     }
 
     /// Records that the proxy has applied a command.
-    pub(super) fn gate_obeys(&self, done: TrafficDone) {
+    pub(super) fn ack_traffic(&self, done: TrafficAck) {
         self.done.send_replace(done);
     }
 }
 
 /// Starts the supervisor and forwards state changes to it until the daemon stops.
-pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>, kind: DatabaseKind) {
-    let desk = member.desk.of(kind);
-    let Some((hand, reports)) = agent.config.database.clone().zip(locked(&desk.report_to).take()) else {
+pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>, kind: DatabaseKind) {
+    let supervisor = member.supervisors.get(kind);
+    let Some((launcher, reports)) =
+        daemon.config.supervisor_launcher.clone().zip(lock(&supervisor.report_tx).take())
+    else {
         return;
     };
     let events = {
-        let agent = Arc::downgrade(&agent);
-        Events::new(move |kind, text| {
-            if let Some(agent) = agent.upgrade() {
-                agent.note(None, kind, text);
+        let daemon = Arc::downgrade(&daemon);
+        EventSink::new(move |kind, text| {
+            if let Some(daemon) = daemon.upgrade() {
+                daemon.record_event(None, kind, text);
             }
         })
     };
-    let wires = Wires {
+    let channels = SupervisorChannels {
         kind,
-        tasks: desk.tasks.subscribe(),
+        tasks: supervisor.tasks.subscribe(),
         reports,
-        gate: GateOrders { orders: Arc::clone(&desk.traffic), done: desk.done.subscribe() },
+        proxy: ProxyControl { traffic: Arc::clone(&supervisor.traffic), done: supervisor.done.subscribe() },
         events,
-        stop: agent.stop.clone(),
+        stop: daemon.stop.clone(),
     };
-    agent.tasks.spawn(hand.run(wires));
+    daemon.tasks.spawn(launcher.call(channels));
     let mut states = member.node.state();
-    let mut told = desk.reports.clone();
+    let mut report_rx = supervisor.reports.clone();
     let mut last = None;
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         if state.group_of(kind).is_some() && state.nodes.contains_key(&member.id()) {
             let context = context(&state, &member, kind);
-            desk.tasks.send_if_modified(|task| {
-                let task = task.get_or_insert_with(Task::default);
+            supervisor.tasks.send_if_modified(|task| {
+                let task = task.get_or_insert_with(SupervisorTask::default);
                 let new = *task.context != context;
                 if new {
                     task.context = Arc::new(context);
@@ -270,27 +273,28 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>, kind: DatabaseKi
                 new
             });
         }
-        let mut news = false;
+        let mut has_report = false;
         tokio::select! {
-            () = agent.stop.cancelled() => return,
+            () = daemon.stop.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
-            changed = told.changed() => news = changed.is_ok(),
+            changed = report_rx.changed() => has_report = changed.is_ok(),
         }
-        if news {
-            let now = told.borrow_and_update().clone();
-            let urgent =
-                now.as_ref().zip(last.as_ref()).is_none_or(|(now, last): (&Told, &Told)| now.is_news(last));
+        if has_report {
+            let latest = report_rx.borrow_and_update().clone();
+            let urgent = latest.as_ref().zip(last.as_ref()).is_none_or(
+                |(latest, last): (&SupervisorReport, &SupervisorReport)| latest.is_urgent_change(last),
+            );
             if urgent {
                 member.renew_now.notify_one();
-                last = now;
-                tokio::time::sleep(NEWS).await;
+                last = latest;
+                tokio::time::sleep(MIN_RENEWAL_INTERVAL).await;
             }
         }
     }
 }
 
-fn context(state: &ClusterState, member: &Member, kind: DatabaseKind) -> Context {
-    let mut context = Context { node: member.id(), ..Context::default() };
+fn context(state: &ClusterState, member: &Member, kind: DatabaseKind) -> SupervisorContext {
+    let mut context = SupervisorContext { node: member.id(), ..SupervisorContext::default() };
     let Some(key) = &member.key else { return context };
     for (id, node) in &state.nodes {
         if node.state != NodeState::Removed {
@@ -307,15 +311,15 @@ fn context(state: &ClusterState, member: &Member, kind: DatabaseKind) -> Context
         }
     }
     if kind == DatabaseKind::History {
-        context.admin = Login { user: HISTORY.to_owned(), password: Secret(key.history_password()) };
+        context.admin = Login { user: HISTORY_USER.to_owned(), password: Secret(key.history_password()) };
         return context;
     }
     // Virtual IP jobs do not write to the database, so they need no fence.
-    let writes = state.jobs.iter().filter(|(name, _)| !name.starts_with(ADDRESS_JOB));
+    let writes = state.jobs.iter().filter(|(name, _)| !name.starts_with(VIP_JOB_PREFIX));
     context.fence.extend(writes.map(|(name, job)| (format!("job/{name}"), job.epoch)));
-    if let Some(named) = &state.database {
-        let password = accounts::open(key, &named.password).unwrap_or_default();
-        context.admin = Login { user: named.user.clone(), password: Secret(password) };
+    if let Some(database) = &state.database {
+        let password = accounts::decrypt_password(key, &database.password).unwrap_or_default();
+        context.admin = Login { user: database.user.clone(), password: Secret(password) };
     }
     context
 }

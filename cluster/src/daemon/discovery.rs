@@ -1,11 +1,11 @@
 //! Discovery of machines that are waiting to join. While this machine is unused, it has its own join code and
 //! announces itself on the local network. As a cluster member, it listens for other machines' announcements.
 
-use super::accounts::{self, Admin};
+use super::accounts::{self, AdminCredentials};
 use super::member::Member;
-use super::{Agent, every, locked};
-use crate::beacon::{Beacon, LONGEST, PACE_MS, WaitingLine};
-use crate::bootstrap::{self, Guest, JoinWords};
+use super::{Daemon, interval, lock};
+use crate::beacon::{Beacon, INTERVAL_MS, MAX_DATAGRAM_BYTES, WaitingMachine};
+use crate::bootstrap::{self, Candidate, JoinInvitation};
 use crate::state::ClusterState;
 use crate::types::monotonic_ms;
 use futures_util::future::BoxFuture;
@@ -19,123 +19,132 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 /// Number of datagrams read before pausing for `BURST_PAUSE`, which bounds the cost of a flood on this port.
-const BURST: usize = 32;
-const REST: Duration = Duration::from_millis(200);
+const BURST_SIZE: usize = 32;
+const BURST_PAUSE: Duration = Duration::from_millis(200);
 /// Interval for retrying a failed listen and for noticing a change of address.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of consecutive failed checks after which a warning is logged.
-const LASTS: u32 = 24;
+const FAILURES_BEFORE_WARNING: u32 = 24;
 /// Check interval for a machine that is in use, since it rarely becomes unused again.
-const STAYS: Duration = Duration::from_secs(60);
+const IN_USE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Host operations that allow another cluster to add this machine.
-pub trait Newcomer: Send + Sync + Debug {
+pub trait CandidateHost: Send + Sync + Debug {
     /// Returns whether the machine runs from its install media, so that a restart loses its state.
-    fn live(&self) -> bool;
+    fn is_live_system(&self) -> bool;
     /// Returns the number of agents in the machine's own database.
-    fn agents(&self, admin: Admin) -> BoxFuture<'static, Result<u64, String>>;
+    fn count_agents(&self, admin: AdminCredentials) -> BoxFuture<'static, Result<u64, String>>;
     /// Asks the machine to abandon its own cluster and join the one at `address` (`host:port`) with the given
     /// join code. May block briefly.
     ///
     /// # Errors
     /// If the request could not be submitted.
-    fn go(&self, address: &str, words: &str) -> Result<(), String>;
+    fn request_join(&self, address: &str, words: &str) -> Result<(), String>;
 }
 
 /// Returns the machines that announce that they are waiting to join, excluding members.
-pub(super) fn others(agent: &Agent, state: &ClusterState) -> Vec<WaitingLine> {
-    let mut waiting = locked(&agent.heard).waiting(monotonic_ms());
+pub(super) fn candidates(daemon: &Daemon, state: &ClusterState) -> Vec<WaitingMachine> {
+    let mut waiting = lock(&daemon.candidates).waiting(monotonic_ms());
     waiting.retain(|line| !state.members().any(|(_, node)| node.address == line.address));
     waiting
 }
 
 /// Returns this node's cluster address if it is an IPv4 address.
-fn own(member: &Member) -> Option<SocketAddrV4> {
+fn cluster_address(member: &Member) -> Option<SocketAddrV4> {
     member.state().nodes.get(&member.id())?.address.parse().ok()
 }
 
 /// Opens a socket for the multicast group on the interface that has the given address.
-fn open(group: SocketAddrV4, own: Ipv4Addr, listens: bool) -> io::Result<UdpSocket> {
+fn open_socket(group: SocketAddrV4, local: Ipv4Addr, is_receiver: bool) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
-    if listens {
+    if is_receiver {
         // Allow several nodes on one machine to receive the same announcements.
         socket.set_reuse_address(true)?;
-        socket.join_multicast_v4(group.ip(), &own)?;
+        socket.join_multicast_v4(group.ip(), &local)?;
         // Binding to the group address excludes unicast datagrams.
         socket.bind(&SocketAddr::from(group).into())?;
     } else {
-        socket.bind(&SocketAddr::from((own, 0)).into())?;
-        socket.set_multicast_if_v4(&own)?;
+        socket.bind(&SocketAddr::from((local, 0)).into())?;
+        socket.set_multicast_if_v4(&local)?;
         socket.set_multicast_ttl_v4(1)?;
     }
     UdpSocket::from_std(socket.into())
 }
 
 /// Listens for announcements of waiting machines until the daemon stops.
-pub(super) async fn listen(agent: Arc<Agent>, member: Arc<Member>) {
-    let Some(group) = agent.config.beacons else { return };
+pub(super) async fn listen(daemon: Arc<Daemon>, member: Arc<Member>) {
+    let Some(group) = daemon.config.beacon_group else { return };
     let work = async {
-        let mut told = false;
+        let mut warned = false;
         loop {
-            if let Some(own) = own(&member) {
-                let heard = match open(group, *own.ip(), true) {
-                    Ok(socket) => hear(&agent, &member, &socket, own).await,
+            if let Some(local) = cluster_address(&member) {
+                let result = match open_socket(group, *local.ip(), true) {
+                    Ok(socket) => receive_announcements(&daemon, &member, &socket, local).await,
                     Err(error) => Err(error),
                 };
-                if let Err(error) = heard.as_ref().map_err(ToString::to_string)
-                    && !std::mem::replace(&mut told, true)
+                if let Err(error) = result.as_ref().map_err(ToString::to_string)
+                    && !std::mem::replace(&mut warned, true)
                 {
                     tracing::warn!(%group, error, "cannot discover waiting machines; they can still be added by address");
                 }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
-    agent.stop.run_until_cancelled(work).await;
+    daemon.stop.run_until_cancelled(work).await;
 }
 
 /// Receives announcements until this node's address changes.
-async fn hear(agent: &Agent, member: &Member, socket: &UdpSocket, at: SocketAddrV4) -> io::Result<()> {
+async fn receive_announcements(
+    daemon: &Daemon,
+    member: &Member,
+    socket: &UdpSocket,
+    at: SocketAddrV4,
+) -> io::Result<()> {
     // The extra byte makes oversized datagrams detectable.
-    let mut bytes = [0; LONGEST + 1];
-    while own(member) == Some(at) {
-        for _ in 0..BURST {
-            let Ok(got) = tokio::time::timeout(AGAIN, socket.recv_from(&mut bytes)).await else { break };
-            if let (length, SocketAddr::V4(from)) = got? {
-                locked(&agent.heard).take(*from.ip(), &bytes[..length], monotonic_ms());
+    let mut bytes = [0; MAX_DATAGRAM_BYTES + 1];
+    while cluster_address(member) == Some(at) {
+        for _ in 0..BURST_SIZE {
+            let Ok(received) = tokio::time::timeout(RETRY_INTERVAL, socket.recv_from(&mut bytes)).await
+            else {
+                break;
+            };
+            if let (length, SocketAddr::V4(from)) = received? {
+                lock(&daemon.candidates).record(*from.ip(), &bytes[..length], monotonic_ms());
             }
         }
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(BURST_PAUSE).await;
     }
     Ok(())
 }
 
 /// Maintains a join code and announces this machine while it is unused, until the daemon stops.
-pub(super) async fn wait(agent: Arc<Agent>, member: Arc<Member>) {
-    if agent.config.newcomer.is_none() {
+pub(super) async fn announce_while_unused(daemon: Arc<Daemon>, member: Arc<Member>) {
+    if daemon.config.candidate_host.is_none() {
         return;
     }
-    let guest: Arc<dyn Guest> =
-        Arc::new(This { agent: Arc::downgrade(&agent), member: Arc::downgrade(&member) });
+    let guest: Arc<dyn Candidate> =
+        Arc::new(LocalCandidate { daemon: Arc::downgrade(&daemon), member: Arc::downgrade(&member) });
     let work = async {
-        let mut ticks = every(Duration::from_millis(PACE_MS.unsigned_abs()));
-        let mut unknown = 0;
+        let mut ticks = interval(Duration::from_millis(INTERVAL_MS.unsigned_abs()));
+        let mut failures = 0;
         loop {
             ticks.tick().await;
-            let stays = stays(&agent, &member).await;
-            unknown = if stays.is_ok() { 0 } else { unknown + 1 };
-            match stays {
+            let blockers = join_blockers(&daemon, &member).await;
+            failures = if blockers.is_ok() { 0 } else { failures + 1 };
+            match blockers {
                 Ok(reasons) if reasons.is_empty() => {
-                    if let Err(error) = bootstrap::wait(&member.node, Arc::clone(&guest)).await {
+                    if let Err(error) = bootstrap::wait_for_invitation(&member.node, Arc::clone(&guest)).await
+                    {
                         tracing::warn!(%error, "cannot create a join code for this machine");
                     }
                 }
                 Ok(_) => {
                     bootstrap::stop_waiting(&member.node);
-                    tokio::time::sleep(STAYS).await;
+                    tokio::time::sleep(IN_USE_INTERVAL).await;
                 }
                 // Leave everything unchanged: a database that is still starting cannot be queried yet.
-                Err(error) if unknown == LASTS => {
+                Err(error) if failures == FAILURES_BEFORE_WARNING => {
                     tracing::warn!(
                         error,
                         "cannot determine whether this machine is unused, so no new join code is shown"
@@ -143,30 +152,32 @@ pub(super) async fn wait(agent: Arc<Agent>, member: Arc<Member>) {
                 }
                 Err(_) => {}
             }
-            if bootstrap::own_words(&member.node).is_some()
-                && let Err(error) = say(&agent, &member).await
+            if bootstrap::displayed_code(&member.node).is_some()
+                && let Err(error) = announce(&daemon, &member).await
             {
                 tracing::debug!(%error, "cannot announce this machine on the local network");
             }
         }
     };
-    agent.stop.run_until_cancelled(work).await;
+    daemon.stop.run_until_cancelled(work).await;
 }
 
-async fn say(agent: &Agent, member: &Member) -> io::Result<()> {
-    let (Some(group), Some(own)) = (agent.config.beacons, own(member)) else { return Ok(()) };
-    let live = agent.config.newcomer.as_ref().is_some_and(|newcomer| newcomer.live());
-    let beacon = Beacon::new(&agent.config.raft.name, own.port(), live);
-    open(group, *own.ip(), false)?.send_to(&beacon.bytes(), SocketAddr::from(group)).await.map(drop)
+async fn announce(daemon: &Daemon, member: &Member) -> io::Result<()> {
+    let (Some(group), Some(local)) = (daemon.config.beacon_group, cluster_address(member)) else {
+        return Ok(());
+    };
+    let live = daemon.config.candidate_host.as_ref().is_some_and(|host| host.is_live_system());
+    let beacon = Beacon::new(&daemon.config.raft.name, local.port(), live);
+    open_socket(group, *local.ip(), false)?.send_to(&beacon.encode(), SocketAddr::from(group)).await.map(drop)
 }
 
 /// Returns the reasons why this machine cannot be added to another cluster; empty if it can.
 ///
 /// # Errors
 /// If that cannot be determined at the moment.
-async fn stays(agent: &Agent, member: &Member) -> Result<Vec<String>, String> {
+async fn join_blockers(daemon: &Daemon, member: &Member) -> Result<Vec<String>, String> {
     let state = member.state();
-    let name = &agent.config.raft.name;
+    let name = &daemon.config.raft.name;
     let nodes = state.members().count();
     if nodes != 1 {
         return Ok(vec![format!(
@@ -174,10 +185,10 @@ async fn stays(agent: &Agent, member: &Member) -> Result<Vec<String>, String> {
              node remove {name})"
         )]);
     }
-    let Some(newcomer) = &agent.config.newcomer else { return Err("it is not an appliance".to_owned()) };
+    let Some(host) = &daemon.config.candidate_host else { return Err("it is not an appliance".to_owned()) };
     let database = state.database.as_ref().filter(|database| database.ready);
     let database = database.ok_or("its database has not started yet")?;
-    let agents = newcomer.agents(accounts::admin(database, member)?).await?;
+    let agents = host.count_agents(accounts::admin_credentials(database, member)?).await?;
     Ok(match agents {
         0 => Vec::new(),
         agents => vec![format!(
@@ -188,20 +199,20 @@ async fn stays(agent: &Agent, member: &Member) -> Result<Vec<String>, String> {
 }
 
 /// This machine as presented to a cluster that has proved knowledge of its join code.
-struct This {
-    agent: Weak<Agent>,
+struct LocalCandidate {
+    daemon: Weak<Daemon>,
     member: Weak<Member>,
 }
 
-impl Guest for This {
-    fn against(&self) -> BoxFuture<'static, Vec<String>> {
-        let (agent, member) = (self.agent.upgrade(), self.member.upgrade());
+impl Candidate for LocalCandidate {
+    fn blockers(&self) -> BoxFuture<'static, Vec<String>> {
+        let (daemon, member) = (self.daemon.upgrade(), self.member.upgrade());
         Box::pin(async move {
-            let (Some(agent), Some(member)) = (agent, member) else {
+            let (Some(daemon), Some(member)) = (daemon, member) else {
                 return vec!["its node daemon is stopping; try again".to_owned()];
             };
-            let known = stays(&agent, &member).await;
-            known.unwrap_or_else(|why| {
+            let result = join_blockers(&daemon, &member).await;
+            result.unwrap_or_else(|why| {
                 vec![format!(
                     "cannot determine whether that machine has agents that would be lost: {why}; try again"
                 )]
@@ -209,15 +220,16 @@ impl Guest for This {
         })
     }
 
-    fn go(&self, offer: JoinWords) -> BoxFuture<'static, Result<(), String>> {
-        let agent = self.agent.upgrade();
+    fn start_join(&self, offer: JoinInvitation) -> BoxFuture<'static, Result<(), String>> {
+        let daemon = self.daemon.upgrade();
         Box::pin(async move {
-            let agent = agent.ok_or("its node daemon is stopping; try again")?;
-            let newcomer = agent.config.newcomer.clone().ok_or("it is not an appliance")?;
+            let daemon = daemon.ok_or("its node daemon is stopping; try again")?;
+            let host = daemon.config.candidate_host.clone().ok_or("it is not an appliance")?;
             let address = offer.address.clone();
-            let told = tokio::task::spawn_blocking(move || newcomer.go(&offer.address, &offer.words)).await;
-            told.map_err(|error| error.to_string())??;
-            agent.note(None, "cluster", &format!("accepted by the cluster at {address}"));
+            let result =
+                tokio::task::spawn_blocking(move || host.request_join(&offer.address, &offer.words)).await;
+            result.map_err(|error| error.to_string())??;
+            daemon.record_event(None, "cluster", &format!("accepted by the cluster at {address}"));
             Ok(())
         })
     }
@@ -225,12 +237,13 @@ impl Guest for This {
 
 /// Response to `GET /v1/cluster/words`.
 #[derive(Debug, Serialize)]
-pub(super) struct OwnWords {
+pub(super) struct OwnJoinCode {
     /// The six-word join code; `None` if this machine is not waiting to join.
-    words: Option<String>,
+    #[serde(rename = "words")]
+    join_code: Option<String>,
 }
 
 /// Returns this machine's join code, which must only be shown on its own screen.
-pub(super) fn words(agent: &Agent) -> OwnWords {
-    OwnWords { words: agent.member().and_then(|member| bootstrap::own_words(&member.node)) }
+pub(super) fn own_join_code(daemon: &Daemon) -> OwnJoinCode {
+    OwnJoinCode { join_code: daemon.member().and_then(|member| bootstrap::displayed_code(&member.node)) }
 }

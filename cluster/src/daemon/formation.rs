@@ -1,7 +1,7 @@
 //! Handles requests on `node.sock` to create or join a cluster.
 
-use super::sock::No;
-use super::{Agent, admin, locked, timing};
+use super::sock::HttpError;
+use super::{Daemon, admin, lock, timing};
 use crate::bootstrap::{self, Progress};
 use crate::identity::Identity;
 use crate::raft_node::{self, RaftNode};
@@ -14,26 +14,26 @@ use tokio::sync::OwnedMutexGuard;
 
 /// Body of `POST /v1/cluster/init`.
 #[derive(Deserialize)]
-pub(super) struct Init {
+pub(super) struct InitRequest {
     name: String,
     /// Set to use an external database.
     #[serde(default)]
-    database: Option<admin::Endpoint>,
+    database: Option<admin::ExternalDatabase>,
     /// Set to use a managed database, which runs on the nodes.
     #[serde(default)]
-    managed: Option<admin::Managed>,
+    managed: Option<admin::ManagedDatabase>,
 }
 
 /// Response to `POST /v1/cluster/init`.
 #[derive(Debug, Serialize)]
-pub(super) struct Made {
+pub(super) struct InitResponse {
     node: u64,
     cluster: String,
 }
 
 /// Body of `POST /v1/cluster/join`.
 #[derive(Deserialize)]
-pub(super) struct Join {
+pub(super) struct JoinRequest {
     address: String,
     words: String,
 }
@@ -48,42 +48,43 @@ pub struct JoinStatus {
     pub done: bool,
     /// All errors that occurred; empty if there were none.
     pub error: String,
-    pub steps: Vec<Step>,
+    pub steps: Vec<CompletedStep>,
 }
 
 /// A completed step of a join.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Step {
+pub struct CompletedStep {
     pub name: String,
     pub seconds: f64,
 }
 
 /// Creates a cluster with this node as its only member.
-pub(super) async fn init(agent: &Arc<Agent>, init: Init) -> Result<Made, No> {
+pub(super) async fn init(daemon: &Arc<Daemon>, init: InitRequest) -> Result<InitResponse, HttpError> {
     if init.name.trim().is_empty() {
-        return Err(No::bad("a cluster name is required"));
+        return Err(HttpError::bad_request("a cluster name is required"));
     }
-    let config = raft_node::Config { profile: timing::choose(agent).await, ..agent.config.raft.clone() };
-    let Ok(mut identity) = agent.identity.try_lock() else { return Err(busy()) };
+    let config =
+        raft_node::Config { profile: timing::initial_profile(daemon).await, ..daemon.config.raft.clone() };
+    let Ok(mut identity) = daemon.identity.try_lock() else { return Err(busy_error()) };
     if init.managed.is_some() {
-        admin::may_manage(agent, init.database.is_some())?;
+        admin::ensure_can_manage(daemon, init.database.is_some())?;
     }
     if let Some(endpoint) = &init.database {
-        admin::try_database(agent, endpoint).await?;
+        admin::test_database(daemon, endpoint).await?;
     }
     let node = RaftNode::init_cluster(config, &mut identity, &init.name).await?;
-    let made = Made { node: node.id(), cluster: node.state().borrow().uuid.clone() };
-    agent.enter(node, &identity);
+    let response = InitResponse { node: node.id(), cluster: node.state().borrow().uuid.clone() };
+    daemon.start_member_tasks(node, &identity);
     drop(identity);
-    agent.note(None, "cluster", &format!("created cluster {}", init.name));
+    daemon.record_event(None, "cluster", &format!("created cluster {}", init.name));
     if let Some(managed) = init.managed {
-        let member = agent.member().ok_or_else(No::no_cluster)?;
-        admin::managed(&member, managed).await?;
+        let member = daemon.member().ok_or_else(HttpError::no_cluster)?;
+        admin::enable_managed_database(&member, managed).await?;
     }
     if let Some(endpoint) = init.database {
-        let member = agent.member().ok_or_else(No::no_cluster)?;
-        admin::set_database(&member, endpoint).await.map_err(|No(status, why)| {
-            No(
+        let member = daemon.member().ok_or_else(HttpError::no_cluster)?;
+        admin::set_database(&member, endpoint).await.map_err(|HttpError(status, why)| {
+            HttpError(
                 status,
                 format!(
                     "the cluster was created, but its database could not be set: {why}; set it with `elpis \
@@ -92,95 +93,98 @@ pub(super) async fn init(agent: &Arc<Agent>, init: Init) -> Result<Made, No> {
             )
         })?;
     }
-    Ok(made)
+    Ok(response)
 }
 
 /// Starts joining a cluster in a background task.
-pub(super) fn join(agent: &Arc<Agent>, join: Join) -> Result<(), No> {
-    if agent.member().is_some() {
+pub(super) fn join(daemon: &Arc<Daemon>, join: JoinRequest) -> Result<(), HttpError> {
+    if daemon.member().is_some() {
         let why = "this node is already part of a cluster; empty its data directory before joining another";
-        return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
+        return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
-    let Ok(identity) = Arc::clone(&agent.identity).try_lock_owned() else { return Err(busy()) };
-    *locked(&agent.join) = Joining::begin();
-    let agent = Arc::clone(agent);
-    agent.tasks.clone().spawn(async move {
-        let stop = agent.stop.clone();
-        stop.run_until_cancelled(work(agent, identity, join)).await;
+    let Ok(identity) = Arc::clone(&daemon.identity).try_lock_owned() else { return Err(busy_error()) };
+    *lock(&daemon.join) = JoinProgress::start();
+    let daemon = Arc::clone(daemon);
+    daemon.tasks.clone().spawn(async move {
+        let stop = daemon.stop.clone();
+        stop.run_until_cancelled(run_join(daemon, identity, join)).await;
     });
     Ok(())
 }
 
-async fn work(agent: Arc<Agent>, mut identity: OwnedMutexGuard<Identity>, join: Join) {
-    let progress = |seen: Progress| locked(&agent.join).saw(seen);
-    let config = agent.config.raft.clone();
+async fn run_join(daemon: Arc<Daemon>, mut identity: OwnedMutexGuard<Identity>, join: JoinRequest) {
+    let progress = |update: Progress| lock(&daemon.join).record(update);
+    let config = daemon.config.raft.clone();
     let joined = bootstrap::join(config, &mut identity, &join.address, &join.words, progress).await;
     let error = match joined {
         Ok(node) => {
-            agent.enter(node, &identity);
+            daemon.start_member_tasks(node, &identity);
             drop(identity);
-            agent.note(None, "cluster", "joined");
+            daemon.record_event(None, "cluster", "joined");
             None
         }
         Err(error) => {
             tracing::warn!(%error, "failed to join the cluster");
-            if identity.place.is_some() {
+            if identity.enrollment.is_some() {
                 // The node was already admitted, so a normal start completes the join.
-                match RaftNode::start(agent.config.raft.clone(), identity.clone()).await {
-                    Ok(node) => agent.enter(node, &identity),
+                match RaftNode::start(daemon.config.raft.clone(), identity.clone()).await {
+                    Ok(node) => daemon.start_member_tasks(node, &identity),
                     Err(error) => tracing::error!(%error, "this node was admitted but failed to start"),
                 }
             }
             Some(error.reasons().join("; "))
         }
     };
-    locked(&agent.join).end(error);
+    lock(&daemon.join).finish(error);
 }
 
 /// Progress of a running or finished join.
 #[derive(Debug, Default)]
-pub(super) struct Joining {
-    began: Option<i64>,
-    ended: Option<i64>,
+pub(super) struct JoinProgress {
+    started_ms: Option<i64>,
+    ended_ms: Option<i64>,
     step: String,
-    steps: Vec<Step>,
+    steps: Vec<CompletedStep>,
     done: bool,
     error: String,
 }
 
-impl Joining {
-    pub(super) fn begin() -> Joining {
-        Joining { began: Some(monotonic_ms()), ..Joining::default() }
+impl JoinProgress {
+    pub(super) fn start() -> JoinProgress {
+        JoinProgress { started_ms: Some(monotonic_ms()), ..JoinProgress::default() }
     }
 
     /// Marks the join as finished; `error` is `None` on success.
-    pub(super) fn end(&mut self, error: Option<String>) {
+    pub(super) fn finish(&mut self, error: Option<String>) {
         self.step.clear();
-        self.ended = Some(monotonic_ms());
+        self.ended_ms = Some(monotonic_ms());
         self.error = error.unwrap_or_default();
         self.done = self.error.is_empty();
     }
 
     /// Returns the time since the join finished, or zero while it is running.
-    pub(super) fn over_for(&self) -> Duration {
-        let passed = self.ended.map_or(0, |ended| monotonic_ms() - ended);
-        Duration::from_millis(u64::try_from(passed).unwrap_or(0))
+    pub(super) fn time_since_finish(&self) -> Duration {
+        let elapsed_ms = self.ended_ms.map_or(0, |ended| monotonic_ms() - ended);
+        Duration::from_millis(u64::try_from(elapsed_ms).unwrap_or(0))
     }
 
-    pub(super) fn saw(&mut self, seen: Progress) {
-        match seen.ms {
-            None => seen.step.name().clone_into(&mut self.step),
-            Some(ms) => self.steps.push(Step { name: seen.step.name().to_owned(), seconds: seconds(ms) }),
+    pub(super) fn record(&mut self, update: Progress) {
+        match update.ms {
+            None => update.step.name().clone_into(&mut self.step),
+            Some(ms) => {
+                self.steps.push(CompletedStep { name: update.step.name().to_owned(), seconds: seconds(ms) })
+            }
         }
     }
 
     /// Returns the progress as reported on `node.sock`.
     pub(super) fn status(&self) -> JoinStatus {
-        let until = self.ended.unwrap_or_else(monotonic_ms);
-        let passed = self.began.map_or(0, |began| u64::try_from(until - began).unwrap_or(0));
+        let until = self.ended_ms.unwrap_or_else(monotonic_ms);
+        let elapsed_ms =
+            self.started_ms.map_or(0, |started_ms| u64::try_from(until - started_ms).unwrap_or(0));
         JoinStatus {
             step: self.step.clone(),
-            seconds: seconds(passed),
+            seconds: seconds(elapsed_ms),
             done: self.done,
             error: self.error.clone(),
             steps: self.steps.clone(),
@@ -192,7 +196,7 @@ fn seconds(ms: u64) -> f64 {
     Duration::from_millis(ms).as_secs_f64()
 }
 
-fn busy() -> No {
+fn busy_error() -> HttpError {
     let why = "this node is already creating or joining a cluster; wait for that to finish";
-    No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned())
+    HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned())
 }

@@ -7,10 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Version of the file format.
-const FILE: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 #[derive(serde::Serialize, serde::Deserialize)]
-struct Stored {
+struct CounterFile {
     version: u32,
     counters: BTreeMap<Role, u64>,
 }
@@ -29,14 +29,14 @@ impl Incarnations {
     ///
     /// # Errors
     /// If the file is unreadable or corrupt. Guessing too low a counter would allow an old process to write.
-    pub fn open(folder: &Path) -> io::Result<Self> {
-        let path = folder.join("incarnations.json");
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        let path = dir.join("incarnations.json");
         let counters = match std::fs::read(&path) {
             Ok(body) => {
-                let stored: Stored = serde_json::from_slice(&body).map_err(io::Error::other)?;
-                if stored.version != FILE {
+                let stored: CounterFile = serde_json::from_slice(&body).map_err(io::Error::other)?;
+                if stored.version != FORMAT_VERSION {
                     return Err(io::Error::other(format!(
-                        "{} has format version {}, but only version {FILE} is supported",
+                        "{} has format version {}, but only version {FORMAT_VERSION} is supported",
                         path.display(),
                         stored.version
                     )));
@@ -57,7 +57,7 @@ impl Incarnations {
 
     /// Ensures that all future numbers are above `base`, which covers those used by an earlier node of the
     /// same name.
-    pub fn above(&mut self, base: u64) {
+    pub fn set_base(&mut self, base: u64) {
         self.base = base;
     }
 
@@ -67,7 +67,7 @@ impl Incarnations {
     /// If the number cannot be persisted. It must not be used then.
     pub fn next(&mut self, role: Role) -> io::Result<u64> {
         let next = self.last(role).saturating_add(1);
-        self.keep(role, next)?;
+        self.persist(role, next)?;
         Ok(next)
     }
 
@@ -76,16 +76,16 @@ impl Incarnations {
     ///
     /// # Errors
     /// If the number cannot be persisted.
-    pub fn seen(&mut self, role: Role, number: u64) -> io::Result<()> {
-        if number > self.last(role) { self.keep(role, number) } else { Ok(()) }
+    pub fn raise_to(&mut self, role: Role, number: u64) -> io::Result<()> {
+        if number > self.last(role) { self.persist(role, number) } else { Ok(()) }
     }
 
-    fn keep(&mut self, role: Role, number: u64) -> io::Result<()> {
+    fn persist(&mut self, role: Role, number: u64) -> io::Result<()> {
         let mut counters = self.counters.clone();
         counters.insert(role, number);
-        let body = serde_json::to_vec(&Stored { version: FILE, counters: counters.clone() })
+        let body = serde_json::to_vec(&CounterFile { version: FORMAT_VERSION, counters: counters.clone() })
             .map_err(io::Error::other)?;
-        crate::identity::write_whole(&self.path, &body)?;
+        crate::identity::write_private_file(&self.path, &body)?;
         self.counters = counters;
         Ok(())
     }
@@ -96,23 +96,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_on_through_a_restart_and_refuses_a_damaged_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut counters = Incarnations::open(folder.path()).unwrap();
+    fn survives_restart_and_rejects_corrupt_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut counters = Incarnations::open(dir.path()).unwrap();
         assert_eq!(counters.next(Role::Console).unwrap(), 1);
         assert_eq!(counters.next(Role::Console).unwrap(), 2);
         assert_eq!(counters.next(Role::DataServer).unwrap(), 1);
-        let mut again = Incarnations::open(folder.path()).unwrap();
-        assert_eq!(again.last(Role::Console), 2);
-        assert_eq!(again.next(Role::Console).unwrap(), 3);
-        again.seen(Role::Console, 9).unwrap();
-        again.seen(Role::Console, 2).unwrap();
-        assert_eq!(again.next(Role::Console).unwrap(), 10);
-        again.above(1 << 40);
-        assert_eq!(again.next(Role::Console).unwrap(), (1 << 40) + 1);
-        again.above(0);
-        assert_eq!(again.next(Role::Console).unwrap(), (1 << 40) + 2);
-        std::fs::write(folder.path().join("incarnations.json"), b"{}").unwrap();
-        assert!(Incarnations::open(folder.path()).is_err());
+        let mut reopened = Incarnations::open(dir.path()).unwrap();
+        assert_eq!(reopened.last(Role::Console), 2);
+        assert_eq!(reopened.next(Role::Console).unwrap(), 3);
+        reopened.raise_to(Role::Console, 9).unwrap();
+        reopened.raise_to(Role::Console, 2).unwrap();
+        assert_eq!(reopened.next(Role::Console).unwrap(), 10);
+        reopened.set_base(1 << 40);
+        assert_eq!(reopened.next(Role::Console).unwrap(), (1 << 40) + 1);
+        reopened.set_base(0);
+        assert_eq!(reopened.next(Role::Console).unwrap(), (1 << 40) + 2);
+        std::fs::write(dir.path().join("incarnations.json"), b"{}").unwrap();
+        assert!(Incarnations::open(dir.path()).is_err());
     }
 }

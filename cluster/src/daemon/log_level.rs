@@ -3,51 +3,52 @@
 //! Overrides are held in memory only, so restarting the daemon resets the log level of the daemon and its
 //! services.
 
-use super::messages::{LOG, LogAsk, LogLevel, LogLevels};
-use super::sock::No;
-use super::{Agent, locked};
+use super::messages::{LOG, LogLevel, LogLevels, LogRequest};
+use super::sock::HttpError;
+use super::{Daemon, lock};
 use crate::bootstrap;
 use crate::types::boot_ms;
 use elpis_node_api::Role;
-use elpis_node_api::log::{self, LONGEST_S, LogOrder};
+use elpis_node_api::log::{self, LogOverride, MAX_DURATION_S};
 use hyper::StatusCode;
 use std::collections::BTreeMap;
 
 /// Name that selects the node daemon where a role name is expected.
-const AGENT: &str = "node";
+const DAEMON_NAME: &str = "node";
 /// Directive that removes an override.
-const DEFAULT: &str = "default";
+const RESET_DIRECTIVE: &str = "default";
 /// Default duration of an override in seconds, so that a forgotten debug level does not fill the disk.
-const USUAL_S: u64 = 15 * 60;
+const DEFAULT_DURATION_S: u64 = 15 * 60;
 
 /// Active overrides by process. The key `None` is the node daemon.
 #[derive(Debug, Default)]
-pub(super) struct Logs {
-    orders: BTreeMap<Option<Role>, LogOrder>,
+pub(super) struct LogOverrides {
+    overrides: BTreeMap<Option<Role>, LogOverride>,
 }
 
-impl Logs {
+impl LogOverrides {
     /// Returns the unexpired override for a process, if any.
-    pub(super) fn of(&self, role: Option<Role>) -> Option<LogOrder> {
-        self.orders.get(&role).filter(|order| order.ms_left() > 0).cloned()
+    pub(super) fn get(&self, role: Option<Role>) -> Option<LogOverride> {
+        self.overrides.get(&role).filter(|log_override| log_override.ms_left() > 0).cloned()
     }
 
-    fn set(&mut self, roles: &[Option<Role>], order: Option<&LogOrder>) {
+    fn set(&mut self, roles: &[Option<Role>], log_override: Option<&LogOverride>) {
         for role in roles {
-            match order {
-                Some(order) => self.orders.insert(*role, order.clone()),
-                None => self.orders.remove(role),
+            match log_override {
+                Some(log_override) => self.overrides.insert(*role, log_override.clone()),
+                None => self.overrides.remove(role),
             };
         }
     }
 
     fn levels(&self, roles: &[Option<Role>]) -> Vec<LogLevel> {
         let level = |role: &Option<Role>| {
-            let order = self.of(*role);
+            let log_override = self.get(*role);
             LogLevel {
                 role: name(*role).to_owned(),
-                ms_left: order.as_ref().map_or(0, LogOrder::ms_left),
-                directives: order.map_or_else(|| DEFAULT.to_owned(), |order| order.directives),
+                ms_left: log_override.as_ref().map_or(0, LogOverride::ms_left),
+                directives: log_override
+                    .map_or_else(|| RESET_DIRECTIVE.to_owned(), |log_override| log_override.directives),
             }
         };
         roles.iter().map(level).collect()
@@ -55,19 +56,19 @@ impl Logs {
 }
 
 fn name(role: Option<Role>) -> &'static str {
-    role.map_or(AGENT, Role::as_str)
+    role.map_or(DAEMON_NAME, Role::as_str)
 }
 
 /// Returns the processes that `role` selects, or all processes if it is `None`.
-fn meant(agent: &Agent, role: Option<&str>) -> Result<Vec<Option<Role>>, String> {
-    let all = || std::iter::once(None).chain(agent.config.roles.iter().copied().map(Some));
-    let Some(wanted) = role else { return Ok(all().collect()) };
-    match all().find(|role| name(*role) == wanted) {
+fn select_processes(daemon: &Daemon, role: Option<&str>) -> Result<Vec<Option<Role>>, String> {
+    let all = || std::iter::once(None).chain(daemon.config.roles.iter().copied().map(Some));
+    let Some(requested) = role else { return Ok(all().collect()) };
+    match all().find(|role| name(*role) == requested) {
         Some(role) => Ok(vec![role]),
         None => {
-            let wanted: String = wanted.chars().take(64).collect();
+            let requested: String = requested.chars().take(64).collect();
             let known: Vec<&str> = all().map(name).collect();
-            Err(format!("{wanted} does not run on this node; choose one of {}", known.join(", ")))
+            Err(format!("{requested} does not run on this node; choose one of {}", known.join(", ")))
         }
     }
 }
@@ -76,63 +77,67 @@ fn meant(agent: &Agent, role: Option<&str>) -> Result<Vec<Option<Role>>, String>
 ///
 /// # Errors
 /// If the role, the directives or the duration is invalid.
-pub(super) fn here(agent: &Agent, ask: &LogAsk) -> Result<LogLevels, String> {
-    let roles = meant(agent, ask.role.as_deref())?;
-    if let Some(directives) = &ask.directives {
-        let order = order_of(directives, ask.for_s)?;
-        locked(&agent.logs).set(&roles, order.as_ref());
-        let mine = locked(&agent.logs).of(None);
-        log::want(mine);
+pub(super) fn apply_local(daemon: &Daemon, request: &LogRequest) -> Result<LogLevels, String> {
+    let roles = select_processes(daemon, request.role.as_deref())?;
+    if let Some(directives) = &request.directives {
+        let log_override = parse_override(directives, request.for_s)?;
+        lock(&daemon.log_overrides).set(&roles, log_override.as_ref());
+        let mine = lock(&daemon.log_overrides).get(None);
+        log::set_override(mine);
         for role in &roles {
-            let text = match &order {
-                Some(order) => format!("{} for {} s", order.directives, order.ms_left().div_ceil(1000)),
+            let text = match &log_override {
+                Some(log_override) => {
+                    format!("{} for {} s", log_override.directives, log_override.ms_left().div_ceil(1000))
+                }
                 None => "reset to the startup level".to_owned(),
             };
-            agent.note(*role, LOG, &text);
+            daemon.record_event(*role, LOG, &text);
         }
     }
-    let node = agent.config.raft.name.clone();
-    Ok(LogLevels { node, levels: locked(&agent.logs).levels(&roles) })
+    let node = daemon.config.raft.name.clone();
+    Ok(LogLevels { node, levels: lock(&daemon.log_overrides).levels(&roles) })
 }
 
 /// Validates the directives and duration and builds an override. Returns `None` for a reset to the startup
 /// level.
-fn order_of(directives: &str, for_s: Option<u64>) -> Result<Option<LogOrder>, String> {
-    let for_s = for_s.unwrap_or(USUAL_S);
-    if !(1..=LONGEST_S).contains(&for_s) {
+fn parse_override(directives: &str, for_s: Option<u64>) -> Result<Option<LogOverride>, String> {
+    let for_s = for_s.unwrap_or(DEFAULT_DURATION_S);
+    if !(1..=MAX_DURATION_S).contains(&for_s) {
         return Err(format!(
             "the duration of a log level must be between 1 s and {} h, but {for_s} s was given",
-            LONGEST_S / 3600
+            MAX_DURATION_S / 3600
         ));
     }
-    if directives == DEFAULT {
+    if directives == RESET_DIRECTIVE {
         return Ok(None);
     }
-    log::check(directives)?;
+    log::validate(directives)?;
     let until_boot_ms = boot_ms().saturating_add_unsigned(for_s.saturating_mul(1000));
-    Ok(Some(LogOrder { directives: directives.to_owned(), until_boot_ms }))
+    Ok(Some(LogOverride { directives: directives.to_owned(), until_boot_ms }))
 }
 
 /// Applies a request locally, or forwards it to the node that it names.
-pub(super) async fn order(agent: &Agent, mut ask: LogAsk) -> Result<LogLevels, No> {
-    let wanted = ask.node.take().filter(|node| *node != agent.config.raft.name);
-    let Some(wanted) = wanted else { return here(agent, &ask).map_err(No::bad) };
-    if let Some(directives) = &ask.directives {
-        order_of(directives, ask.for_s).map_err(No::bad)?;
+pub(super) async fn handle_request(daemon: &Daemon, mut request: LogRequest) -> Result<LogLevels, HttpError> {
+    let requested = request.node.take().filter(|node| *node != daemon.config.raft.name);
+    let Some(requested) = requested else {
+        return apply_local(daemon, &request).map_err(HttpError::bad_request);
+    };
+    if let Some(directives) = &request.directives {
+        parse_override(directives, request.for_s).map_err(HttpError::bad_request)?;
     }
-    let member = agent.member().ok_or_else(No::no_cluster)?;
-    let Some(node) = bootstrap::find(&member.state(), &wanted) else {
-        let name: String = wanted.chars().take(64).collect();
+    let member = daemon.member().ok_or_else(HttpError::no_cluster)?;
+    let Some(node) = bootstrap::find_member(&member.state(), &requested) else {
+        let name: String = requested.chars().take(64).collect();
         let why = format!("node {name} does not exist; list the nodes with `elpis cluster status`");
-        return Err(No(StatusCode::NOT_FOUND, why));
+        return Err(HttpError(StatusCode::NOT_FOUND, why));
     };
     if node == member.id() {
-        return here(agent, &ask).map_err(No::bad);
+        return apply_local(daemon, &request).map_err(HttpError::bad_request);
     }
-    let body = serde_json::to_vec(&ask).map_err(|error| No::bad(error.to_string()))?;
-    let answer = member.node.call(node, LOG, body).await?;
-    serde_json::from_slice(&answer).map_err(|error| {
-        No(StatusCode::BAD_GATEWAY, format!("cannot parse the response from {wanted}: {error}"))
+    let body = serde_json::to_vec(&request).map_err(|error| HttpError::bad_request(error.to_string()))?;
+    let response = member.node.call(node, LOG, body).await?;
+    serde_json::from_slice(&response).map_err(|error| {
+        HttpError(StatusCode::BAD_GATEWAY, format!("cannot parse the response from {requested}: {error}"))
     })
 }
 
@@ -141,26 +146,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_stand_for_their_time_and_can_be_taken_back() {
-        let mut logs = Logs::default();
-        let order = order_of("debug", Some(60)).unwrap().unwrap();
-        assert!((59_000..=60_000).contains(&order.ms_left()));
-        let (agent, console) = (None, Some(Role::Console));
-        logs.set(&[agent, console], Some(&order));
-        logs.set(&[agent], None);
-        assert_eq!((logs.of(agent), logs.of(console)), (None, Some(order)));
-        logs.set(&[console], Some(&LogOrder { directives: "trace".into(), until_boot_ms: boot_ms() }));
-        assert_eq!(logs.of(console), None);
-        let level = |role: &str| LogLevel { role: role.into(), directives: DEFAULT.into(), ms_left: 0 };
-        assert_eq!(logs.levels(&[agent, console]), [level("node"), level("console")]);
+    fn overrides_expire_and_can_be_reset() {
+        let mut logs = LogOverrides::default();
+        let log_override = parse_override("debug", Some(60)).unwrap().unwrap();
+        assert!((59_000..=60_000).contains(&log_override.ms_left()));
+        let (daemon, console) = (None, Some(Role::Console));
+        logs.set(&[daemon, console], Some(&log_override));
+        logs.set(&[daemon], None);
+        assert_eq!((logs.get(daemon), logs.get(console)), (None, Some(log_override)));
+        logs.set(&[console], Some(&LogOverride { directives: "trace".into(), until_boot_ms: boot_ms() }));
+        assert_eq!(logs.get(console), None);
+        let level =
+            |role: &str| LogLevel { role: role.into(), directives: RESET_DIRECTIVE.into(), ms_left: 0 };
+        assert_eq!(logs.levels(&[daemon, console]), [level("node"), level("console")]);
     }
 
     #[test]
-    fn nonsense_is_refused() {
-        assert_eq!(order_of(DEFAULT, None), Ok(None));
-        assert!(order_of("debug", Some(0)).is_err() && order_of("debug", Some(u64::MAX)).is_err());
-        assert!(order_of("noisy", None).unwrap_err().contains("not a valid log directive"));
-        let usual = order_of("debug", None).unwrap().unwrap();
-        assert!(usual.ms_left() > 14 * 60 * 1000);
+    fn rejects_invalid_directives_and_durations() {
+        assert_eq!(parse_override(RESET_DIRECTIVE, None), Ok(None));
+        assert!(
+            parse_override("debug", Some(0)).is_err() && parse_override("debug", Some(u64::MAX)).is_err()
+        );
+        assert!(parse_override("noisy", None).unwrap_err().contains("not a valid log directive"));
+        let default = parse_override("debug", None).unwrap().unwrap();
+        assert!(default.ms_left() > 14 * 60 * 1000);
     }
 }

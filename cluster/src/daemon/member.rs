@@ -1,26 +1,26 @@
 //! Daemon state that exists only while the node is part of a cluster.
 
-use super::{AgentConfig, accounts, locked};
-use crate::database::Seen;
+use super::{DaemonConfig, accounts, lock};
+use crate::database::LastPosition;
 use crate::identity::Identity;
 use crate::key::ClusterKey;
-use crate::lease::{Grant, Holder, LeaseTimings};
-use crate::profile::{Kept, Shown};
+use crate::lease::{Grant, LeaseHolder, LeaseTimings};
+use crate::profile::{ReportedProfile, SavedProfile};
 use crate::raft_node::{RaftNode, RaftView};
 use crate::state::ClusterState;
 use crate::types::{boot_ms, unix_ms};
 use bytes::Bytes;
-use elpis_node_api::log::LogOrder;
-use elpis_node_api::{Both, DatabaseKind, Lease, NodeId, Role, Traffic, VERSION};
+use elpis_node_api::log::LogOverride;
+use elpis_node_api::{DatabaseKind, Lease, NodeId, PerDatabase, Role, Traffic, VERSION};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, Semaphore, watch};
 
 /// Changes of the cluster time offset up to this size are attributed to network jitter and ignored.
-const CLOCK_SLACK_MS: i64 = 25;
+const CLOCK_TOLERANCE_MS: i64 = 25;
 /// Minimum lease extension that is published to services; slightly less than the renewal interval.
-const LONGER_MS: i64 = 150;
+const MIN_PUBLISHED_EXTENSION_MS: i64 = 150;
 
 /// The Raft node, this node's lease, and the data derived from both for the services.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(super) struct Member {
     /// UUID of the cluster.
     pub(super) cluster: String,
     pub(super) generation: u64,
-    holder: Mutex<Holder>,
+    holder: Mutex<LeaseHolder>,
     /// Cluster time minus `CLOCK_BOOTTIME`; `None` until the first response from a master.
     offset_ms: Mutex<Option<i64>>,
     /// The lease as published to the services.
@@ -45,33 +45,33 @@ pub(super) struct Member {
     maps: Mutex<BTreeMap<Role, (u64, Bytes)>>,
     pub(super) key: Option<ClusterKey>,
     /// URL at which this node's services reach the managed database.
-    pub(super) gate_url: String,
+    pub(super) proxy_url: String,
     /// The latest account provisioning error while this node is master; empty if there is none.
     pub(super) accounts_error: Mutex<String>,
     /// Last replication position of each node, as reported to the master.
-    positions: Mutex<BTreeMap<NodeId, Seen>>,
+    positions: Mutex<BTreeMap<NodeId, LastPosition>>,
     /// Raft term of the latest renewal.
-    renewed_in: AtomicU64,
+    last_renewal_term: AtomicU64,
     /// When this state was created (`CLOCK_BOOTTIME`).
-    pub(super) began_boot_ms: i64,
+    pub(super) started_boot_ms: i64,
     /// The latest poll of the other nodes, while there is no master.
-    pub(super) look: Mutex<Option<super::quorum_loss::Look>>,
+    pub(super) quorum_poll: Mutex<Option<super::quorum_loss::PollResult>>,
     /// Held while a node's address change is being proposed.
-    pub(super) moving: Arc<Semaphore>,
-    pub(super) desk: Both<super::database::Desk>,
-    pub(super) leading: super::master::Leading,
+    pub(super) address_change_permit: Arc<Semaphore>,
+    pub(super) supervisors: PerDatabase<super::database::SupervisorHandle>,
+    pub(super) master: super::master::MasterState,
     /// The timing profile persisted in `node.json`.
-    kept: Mutex<Option<Kept>>,
+    saved_profile: Mutex<Option<SavedProfile>>,
 }
 
 impl Member {
-    pub(super) fn new(node: RaftNode, config: &AgentConfig, identity: &Identity) -> Member {
-        let place = identity.place.as_ref();
-        let patience = node.patience();
+    pub(super) fn new(node: RaftNode, config: &DaemonConfig, identity: &Identity) -> Member {
+        let membership = identity.enrollment.as_ref();
+        let election_profile = node.election_profile();
         Member {
-            cluster: place.map(|place| place.cluster.clone()).unwrap_or_default(),
-            generation: place.map_or(0, |place| place.generation),
-            holder: Mutex::new(Holder::new(LeaseTimings::of(patience))),
+            cluster: membership.map(|membership| membership.cluster.clone()).unwrap_or_default(),
+            generation: membership.map_or(0, |membership| membership.generation),
+            holder: Mutex::new(LeaseHolder::new(LeaseTimings::for_profile(election_profile))),
             offset_ms: Mutex::default(),
             lease: watch::Sender::new(Lease::default()),
             caught_up_at: Mutex::default(),
@@ -80,54 +80,54 @@ impl Member {
             republish: Notify::new(),
             maps: Mutex::default(),
             key: identity.cluster_key.clone(),
-            gate_url: accounts::socket_url(&config.raft.data_dir.join(DatabaseKind::Main.socket())),
+            proxy_url: accounts::socket_url(&config.raft.data_dir.join(DatabaseKind::Main.socket())),
             accounts_error: Mutex::default(),
-            moving: Arc::new(Semaphore::new(1)),
+            address_change_permit: Arc::new(Semaphore::new(1)),
             positions: Mutex::default(),
-            renewed_in: AtomicU64::new(0),
-            began_boot_ms: boot_ms(),
-            look: Mutex::default(),
-            desk: Both::default(),
-            leading: super::master::Leading::new(patience),
-            kept: Mutex::new(place.and_then(|place| place.profile)),
+            last_renewal_term: AtomicU64::new(0),
+            started_boot_ms: boot_ms(),
+            quorum_poll: Mutex::default(),
+            supervisors: PerDatabase::default(),
+            master: super::master::MasterState::new(election_profile),
+            saved_profile: Mutex::new(membership.and_then(|membership| membership.profile)),
             node,
         }
     }
 
     /// Returns whether this node has applied everything that the master had applied when it first granted
     /// this daemon a lease.
-    pub(super) fn is_current(&self, view: &RaftView) -> bool {
-        view.is_leader || locked(&self.caught_up_at).is_some_and(|at| view.applied_index >= at)
+    pub(super) fn is_caught_up(&self, view: &RaftView) -> bool {
+        view.is_leader || lock(&self.caught_up_at).is_some_and(|at| view.applied_index >= at)
     }
 
     /// Returns the persisted timing profile.
-    pub(super) fn kept(&self) -> Option<Kept> {
-        *locked(&self.kept)
+    pub(super) fn saved_profile(&self) -> Option<SavedProfile> {
+        *lock(&self.saved_profile)
     }
 
-    pub(super) fn keeps(&self, next: Kept) {
-        *locked(&self.kept) = Some(next);
+    pub(super) fn set_saved_profile(&self, next: SavedProfile) {
+        *lock(&self.saved_profile) = Some(next);
         self.renew_now.notify_one();
     }
 
     /// Returns the profile that this node runs with, and the number of the last profile change that it
     /// persisted.
-    pub(super) fn shown(&self) -> Shown {
-        let step = self.kept().map_or(0, |kept| kept.step);
-        Shown { patience: self.node.patience(), step }
+    pub(super) fn profile_report(&self) -> ReportedProfile {
+        let step = self.saved_profile().map_or(0, |saved_profile| saved_profile.step);
+        ReportedProfile { election_delay: self.node.election_profile(), step }
     }
 
     /// Records a node's replication position, unless a newer one is already known.
-    pub(super) fn seen(&self, node: NodeId, seen: Seen) {
-        let mut positions = locked(&self.positions);
-        if positions.get(&node).is_none_or(|before| before.at_ms <= seen.at_ms) {
-            positions.insert(node, seen);
+    pub(super) fn record_position(&self, node: NodeId, position: LastPosition) {
+        let mut positions = lock(&self.positions);
+        if positions.get(&node).is_none_or(|before| before.at_ms <= position.at_ms) {
+            positions.insert(node, position);
         }
     }
 
     /// Returns the last known replication position of each node.
-    pub(super) fn positions(&self, state: &ClusterState) -> BTreeMap<NodeId, Seen> {
-        let mut positions = locked(&self.positions);
+    pub(super) fn positions(&self, state: &ClusterState) -> BTreeMap<NodeId, LastPosition> {
+        let mut positions = lock(&self.positions);
         positions.retain(|node, _| state.nodes.contains_key(node));
         positions.clone()
     }
@@ -143,7 +143,7 @@ impl Member {
 
     /// Returns cluster time in Unix milliseconds, or the local time until a master has provided cluster time.
     pub(super) fn cluster_now_ms(&self) -> i64 {
-        match *locked(&self.offset_ms) {
+        match *lock(&self.offset_ms) {
             Some(offset) => boot_ms().saturating_add(offset),
             None => unix_ms(),
         }
@@ -151,16 +151,16 @@ impl Member {
 
     /// Returns cluster time minus `CLOCK_BOOTTIME`, once a master has provided it.
     pub(super) fn offset_ms(&self) -> Option<i64> {
-        *locked(&self.offset_ms)
+        *lock(&self.offset_ms)
     }
 
     /// Returns the time of the last grant from the master (`CLOCK_BOOTTIME`).
-    pub(super) fn heard_boot_ms(&self) -> Option<i64> {
-        locked(&self.holder).heard_boot_ms()
+    pub(super) fn last_grant_boot_ms(&self) -> Option<i64> {
+        lock(&self.holder).last_contact_boot_ms()
     }
 
     /// Returns the planned moves away from this node, as (shard, epoch).
-    pub(super) fn moves_from_here(&self) -> Vec<(u16, u64)> {
+    pub(super) fn outgoing_moves(&self) -> Vec<(u16, u64)> {
         let me = self.id();
         self.state().moves().filter(|one| one.from == me).map(|one| (one.shard, one.epoch)).collect()
     }
@@ -168,11 +168,11 @@ impl Member {
     /// Records `term` and returns whether this is its first renewal, in which case the master has no data
     /// from this node yet.
     pub(super) fn is_new_term(&self, term: u64) -> bool {
-        self.renewed_in.swap(term, Ordering::SeqCst) != term
+        self.last_renewal_term.swap(term, Ordering::SeqCst) != term
     }
 
     /// Processes the response to a renewal that was sent at `sent` (`CLOCK_BOOTTIME`).
-    pub(super) fn answered(&self, sent: i64, grant: &Grant, leader_applied: u64) {
+    pub(super) fn handle_grant(&self, sent: i64, grant: &Grant, leader_applied: u64) {
         let view = self.node.raft_view();
         if grant.term < view.term {
             return;
@@ -180,20 +180,20 @@ impl Member {
         if grant.cluster_now_ms > 0 {
             // Assume that the response was created halfway between sending and now.
             let offset = grant.cluster_now_ms.saturating_sub(sent + (boot_ms() - sent) / 2);
-            let mut held = locked(&self.offset_ms);
-            if held.is_none_or(|held| (held - offset).abs() > CLOCK_SLACK_MS) {
-                *held = Some(offset);
+            let mut current = lock(&self.offset_ms);
+            if current.is_none_or(|current| (current - offset).abs() > CLOCK_TOLERANCE_MS) {
+                *current = Some(offset);
             }
         }
         // A restarted daemon may not yet have applied moves that its services had already acknowledged. It
         // must catch up first, or it could tell a new service that it owns shards that it has released.
         if grant.lease_ms > 0 {
-            locked(&self.caught_up_at).get_or_insert(leader_applied);
+            lock(&self.caught_up_at).get_or_insert(leader_applied);
         }
         if grant.leader > 0 {
             self.level.store(grant.level, Ordering::Relaxed);
         }
-        locked(&self.holder).granted(sent, grant, &view);
+        lock(&self.holder).accept_grant(sent, grant, &view);
         self.republish.notify_one();
     }
 
@@ -201,33 +201,33 @@ impl Member {
     pub(super) fn publish(&self) -> Lease {
         let view = self.node.raft_view();
         let state = self.state();
-        let standing = state.nodes.get(&self.id());
-        let session = standing.filter(|node| node.live()).map(|node| node.session);
-        let claim = state.profile.claims(self.node.patience());
-        let mut held = {
-            let mut holder = locked(&self.holder);
-            holder.claims(LeaseTimings::of(claim));
+        let own_node = state.nodes.get(&self.id());
+        let session = own_node.filter(|node| node.is_live()).map(|node| node.session);
+        let lease_profile = state.profile.lease_validity_for(self.node.election_profile());
+        let mut granted = {
+            let mut holder = lock(&self.holder);
+            holder.set_validity(LeaseTimings::for_profile(lease_profile));
             holder.lease(&view, session)
         };
         let offset_ms = self.offset_ms();
         // The lease is invalid until this node has caught up and knows cluster time.
-        if !self.is_current(&view) || offset_ms.is_none() {
-            held.until_boot_ms = 0;
+        if !self.is_caught_up(&view) || offset_ms.is_none() {
+            granted.until_boot_ms = 0;
         }
         let lease = Lease {
-            session: standing.map_or(0, |node| node.session),
-            until_boot_ms: if session == Some(held.session) { held.until_boot_ms } else { 0 },
+            session: own_node.map_or(0, |node| node.session),
+            until_boot_ms: if session == Some(granted.session) { granted.until_boot_ms } else { 0 },
             cluster_offset_ms: offset_ms.unwrap_or(0),
             term: view.term,
             master: view.leader,
             level: self.level.load(Ordering::Relaxed),
         };
         self.lease.send_if_modified(|old| {
-            let news = is_news(old, &lease);
-            if news {
+            let changed = should_publish(old, &lease);
+            if changed {
                 *old = lease;
             }
-            news
+            changed
         });
         lease
     }
@@ -236,34 +236,34 @@ impl Member {
     /// only its own database account; the Tentacle server sees none.
     pub(super) fn map(&self, role: Role) -> (u64, Bytes) {
         let state = self.state();
-        let mut maps = locked(&self.maps);
-        if let Some((revision, made)) = maps.get(&role)
+        let mut maps = lock(&self.maps);
+        if let Some((revision, json)) = maps.get(&role)
             && *revision == state.revision
         {
-            return (*revision, made.clone());
+            return (*revision, json.clone());
         }
         let mut map = state.map();
         if let Some(database) = &mut map.database {
-            accounts::give(database, &state, self, role);
+            accounts::set_service_account(database, &state, self, role);
         }
         if let (Some(history), Some(key), Role::Console) = (&mut map.history, &self.key, role) {
             // The console stores these credentials in the main database, where the workers read them.
-            super::database::HISTORY.clone_into(&mut history.user);
+            super::database::HISTORY_USER.clone_into(&mut history.user);
             history.password = key.history_password();
         }
-        let made = Bytes::from(serde_json::to_vec(&map).unwrap_or_default());
-        maps.insert(role, (state.revision, made.clone()));
-        (state.revision, made)
+        let json = Bytes::from(serde_json::to_vec(&map).unwrap_or_default());
+        maps.insert(role, (state.revision, json.clone()));
+        (state.revision, json)
     }
 
     /// Encodes one line of the watch stream.
-    pub(super) fn line(
+    pub(super) fn encode_frame(
         lease: Lease,
         map: Option<&[u8]>,
-        log: Option<LogOrder>,
-        traffic: Both<Option<Traffic>>,
+        log: Option<LogOverride>,
+        traffic: PerDatabase<Option<Traffic>>,
     ) -> Bytes {
-        let Both { main: traffic, history: history_traffic } = traffic;
+        let PerDatabase { main: traffic, history: history_traffic } = traffic;
         let frame =
             elpis_node_api::Frame { version: VERSION, lease, map: None, log, traffic, history_traffic };
         let mut line = serde_json::to_vec(&frame).unwrap_or_default();
@@ -281,10 +281,10 @@ impl Member {
 
 /// Returns whether a lease differs enough to be published. On a master that is its own quorum, the lease
 /// grows on every check. Skipping small extensions is safe, because services then only see a shorter lease.
-fn is_news(told: &Lease, lease: &Lease) -> bool {
-    let longer_ms = lease.until_boot_ms - told.until_boot_ms;
-    let same = Lease { until_boot_ms: told.until_boot_ms, ..*lease } == *told;
-    !same || !(0..LONGER_MS).contains(&longer_ms)
+fn should_publish(published: &Lease, lease: &Lease) -> bool {
+    let extension_ms = lease.until_boot_ms - published.until_boot_ms;
+    let same = Lease { until_boot_ms: published.until_boot_ms, ..*lease } == *published;
+    !same || !(0..MIN_PUBLISHED_EXTENSION_MS).contains(&extension_ms)
 }
 
 #[cfg(test)]
@@ -292,8 +292,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_that_is_hardly_longer_is_no_news() {
-        let told = Lease {
+    fn skips_small_lease_extensions() {
+        let published = Lease {
             session: 1,
             until_boot_ms: 10_000,
             cluster_offset_ms: 5,
@@ -301,28 +301,41 @@ mod tests {
             master: Some(1),
             level: 1,
         };
-        for (until_boot_ms, news) in
-            [(10_000, false), (10_011, false), (10_000 + LONGER_MS, true), (9_999, true), (0, true)]
-        {
-            assert_eq!(is_news(&told, &Lease { until_boot_ms, ..told }), news, "{until_boot_ms}");
+        for (until_boot_ms, changed) in [
+            (10_000, false),
+            (10_011, false),
+            (10_000 + MIN_PUBLISHED_EXTENSION_MS, true),
+            (9_999, true),
+            (0, true),
+        ] {
+            assert_eq!(
+                should_publish(&published, &Lease { until_boot_ms, ..published }),
+                changed,
+                "{until_boot_ms}"
+            );
         }
         assert!(
-            is_news(&told, &Lease { session: 2, ..told }) && is_news(&told, &Lease { master: None, ..told })
+            should_publish(&published, &Lease { session: 2, ..published })
+                && should_publish(&published, &Lease { master: None, ..published })
         );
     }
 
     #[test]
-    fn a_line_is_a_frame_and_stays_small_at_its_largest() {
+    fn largest_frame_parses_and_fits_the_size_limit() {
         let mut state = ClusterState::default();
         for (shard, number) in state.shards.iter_mut().zip(0u64..) {
-            (shard.owner, shard.epoch, shard.named) = (9_999_999, 9_999_999, 9_999_999 + number);
+            (shard.owner, shard.epoch, shard.max_epoch) = (9_999_999, 9_999_999, 9_999_999 + number);
             shard.to = Some(9_999_998);
         }
         let prober = elpis_node_api::Owner { node: 9_999_997, epoch: 9_999_999 };
         state.roles.probers = (0..4096).map(|shard| (shard, prober)).collect();
         let map = state.map();
-        let line =
-            Member::line(Lease::default(), Some(&serde_json::to_vec(&map).unwrap()), None, Both::default());
+        let line = Member::encode_frame(
+            Lease::default(),
+            Some(&serde_json::to_vec(&map).unwrap()),
+            None,
+            PerDatabase::default(),
+        );
         assert!(line.len() < 1 << 20, "{} bytes", line.len());
         let frame: elpis_node_api::Frame = serde_json::from_slice(&line).unwrap();
         assert_eq!(frame.map, Some(map));

@@ -7,11 +7,13 @@
 //! - `image`: [`ImageChunkRequest`] → bytes
 //! - `moved`: [`AddressUpdate`] → empty response
 
-use crate::capabilities::Duties;
-use crate::database::{Applied, Disks, Order, Report, Seen, Wait};
+use crate::capabilities::Capabilities;
+use crate::database::{
+    AppliedPositions, BlockedFailover, Disks, LastPosition, MemberReport, SupervisorCommand,
+};
 use crate::lease::{Grant, Renewal};
-use crate::profile::Shown;
-use crate::profile::headroom::Margins;
+use crate::profile::ReportedProfile;
+use crate::profile::headroom::LatencyStats;
 use crate::update;
 use elpis_node_api::{NodeId, ServiceHealth};
 use serde::{Deserialize, Serialize};
@@ -43,11 +45,11 @@ pub const MAX_RELEASED: usize = 4096;
 /// Maximum number of shard load values per renewal.
 pub const MAX_LOADS: usize = 512;
 /// Maximum size of a renewal request, in bytes.
-pub const MAX_RENEWAL: usize = 256 * 1024;
+pub const MAX_RENEWAL_BYTES: usize = 256 * 1024;
 
 /// A lease renewal, with the node's status reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Renew {
+pub struct RenewRequest {
     pub renewal: Renewal,
     /// State of the node's services by role: `up`, `starting`, `hung` or `down`.
     #[serde(default)]
@@ -63,16 +65,16 @@ pub struct Renew {
     pub history: Option<GroupReport>,
     /// Version report, if the cluster updates this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub update: Option<update::Seen>,
+    pub update: Option<update::UpdateReport>,
     /// Timing measurements of the machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub margins: Option<Margins>,
+    pub margins: Option<LatencyStats>,
 }
 
 /// Report from the supervisor of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupReport {
-    pub report: Report,
+    pub report: MemberReport,
     #[serde(default)]
     pub disks: Disks,
 }
@@ -80,8 +82,8 @@ pub struct GroupReport {
 /// The master's view of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct GroupKnowledge {
-    pub report: Report,
+pub struct ReplicaInfo {
+    pub report: MemberReport,
     pub disks: Disks,
     /// Age of the oldest transaction that the server has not applied; `None` if unknown.
     pub lag_ms: Option<u64>,
@@ -89,39 +91,40 @@ pub struct GroupKnowledge {
 
 /// The master's command for a database supervisor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct GroupOrder {
+pub struct GroupCommand {
     pub round: u64,
-    pub order: Order,
+    pub order: SupervisorCommand,
     /// Positions that the members have applied; `None` if the master's version predates this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub applied: Option<Applied>,
+    pub applied: Option<AppliedPositions>,
 }
 
 /// Response to [`RenewRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Renewed {
+pub struct RenewResponse {
     pub grant: Grant,
     /// Last Raft index that the master has applied. A newly started daemon must reach it before acting.
     pub applied_index: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub database: Option<GroupOrder>,
+    pub database: Option<GroupCommand>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history: Option<GroupOrder>,
+    pub history: Option<GroupCommand>,
     /// Last replication position of each node, as reported to the master. Every node retains a copy.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub positions: BTreeMap<NodeId, Seen>,
+    pub positions: BTreeMap<NodeId, LastPosition>,
     /// The update step that the node must perform.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub update: Option<update::Order>,
+    pub update: Option<update::UpdateCommand>,
     /// Whether it is this node's turn to restart for a profile change.
     #[serde(default)]
-    pub anew: bool,
+    #[serde(rename = "anew")]
+    pub restart: bool,
 }
 
 /// Request to set a node's log levels or, without directives, to query them. Also the body of `POST /v1/log`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LogAsk {
+pub struct LogRequest {
     /// Name or ID of the node; `None` selects the node that receives the request.
     pub node: Option<String>,
     /// A role, or `node` for the node daemon; `None` selects all of the node's processes.
@@ -152,22 +155,23 @@ pub struct LogLevel {
 /// Request for a chunk of an update image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ImageAsk {
+pub struct ImageChunkRequest {
     pub sha256: String,
     /// Offset of the chunk, in bytes.
-    pub at: u64,
+    #[serde(rename = "at")]
+    pub offset: u64,
 }
 
 /// Request for [`MasterInfo`] or an [`AliveResponse`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ask {
+pub struct StatusRequest {
     pub version: u16,
 }
 
 /// A node's current addresses, each as `host:port`. An empty address is left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Moved {
+pub struct AddressUpdate {
     pub version: u16,
     pub address: String,
     pub spool_address: String,
@@ -178,7 +182,7 @@ pub struct Moved {
 /// A node's response to a poll while there is no master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Alive {
+pub struct AliveResponse {
     pub version: u16,
     /// The master that the node is in contact with, if any.
     pub master: Option<NodeId>,
@@ -190,7 +194,7 @@ pub struct Alive {
 
 /// The master's view of the cluster, beyond what the replicated state contains.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Knowledge {
+pub struct MasterInfo {
     pub version: u16,
     pub term: u64,
     pub leader: NodeId,
@@ -198,33 +202,33 @@ pub struct Knowledge {
     #[serde(default)]
     pub revision: u64,
     pub cluster_now_ms: i64,
-    pub nodes: BTreeMap<NodeId, NodeKnowledge>,
+    pub nodes: BTreeMap<NodeId, NodeInfo>,
     /// Warnings for operators.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// Reports from the database supervisors, if the database is managed.
     #[serde(default)]
-    pub database: BTreeMap<NodeId, GroupKnowledge>,
+    pub database: BTreeMap<NodeId, ReplicaInfo>,
     /// Reports from the history database supervisors.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub history: BTreeMap<NodeId, GroupKnowledge>,
+    pub history: BTreeMap<NodeId, ReplicaInfo>,
     /// Last reported replication position of each node.
     #[serde(default)]
-    pub positions: BTreeMap<NodeId, Seen>,
+    pub positions: BTreeMap<NodeId, LastPosition>,
     /// Set if the database group has no primary and is waiting for missing nodes.
     #[serde(default)]
-    pub wait: Option<Wait>,
+    pub wait: Option<BlockedFailover>,
     /// The latest account provisioning error; empty if there is none.
     #[serde(default)]
     pub accounts_error: String,
     /// Version reports of the nodes that the cluster updates.
     #[serde(default)]
-    pub updates: BTreeMap<NodeId, update::Seen>,
+    pub updates: BTreeMap<NodeId, update::UpdateReport>,
 }
 
 /// The master's view of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct NodeKnowledge {
+pub struct NodeInfo {
     /// Upper bound of the node's remaining lease time, as computed by the master; 0 if it has no lease.
     pub lease_ms_left: i64,
     pub services: BTreeMap<String, String>,
@@ -238,10 +242,12 @@ pub struct NodeKnowledge {
     pub skew_ms: i64,
     /// The timing profile that the node runs with.
     #[serde(default)]
-    pub shown: Option<Shown>,
+    #[serde(rename = "shown")]
+    pub profile: Option<ReportedProfile>,
     #[serde(default)]
-    pub margins: Option<Margins>,
+    pub margins: Option<LatencyStats>,
     /// The node's capabilities; `None` if its version is too old to report them, or it has not reported yet.
     #[serde(default)]
-    pub duties: Option<Duties>,
+    #[serde(rename = "duties")]
+    pub capabilities: Option<Capabilities>,
 }

@@ -8,21 +8,21 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Polling interval while waiting for a process to exit.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process on this machine.
 #[derive(Clone, Debug)]
 pub struct Process {
     pid: Pid,
     /// Start time in clock ticks since boot.
-    started: u64,
+    start_time: u64,
     /// The pidfd, which becomes readable when the process exits.
     handle: Arc<OwnedFd>,
 }
 
 impl PartialEq for Process {
     fn eq(&self, other: &Process) -> bool {
-        (self.pid, self.started) == (other.pid, other.started)
+        (self.pid, self.start_time) == (other.pid, other.start_time)
     }
 }
 
@@ -34,10 +34,10 @@ impl Process {
     pub fn find(pid: u32) -> Option<Process> {
         let pid = Pid::from_raw(i32::try_from(pid).ok().filter(|pid| *pid > 0)?)?;
         let handle = Arc::new(pidfd_open(pid, PidfdFlags::empty()).ok()?);
-        let process = Process { pid, started: started(pid)?, handle };
+        let process = Process { pid, start_time: read_start_time(pid)?, handle };
         // A PID is not reused while its process runs. If it still runs, the start time belongs to the same
         // process as the pidfd.
-        process.runs().then_some(process)
+        process.is_running().then_some(process)
     }
 
     /// Returns the PID.
@@ -49,29 +49,29 @@ impl Process {
     /// Returns the start time in clock ticks since boot. Together with the PID, it identifies the process
     /// uniquely.
     #[must_use]
-    pub fn started(&self) -> u64 {
-        self.started
+    pub fn start_time(&self) -> u64 {
+        self.start_time
     }
 
     /// Returns whether the process is still running; a zombie is not. Makes one non-blocking system call.
     #[must_use]
-    pub fn runs(&self) -> bool {
-        let mut ended = [PollFd::new(&self.handle, PollFlags::IN)];
+    pub fn is_running(&self) -> bool {
+        let mut fds = [PollFd::new(&self.handle, PollFlags::IN)];
         // `poll` only fails when out of memory. Assume that the process is still running then.
-        poll(&mut ended, Some(&Timespec::default())).unwrap_or(0) == 0
+        poll(&mut fds, Some(&Timespec::default())).unwrap_or(0) == 0
     }
 
     /// Waits until the process exits.
-    pub async fn ended(&self) {
-        while self.runs() {
-            sleep(LOOK).await;
+    pub async fn wait_for_exit(&self) {
+        while self.is_running() {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Sends SIGKILL, which also terminates a stopped process. Does nothing if the process has exited or is
     /// the current process.
     pub fn kill(&self) {
-        if self.pid() == std::process::id() || !self.runs() {
+        if self.pid() == std::process::id() || !self.is_running() {
             return;
         }
         if let Err(error) = pidfd_send_signal(&self.handle, Signal::KILL) {
@@ -81,7 +81,7 @@ impl Process {
 }
 
 /// Reads the start time of a running process from `/proc`.
-fn started(pid: Pid) -> Option<u64> {
+fn read_start_time(pid: Pid) -> Option<u64> {
     let stat = std::fs::read(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     // The process name may contain spaces and parentheses, so the fields start after the last `)`.
@@ -93,19 +93,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_process_is_found_killed_and_seen_to_end() {
+    async fn finds_kills_and_awaits_a_process() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let process = Process::find(child.id()).unwrap();
-        assert!(process.runs() && process.started() > 0);
+        assert!(process.is_running() && process.start_time() > 0);
         assert_eq!(Process::find(child.id()), Some(process.clone()));
-        let waits = process.clone();
-        let ended = tokio::spawn(async move { waits.ended().await });
+        let watched = process.clone();
+        let exited = tokio::spawn(async move { watched.wait_for_exit().await });
         tokio::task::yield_now().await;
-        assert!(!ended.is_finished(), "the process is still running");
+        assert!(!exited.is_finished(), "the process is still running");
         process.kill();
-        ended.await.unwrap();
+        exited.await.unwrap();
         // The child has not been reaped yet, but a zombie counts as exited.
-        assert!(!process.runs());
+        assert!(!process.is_running());
         assert_eq!(Process::find(child.id()), None);
         child.wait().unwrap();
         process.kill();

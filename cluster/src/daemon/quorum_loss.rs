@@ -2,8 +2,8 @@
 //! situation for operators.
 
 use super::member::Member;
-use super::messages::{ALIVE, Alive, Ask, VERSION};
-use super::{Agent, locked};
+use super::messages::{ALIVE, AliveResponse, StatusRequest, VERSION};
+use super::{Daemon, lock};
 use crate::network::NetError;
 use crate::raft_node::NodeError;
 use crate::state::ClusterState;
@@ -17,14 +17,14 @@ use std::time::Duration;
 
 /// Interval between polls. Polling starts after `NO_MASTER_TIMEOUT_MS` without contact with a master, which
 /// is long enough for an election to finish.
-const PACE: Duration = Duration::from_secs(1);
-const QUIET_MS: i64 = 3_000;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const NO_MASTER_TIMEOUT_MS: i64 = 3_000;
 /// Time without a master after which the status shows the command that declares the missing nodes lost.
-const HINT_MS: i64 = 120_000;
+const HINT_DELAY_MS: i64 = 120_000;
 
 /// Status of a cluster that has lost quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MajorityLine {
+pub struct QuorumLossStatus {
     /// Description for operators.
     pub text: String,
     /// Names of the unreachable voters.
@@ -39,21 +39,21 @@ pub struct MajorityLine {
 
 /// Result of the latest poll.
 #[derive(Clone, Debug)]
-pub(super) struct Look {
-    silent_from: i64,
-    answers: BTreeMap<NodeId, Alive>,
+pub(super) struct PollResult {
+    last_contact_ms: i64,
+    responses: BTreeMap<NodeId, AliveResponse>,
 }
 
 /// The cluster as seen from one node.
-pub(super) struct Around<'a> {
+pub(super) struct Reachability<'a> {
     pub(super) state: &'a ClusterState,
     pub(super) voters: &'a [NodeId],
     pub(super) me: NodeId,
     /// Responses of the reachable nodes, including this one.
-    pub(super) answers: &'a BTreeMap<NodeId, Alive>,
+    pub(super) responses: &'a BTreeMap<NodeId, AliveResponse>,
 }
 
-impl Around<'_> {
+impl Reachability<'_> {
     pub(super) fn name(&self, node: NodeId) -> String {
         self.state.nodes.get(&node).map_or_else(|| node.to_string(), |node| node.name.clone())
     }
@@ -64,142 +64,149 @@ impl Around<'_> {
 
     /// Returns a node that is in contact with a master, and that master.
     pub(super) fn master(&self) -> Option<(NodeId, NodeId)> {
-        self.answers.iter().find_map(|(node, alive)| Some((*node, alive.master?)))
+        self.responses.iter().find_map(|(node, alive)| Some((*node, alive.master?)))
     }
 
     /// Returns the number of voters required for quorum and the number that responded.
     pub(super) fn quorum(&self) -> (usize, usize) {
-        let answer = self.voters.iter().filter(|voter| self.answers.contains_key(voter)).count();
-        (self.voters.len() / 2 + 1, answer)
+        let responding = self.voters.iter().filter(|voter| self.responses.contains_key(voter)).count();
+        (self.voters.len() / 2 + 1, responding)
     }
 
     /// Splits the other members into unreachable and reachable ones.
     pub(super) fn others(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let others = self.state.members().map(|(id, _)| id).filter(|id| *id != self.me);
-        others.partition(|id| !self.answers.contains_key(id))
+        others.partition(|id| !self.responses.contains_key(id))
     }
 
     /// Returns whether a node has a usable database to continue with, or needs none because the database is
     /// not managed.
-    pub(super) fn has_copy(&self, node: NodeId) -> bool {
+    pub(super) fn has_usable_database(&self, node: NodeId) -> bool {
         let Some(group) = &self.state.group else { return true };
-        group.members.contains_key(&node) && self.answers.get(&node).is_some_and(|alive| !alive.broken)
+        group.members.contains_key(&node) && self.responses.get(&node).is_some_and(|alive| !alive.broken)
     }
 
     /// Returns the reachable node with the most recent database. A tie favors this node.
-    fn best(&self) -> Option<NodeId> {
-        let fit = self.answers.iter().filter(|(node, _)| self.has_copy(**node));
-        let rank = fit.map(|(node, alive)| (alive.position, *node == self.me, std::cmp::Reverse(*node)));
+    fn best_survivor(&self) -> Option<NodeId> {
+        let eligible = self.responses.iter().filter(|(node, _)| self.has_usable_database(**node));
+        let rank = eligible.map(|(node, alive)| (alive.position, *node == self.me, std::cmp::Reverse(*node)));
         rank.max().map(|(_, _, node)| node.0)
     }
 }
 
 /// Describes the loss of quorum. Returns `None` if a majority responds or any node is in contact with a
 /// master.
-pub(super) fn line(around: &Around<'_>, since: i64, now_ms: i64) -> Option<MajorityLine> {
-    let (needed, answer) = around.quorum();
-    if answer >= needed || around.master().is_some() || around.voters.is_empty() {
+pub(super) fn describe(reachability: &Reachability<'_>, since: i64, now_ms: i64) -> Option<QuorumLossStatus> {
+    let (needed, responding) = reachability.quorum();
+    if responding >= needed || reachability.master().is_some() || reachability.voters.is_empty() {
         return None;
     }
-    let away = around.voters.iter().copied().filter(|voter| !around.answers.contains_key(voter));
-    let missing = around.names(away);
-    let verb = if answer == 1 { "is" } else { "are" };
+    let unreachable =
+        reachability.voters.iter().copied().filter(|voter| !reachability.responses.contains_key(voter));
+    let missing = reachability.names(unreachable);
+    let verb = if responding == 1 { "is" } else { "are" };
     let mut text = format!(
-        "no quorum: {answer} of {} voters {verb} online, {needed} required; {} unreachable. There is \
+        "no quorum: {responding} of {} voters {verb} online, {needed} required; {} unreachable. There is \
          no automatic recovery: start the missing nodes or restore the network connection",
-        around.voters.len(),
+        reachability.voters.len(),
         if missing.len() == 1 { format!("{} is", missing[0]) } else { format!("{} are", missing.join(", ")) },
     );
-    let best = around.best();
-    if best.is_none() {
+    let survivor = reachability.best_survivor();
+    if survivor.is_none() {
         text.push_str("; no reachable node has a usable database");
     }
-    let best = best.filter(|_| now_ms - since >= HINT_MS).map(|best| around.name(best));
-    let command = best.as_ref().map(|best| format!("elpis cluster recover --survivors {best}"));
-    Some(MajorityLine {
+    let survivor =
+        survivor.filter(|_| now_ms - since >= HINT_DELAY_MS).map(|survivor| reachability.name(survivor));
+    let command = survivor.as_ref().map(|survivor| format!("elpis cluster recover --survivors {survivor}"));
+    Some(QuorumLossStatus {
         text,
         missing,
         since,
-        on: best.unwrap_or_default(),
+        on: survivor.unwrap_or_default(),
         command: command.unwrap_or_default(),
     })
 }
 
 /// Describes the loss of quorum based on the latest poll.
-pub(super) fn line_of(member: &Member) -> Option<MajorityLine> {
-    let look = locked(&member.look).clone()?;
+pub(super) fn current_status(member: &Member) -> Option<QuorumLossStatus> {
+    let poll = lock(&member.quorum_poll).clone()?;
     let (state, view) = (member.state(), member.node.raft_view());
-    let around = Around { state: &state, voters: &view.voters, me: member.id(), answers: &look.answers };
+    let reachability =
+        Reachability { state: &state, voters: &view.voters, me: member.id(), responses: &poll.responses };
     let now_ms = member.cluster_now_ms();
-    line(&around, now_ms - (boot_ms() - look.silent_from), now_ms)
+    describe(&reachability, now_ms - (boot_ms() - poll.last_contact_ms), now_ms)
 }
 
 /// Returns the time of the last contact with a master (`CLOCK_BOOTTIME`), which is about now while there is
 /// one.
-fn silent_from(member: &Member) -> i64 {
+fn last_master_contact(member: &Member) -> i64 {
     let view = member.node.raft_view();
     let heard = if view.is_leader { view.last_quorum_acked_boot_ms } else { None };
-    heard.max(member.heard_boot_ms()).unwrap_or(0).max(member.began_boot_ms)
+    heard.max(member.last_grant_boot_ms()).unwrap_or(0).max(member.started_boot_ms)
 }
 
 /// Returns this node's response to a poll.
-pub(super) fn here(member: &Member) -> Alive {
-    let told = member.desk.main.told().map(|told| told.report.local);
-    let good = told.as_ref().filter(|local| local.up && !local.broken);
-    let heard = boot_ms() - silent_from(member) < QUIET_MS && silent_from(member) > member.began_boot_ms;
-    Alive {
+pub(super) fn local_state(member: &Member) -> AliveResponse {
+    let reported = member.supervisors.main.last_report().map(|reported| reported.report.local);
+    let good = reported.as_ref().filter(|local| local.up && !local.broken);
+    let heard = boot_ms() - last_master_contact(member) < NO_MASTER_TIMEOUT_MS
+        && last_master_contact(member) > member.started_boot_ms;
+    AliveResponse {
         version: VERSION,
         master: member.node.raft_view().leader.filter(|_| heard),
         position: good.map(|local| local.received()),
-        broken: told.is_some_and(|local| local.broken),
+        broken: reported.is_some_and(|local| local.broken),
     }
 }
 
 /// Polls all members and returns the responses, including this node's own.
-pub(super) async fn ask_all(member: &Member) -> BTreeMap<NodeId, Alive> {
-    let body = serde_json::to_vec(&Ask { version: VERSION }).unwrap_or_default();
+pub(super) async fn poll_members(member: &Member) -> BTreeMap<NodeId, AliveResponse> {
+    let body = serde_json::to_vec(&StatusRequest { version: VERSION }).unwrap_or_default();
     let state = member.state();
     let others = state.members().map(|(id, _)| id).filter(|id| *id != member.id());
-    let asked = others.map(|id| {
+    let requests = others.map(|id| {
         let body = body.clone();
         async move {
             let alive = match member.node.call(id, ALIVE, body).await {
-                Ok(answer) => serde_json::from_slice(&answer).unwrap_or_default(),
+                Ok(response) => serde_json::from_slice(&response).unwrap_or_default(),
                 // An error response still proves that the node is reachable.
-                Err(NodeError::Net(NetError::Refused { .. }) | NodeError::Handler(_)) => Alive::default(),
+                Err(NodeError::Net(NetError::Refused { .. }) | NodeError::Handler(_)) => {
+                    AliveResponse::default()
+                }
                 Err(_) => return None,
             };
             Some((id, alive))
         }
     });
-    let mut answers: BTreeMap<NodeId, Alive> = join_all(asked).await.into_iter().flatten().collect();
-    answers.insert(member.id(), here(member));
-    answers
+    let mut responses: BTreeMap<NodeId, AliveResponse> =
+        join_all(requests).await.into_iter().flatten().collect();
+    responses.insert(member.id(), local_state(member));
+    responses
 }
 
 /// Polls the members whenever there is no master, until the daemon stops.
-pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
-    let mut ticks = super::every(PACE);
-    let mut said = false;
+pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
+    let mut ticks = super::interval(POLL_INTERVAL);
+    let mut logged = false;
     loop {
         tokio::select! {
-            () = agent.stop.cancelled() => return,
+            () = daemon.stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        let silent_from = silent_from(&member);
-        if boot_ms() - silent_from < QUIET_MS {
-            *locked(&member.look) = None;
-            said = false;
+        let last_contact_ms = last_master_contact(&member);
+        if boot_ms() - last_contact_ms < NO_MASTER_TIMEOUT_MS {
+            *lock(&member.quorum_poll) = None;
+            logged = false;
             continue;
         }
-        let answers = tokio::select! {
-            () = agent.stop.cancelled() => return,
-            answers = ask_all(&member) => answers,
+        let responses = tokio::select! {
+            () = daemon.stop.cancelled() => return,
+            responses = poll_members(&member) => responses,
         };
-        *locked(&member.look) = Some(Look { silent_from, answers });
-        if let Some(line) = line_of(&member).filter(|_| !said) {
-            agent.note(None, "cluster", &line.text);
-            said = true;
+        *lock(&member.quorum_poll) = Some(PollResult { last_contact_ms, responses });
+        if let Some(status) = current_status(&member).filter(|_| !logged) {
+            daemon.record_event(None, "cluster", &status.text);
+            logged = true;
         }
     }
 }
@@ -210,24 +217,24 @@ mod tests {
     use crate::database::Entry;
     use crate::state::Command;
 
-    fn alive(position: Option<u64>) -> Alive {
-        Alive { version: VERSION, position, ..Alive::default() }
+    fn alive(position: Option<u64>) -> AliveResponse {
+        AliveResponse { version: VERSION, position, ..AliveResponse::default() }
     }
 
     #[test]
-    fn what_is_missing_is_said_and_the_command_after_two_minutes() {
-        let mut state = crate::state::testing::live(5);
+    fn reports_missing_voters_and_suggests_command_after_two_minutes() {
+        let mut state = crate::state::testing::live_cluster(5);
         let voters = [2, 3, 4, 5, 6];
-        let said = |state: &ClusterState, answers: &[(NodeId, Alive)], now_ms| {
-            let answers = answers.iter().copied().collect();
-            line(&Around { state, voters: &voters, me: 3, answers: &answers }, 1_000, now_ms)
+        let status_at = |state: &ClusterState, responses: &[(NodeId, AliveResponse)], now_ms| {
+            let responses = responses.iter().copied().collect();
+            describe(&Reachability { state, voters: &voters, me: 3, responses: &responses }, 1_000, now_ms)
         };
         let three = [(2, alive(None)), (3, alive(None)), (4, alive(None))];
-        assert_eq!(said(&state, &three, 500_000), None, "a majority responds");
-        let hears = [(3, alive(None)), (4, Alive { master: Some(6), ..alive(None) })];
-        assert_eq!(said(&state, &hears, 500_000), None, "one node is in contact with a master");
+        assert_eq!(status_at(&state, &three, 500_000), None, "a majority responds");
+        let with_master = [(3, alive(None)), (4, AliveResponse { master: Some(6), ..alive(None) })];
+        assert_eq!(status_at(&state, &with_master, 500_000), None, "one node is in contact with a master");
         let two = [(3, alive(None)), (4, alive(None))];
-        let early = said(&state, &two, 120_000).unwrap();
+        let early = status_at(&state, &two, 120_000).unwrap();
         assert_eq!(
             (early.missing.join(","), early.since, early.command.as_str()),
             ("n2,n5,n6".into(), 1_000, "")
@@ -237,14 +244,14 @@ mod tests {
             "{}",
             early.text
         );
-        let late = said(&state, &two, 121_000).unwrap();
+        let late = status_at(&state, &two, 121_000).unwrap();
         assert_eq!((late.on.as_str(), late.command.as_str()), ("n3", "elpis cluster recover --survivors n3"));
 
         // With a managed database, the node with the most recent data continues.
         for entry in [Entry::Formed { primary: 2 }, Entry::Joined { node: 3 }, Entry::Joined { node: 4 }] {
             state.apply(300, &Command::Database(entry)).unwrap();
         }
-        let on = |answers: &[(NodeId, Alive)]| said(&state, answers, 500_000).unwrap().on;
+        let on = |responses: &[(NodeId, AliveResponse)]| status_at(&state, responses, 500_000).unwrap().on;
         assert_eq!(on(&[(3, alive(Some(7))), (4, alive(Some(9)))]), "n4");
         assert_eq!(on(&[(3, alive(Some(9))), (4, alive(Some(9)))]), "n3", "a tie favors this node");
         assert_eq!(
@@ -252,8 +259,8 @@ mod tests {
             "n3",
             "a stopped database server is started by the recovery"
         );
-        let broken = Alive { broken: true, ..alive(None) };
-        let none = said(&state, &[(3, broken), (5, alive(None))], 500_000).unwrap();
+        let broken = AliveResponse { broken: true, ..alive(None) };
+        let none = status_at(&state, &[(3, broken), (5, alive(None))], 500_000).unwrap();
         assert!(none.command.is_empty() && none.text.contains("no reachable node"), "{}", none.text);
     }
 }

@@ -1,13 +1,13 @@
 //! `cluster recover`: after a permanent loss of quorum, an operator lets this node continue alone.
 
-use super::adopt::PositionLine;
+use super::adopt::PositionStatus;
 use super::member::Member;
-use super::quorum_loss::{self, Around};
-use super::sock::No;
-use super::{Agent, AgentError, status};
+use super::quorum_loss::{self, Reachability};
+use super::sock::HttpError;
+use super::{Daemon, DaemonError, status};
 use crate::bootstrap;
-use crate::database::Seen;
-use crate::recovery::Recovery;
+use crate::database::LastPosition;
+use crate::recovery::RecoveryRequest;
 use elpis_node_api::NodeId;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Delay before the daemon exits, so that the response is sent first.
-const ANSWER: Duration = Duration::from_millis(300);
+const EXIT_DELAY: Duration = Duration::from_millis(300);
 
 /// Body of `POST /v1/cluster/recover`. Without `confirm`, the request is a dry run.
 #[derive(Debug, Deserialize)]
-pub(super) struct Ask {
+pub(super) struct RecoverRequest {
     survivors: Vec<String>,
     /// Names of the nodes that are permanently powered off.
     #[serde(default)]
@@ -29,7 +29,7 @@ pub(super) struct Ask {
 
 /// The consequences of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Choice {
+pub(super) struct RecoveryPlan {
     /// Name of the node that continues and creates the new generation.
     node: String,
     generation: u64,
@@ -41,43 +41,43 @@ pub(super) struct Choice {
     text: String,
     /// Number of transactions that another node is known to have had and this node lacks; `None` if unknown.
     may_lose: Option<u64>,
-    positions: Vec<PositionLine>,
+    positions: Vec<PositionStatus>,
     done: bool,
 }
 
 /// Checks that this node may continue alone. The error explains to the operator why it may not.
-fn against(around: &Around<'_>, named: &[NodeId]) -> Result<(), String> {
-    let me = around.name(around.me);
-    let [survivor] = named else {
+fn check_recovery(reachability: &Reachability<'_>, survivors: &[NodeId]) -> Result<(), String> {
+    let me = reachability.name(reachability.me);
+    let [survivor] = survivors else {
         return Err(
             "specify exactly one survivor, the one with the most recent database; the other survivors \
              must be reset and rejoin afterwards"
                 .to_owned(),
         );
     };
-    if let Some((node, master)) = around.master() {
-        let (node, master) = (around.name(node), around.name(master));
+    if let Some((node, master)) = reachability.master() {
+        let (node, master) = (reachability.name(node), reachability.name(master));
         return Err(format!("no recovery is needed: {node} is in contact with master {master}"));
     }
-    let (needed, answer) = around.quorum();
-    if answer >= needed {
+    let (needed, responding) = reachability.quorum();
+    if responding >= needed {
         return Err(format!(
-            "{answer} of {} voters are online, which is a quorum and will elect a master \
+            "{responding} of {} voters are online, which is a quorum and will elect a master \
              automatically; wait, then check `elpis cluster status`",
-            around.voters.len()
+            reachability.voters.len()
         ));
     }
-    if *survivor != around.me {
-        return Err(format!("this node is {me}; run the command on {}", around.name(*survivor)));
+    if *survivor != reachability.me {
+        return Err(format!("this node is {me}; run the command on {}", reachability.name(*survivor)));
     }
-    if !around.has_copy(around.me) {
+    if !reachability.has_usable_database(reachability.me) {
         return Err(format!("{me} has no usable database; run the command on a survivor that has one"));
     }
-    let position = |node: NodeId| around.answers.get(&node).and_then(|alive| alive.position);
-    let (_, living) = around.others();
-    for other in living.into_iter().filter(|_| around.state.group.is_some()) {
-        let name = around.name(other);
-        match (around.has_copy(other), position(around.me), position(other)) {
+    let position = |node: NodeId| reachability.responses.get(&node).and_then(|alive| alive.position);
+    let (_, reachable) = reachability.others();
+    for other in reachable.into_iter().filter(|_| reachability.state.group.is_some()) {
+        let name = reachability.name(other);
+        match (reachability.has_usable_database(other), position(reachability.me), position(other)) {
             (false, ..) => {}
             (true, Some(mine), Some(theirs)) if theirs <= mine => {}
             (true, Some(mine), Some(theirs)) => {
@@ -104,44 +104,48 @@ fn against(around: &Around<'_>, named: &[NodeId]) -> Result<(), String> {
 }
 
 /// Describes what a recovery would lose.
-fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) -> Choice {
-    let name = |node: &NodeId| around.name(*node);
-    let (gone, rejoin) = around.others();
+fn plan_recovery(
+    reachability: &Reachability<'_>,
+    last_positions: &BTreeMap<NodeId, LastPosition>,
+    generation: u64,
+) -> RecoveryPlan {
+    let name = |node: &NodeId| reachability.name(*node);
+    let (gone, rejoin) = reachability.others();
     let names = |nodes: &[NodeId]| nodes.iter().map(name).collect::<Vec<_>>();
-    let (me, gone_names, rejoin_names) = (around.name(around.me), names(&gone), names(&rejoin));
+    let (me, gone_names, rejoin_names) = (reachability.name(reachability.me), names(&gone), names(&rejoin));
     let mut positions = Vec::new();
-    let (mut most, mut mine) = (None, None);
-    for node in around.state.group.iter().flat_map(|group| group.members.keys()) {
-        let answer = around.answers.get(node);
-        let now = answer.and_then(|alive| alive.position);
-        let seen = known.get(node);
+    let (mut highest, mut mine) = (None, None);
+    for node in reachability.state.group.iter().flat_map(|group| group.members.keys()) {
+        let response = reachability.responses.get(node);
+        let now = response.and_then(|alive| alive.position);
+        let seen = last_positions.get(node);
         let position = now.or(seen.map(|seen| seen.seq));
-        if *node == around.me {
+        if *node == reachability.me {
             mine = now;
         }
-        most = most.max(position);
-        positions.push(PositionLine {
+        highest = highest.max(position);
+        positions.push(PositionStatus {
             node: name(node),
-            lives: answer.is_some(),
+            lives: response.is_some(),
             position,
             heard: seen.map_or(0, |seen| seen.at_ms),
         });
     }
     let mut text = format!("{me} will continue alone as generation {generation} of the cluster");
-    let may_lose = match (around.state.group.as_ref(), mine, most) {
+    let may_lose = match (reachability.state.group.as_ref(), mine, highest) {
         (None, ..) => Some(0),
-        (Some(_), Some(mine), Some(most)) => {
-            text.push_str(&match most.saturating_sub(mine) {
+        (Some(_), Some(mine), Some(highest)) => {
+            text.push_str(&match highest.saturating_sub(mine) {
                 0 => format!(
                     "; its database has {mine} transactions, as many as any node last reported: \
                      anything written later on other nodes will be lost"
                 ),
-                less => format!(
-                    "; its database has {mine} transactions, {less} fewer than another node last \
+                missing => format!(
+                    "; its database has {mine} transactions, {missing} fewer than another node last \
                      reported: these will be lost, plus anything written later on other nodes"
                 ),
             });
-            Some(most.saturating_sub(mine))
+            Some(highest.saturating_sub(mine))
         }
         _ => {
             text.push_str(
@@ -150,8 +154,8 @@ fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) 
             None
         }
     };
-    let leads = around.state.group.as_ref().is_some_and(|group| group.primary == around.me);
-    if leads {
+    let was_primary = reachability.state.group.as_ref().is_some_and(|group| group.primary == reachability.me);
+    if was_primary {
         text.push_str(&format!("; {me} was the database primary at its last contact with a master"));
     }
     if !gone_names.is_empty() {
@@ -160,7 +164,7 @@ fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) 
     if !rejoin_names.is_empty() {
         text.push_str(&format!("; must be reset and rejoined: {}", rejoin_names.join(", ")));
     }
-    Choice {
+    RecoveryPlan {
         node: me,
         generation,
         gone: gone_names,
@@ -173,59 +177,65 @@ fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) 
 }
 
 /// Returns whether the operator entered exactly the names of the lost nodes.
-fn confirmed(gone: &[String], typed: &[String]) -> bool {
+fn is_confirmed(gone: &[String], entered: &[String]) -> bool {
     let set = |names: &[String]| names.iter().map(|name| name.trim().to_owned()).collect::<BTreeSet<_>>();
-    set(gone) == set(typed)
+    set(gone) == set(entered)
 }
 
 /// Returns what would be lost. If the request confirms the names of the lost nodes, also starts the recovery
 /// and stops the daemon.
-pub(super) async fn order(agent: &Arc<Agent>, member: &Member, ask: Ask) -> Result<Choice, No> {
-    let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
+pub(super) async fn handle_recover(
+    daemon: &Arc<Daemon>,
+    member: &Member,
+    request: RecoverRequest,
+) -> Result<RecoveryPlan, HttpError> {
+    let unprocessable = |why: String| HttpError(StatusCode::UNPROCESSABLE_ENTITY, why);
     let state = member.state();
-    let find = |wanted: &String| bootstrap::find(&state, wanted).ok_or_else(|| super::admin::unknown(wanted));
-    let named: Vec<NodeId> = ask.survivors.iter().map(find).collect::<Result<_, No>>()?;
+    let find = |node_name: &String| {
+        bootstrap::find_member(&state, node_name).ok_or_else(|| super::admin::unknown_node(node_name))
+    };
+    let survivors: Vec<NodeId> = request.survivors.iter().map(find).collect::<Result<_, HttpError>>()?;
     let view = member.node.raft_view();
-    if let Some(known) = status::ask_leader(agent, member, &view).await {
-        let master = state.nodes.get(&known.leader).map_or_else(String::new, |node| node.name.clone());
-        return Err(no(format!("no recovery is needed: {master} is the master")));
+    if let Some(info) = status::query_master(daemon, member, &view).await {
+        let master = state.nodes.get(&info.leader).map_or_else(String::new, |node| node.name.clone());
+        return Err(unprocessable(format!("no recovery is needed: {master} is the master")));
     }
-    if state.group.is_some() && member.desk.main.told().is_none() {
+    if state.group.is_some() && member.supervisors.main.last_report().is_none() {
         let why = "this node has not inspected its database yet; try again in a moment";
-        return Err(No(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
+        return Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
     }
-    let answers = quorum_loss::ask_all(member).await;
-    let around = Around { state: &state, voters: &view.voters, me: member.id(), answers: &answers };
-    against(&around, &named).map_err(no)?;
-    let mut choice = choice(&around, &member.positions(&state), member.generation + 1);
-    let Some(typed) = ask.confirm else { return Ok(choice) };
-    if !confirmed(&choice.gone, &typed) {
-        return Err(no(format!(
+    let responses = quorum_loss::poll_members(member).await;
+    let reachability =
+        Reachability { state: &state, voters: &view.voters, me: member.id(), responses: &responses };
+    check_recovery(&reachability, &survivors).map_err(unprocessable)?;
+    let mut plan = plan_recovery(&reachability, &member.positions(&state), member.generation + 1);
+    let Some(entered) = request.confirm else { return Ok(plan) };
+    if !is_confirmed(&plan.gone, &entered) {
+        return Err(unprocessable(format!(
             "to confirm that they are powered off and will never start with their current disks again, \
              enter exactly these nodes: {}; nothing was changed",
-            choice.gone.join(",")
+            plan.gone.join(",")
         )));
     }
-    let place = agent.identity.lock().await.place.clone().ok_or_else(No::no_cluster)?;
-    let what =
-        format!("cluster recover: {}; confirmed as powered off: {}", choice.text, choice.gone.join(", "));
-    let who = format!("node {}", place.node);
-    commit(agent, &Recovery::of(&place, member.cluster_now_ms(), who, what))?;
-    choice.done = true;
-    Ok(choice)
+    let membership = daemon.identity.lock().await.enrollment.clone().ok_or_else(HttpError::no_cluster)?;
+    let what = format!("cluster recover: {}; confirmed as powered off: {}", plan.text, plan.gone.join(", "));
+    let who = format!("node {}", membership.node);
+    persist_and_exit(daemon, &RecoveryRequest::new(&membership, member.cluster_now_ms(), who, what))?;
+    plan.done = true;
+    Ok(plan)
 }
 
 /// Persists the recovery request and stops the daemon. The next start performs the recovery.
-pub(super) fn commit(agent: &Arc<Agent>, order: &Recovery) -> Result<(), No> {
-    agent.note(None, "cluster", &order.what);
-    order
-        .write(&agent.config.raft.data_dir)
-        .map_err(|error| No(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-    let generation = order.generation;
-    let agent = Arc::clone(agent);
-    agent.tasks.clone().spawn(async move {
-        tokio::time::sleep(ANSWER).await;
-        agent.fail(AgentError::Recovers(generation));
+pub(super) fn persist_and_exit(daemon: &Arc<Daemon>, recovery: &RecoveryRequest) -> Result<(), HttpError> {
+    daemon.record_event(None, "cluster", &recovery.what);
+    recovery
+        .write(&daemon.config.raft.data_dir)
+        .map_err(|error| HttpError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    let generation = recovery.generation;
+    let daemon = Arc::clone(daemon);
+    daemon.tasks.clone().spawn(async move {
+        tokio::time::sleep(EXIT_DELAY).await;
+        daemon.fail(DaemonError::RecoveryRestart(generation));
     });
     Ok(())
 }
@@ -233,36 +243,37 @@ pub(super) fn commit(agent: &Arc<Agent>, order: &Recovery) -> Result<(), No> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::messages::Alive;
+    use crate::daemon::messages::AliveResponse;
     use crate::database::Entry;
     use crate::state::{ClusterState, Command};
 
     const VOTERS: [NodeId; 5] = [2, 3, 4, 5, 6];
 
     fn managed() -> ClusterState {
-        let mut state = crate::state::testing::live(5);
+        let mut state = crate::state::testing::live_cluster(5);
         for entry in [Entry::Formed { primary: 2 }, Entry::Joined { node: 3 }, Entry::Joined { node: 4 }] {
             state.apply(300, &Command::Database(entry)).unwrap();
         }
         state
     }
 
-    fn at(position: u64) -> Alive {
-        Alive { position: Some(position), ..Alive::default() }
+    fn at(position: u64) -> AliveResponse {
+        AliveResponse { position: Some(position), ..AliveResponse::default() }
     }
 
     #[test]
-    fn it_is_refused_unless_the_majority_is_away_and_this_copy_is_the_best() {
-        let (down, broken) = (Alive::default(), Alive { broken: true, ..Alive::default() });
-        let hears = Alive { master: Some(6), ..at(9) };
+    fn requires_quorum_loss_and_the_most_recent_database() {
+        let (down, broken) =
+            (AliveResponse::default(), AliveResponse { broken: true, ..AliveResponse::default() });
+        let with_master = AliveResponse { master: Some(6), ..at(9) };
         let state = managed();
-        let refused = |named: &[NodeId], answers: &[(NodeId, Alive)]| {
-            let answers = answers.iter().copied().collect();
-            let around = Around { state: &state, voters: &VOTERS, me: 3, answers: &answers };
-            against(&around, named).err().unwrap_or_default()
+        let rejection = |survivors: &[NodeId], responses: &[(NodeId, AliveResponse)]| {
+            let responses = responses.iter().copied().collect();
+            let reachability = Reachability { state: &state, voters: &VOTERS, me: 3, responses: &responses };
+            check_recovery(&reachability, survivors).err().unwrap_or_default()
         };
         let mine = (3, at(9));
-        for (named, answers, why) in [
+        for (survivors, responses, why) in [
             (&[3][..], &[mine][..], ""),
             (&[3], &[mine, (4, at(9))], ""),
             (&[3], &[mine, (4, broken)], ""),
@@ -272,39 +283,45 @@ mod tests {
             (&[3, 4], &[mine, (4, at(8))], "exactly one survivor"),
             (&[4], &[mine, (4, at(8))], "run the command on n4"),
             (&[3], &[mine, (4, at(8)), (5, down)], "which is a quorum"),
-            (&[3], &[mine, (4, hears)], "n4 is in contact with master n6"),
+            (&[3], &[mine, (4, with_master)], "n4 is in contact with master n6"),
             (&[3], &[(3, broken)], "has no usable database"),
             (&[3], &[mine, (4, at(10))], "n4 has a more recent database, with 10 transactions instead of 9"),
             (&[3], &[mine, (4, down)], "position of n4 is unknown"),
             (&[3], &[(3, down), (4, at(1))], "n3 is not running"),
         ] {
-            let said = refused(named, answers);
-            assert!(if why.is_empty() { said.is_empty() } else { said.contains(why) }, "{why:?}: {said:?}");
+            let message = rejection(survivors, responses);
+            assert!(
+                if why.is_empty() { message.is_empty() } else { message.contains(why) },
+                "{why:?}: {message:?}"
+            );
         }
     }
 
     #[test]
-    fn what_is_given_up_is_counted_and_must_be_typed() {
+    fn counts_lost_transactions_and_requires_confirmation() {
         let state = managed();
-        let answers = BTreeMap::from([(3, at(70)), (5, Alive::default())]);
-        let around = Around { state: &state, voters: &VOTERS, me: 3, answers: &answers };
-        let known = BTreeMap::from([(2, Seen { seq: 90, at_ms: 900 }), (3, Seen { seq: 60, at_ms: 900 })]);
-        let choice = choice(&around, &known, 2);
-        assert_eq!((choice.gone.join(","), choice.rejoin.join(",")), ("n2,n4,n6".into(), "n5".into()));
-        assert_eq!((choice.may_lose, choice.done), (Some(20), false));
-        assert!(choice.text.contains("has 70 transactions, 20 fewer"), "{}", choice.text);
+        let responses = BTreeMap::from([(3, at(70)), (5, AliveResponse::default())]);
+        let reachability = Reachability { state: &state, voters: &VOTERS, me: 3, responses: &responses };
+        let last_positions = BTreeMap::from([
+            (2, LastPosition { seq: 90, at_ms: 900 }),
+            (3, LastPosition { seq: 60, at_ms: 900 }),
+        ]);
+        let plan = plan_recovery(&reachability, &last_positions, 2);
+        assert_eq!((plan.gone.join(","), plan.rejoin.join(",")), ("n2,n4,n6".into(), "n5".into()));
+        assert_eq!((plan.may_lose, plan.done), (Some(20), false));
+        assert!(plan.text.contains("has 70 transactions, 20 fewer"), "{}", plan.text);
         let seen: Vec<_> =
-            choice.positions.iter().map(|line| (line.node.as_str(), line.lives, line.position)).collect();
+            plan.positions.iter().map(|line| (line.node.as_str(), line.lives, line.position)).collect();
         assert_eq!(seen, [("n2", false, Some(90)), ("n3", true, Some(70)), ("n4", false, None)]);
-        for (typed, right) in [
+        for (entered, expected) in [
             (&["n2", "n4", "n6"][..], true),
             (&["n6", " n4", "n2"], true),
             (&["n2", "n4"], false),
             (&["n2", "n4", "n6", "n5"], false),
             (&[], false),
         ] {
-            let typed: Vec<String> = typed.iter().map(|name| (*name).to_owned()).collect();
-            assert_eq!(confirmed(&choice.gone, &typed), right, "{typed:?}");
+            let entered: Vec<String> = entered.iter().map(|name| (*name).to_owned()).collect();
+            assert_eq!(is_confirmed(&plan.gone, &entered), expected, "{entered:?}");
         }
     }
 }

@@ -8,42 +8,42 @@
 use super::incarnation::Incarnations;
 use super::messages::{MAX_LOADS, MAX_RELEASED};
 use super::process::Process;
-use crate::capabilities::Duties;
-use elpis_node_api::{Duty, Heartbeat, Hello, Released, Role, SHARDS, ServiceHealth, ServiceMetrics};
+use crate::capabilities::Capabilities;
+use elpis_node_api::{Heartbeat, Hello, Released, Role, RoleSpec, SHARDS, ServiceHealth, ServiceMetrics};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Time without a heartbeat after which a process is killed.
-pub const SILENCE_MS: i64 = 2000;
+pub const HEARTBEAT_TIMEOUT_MS: i64 = 2000;
 /// Shorter heartbeat timeout that applies while a planned move is waiting for the process.
-pub const SILENCE_IN_MOVE_MS: i64 = 1500;
+pub const MOVE_HEARTBEAT_TIMEOUT_MS: i64 = 1500;
 /// Time after daemon startup during which a role without a process is reported as starting.
-const STARTING_MS: i64 = 10_000;
+const STARTUP_GRACE_MS: i64 = 10_000;
 /// Time that a superseded process has to exit before it is killed.
-const LEAVE_MS: i64 = 2000;
+const EXIT_GRACE_MS: i64 = 2000;
 /// Number of exits within [`CRASH_LOOP_WINDOW_MS`] that make the node unhealthy until a process has run for
 /// [`STABLE_UPTIME_MS`].
-const ENDS: usize = 3;
-const ENDS_MS: i64 = 60_000;
-const LASTS_MS: i64 = 10_000;
+const CRASH_LOOP_EXITS: usize = 3;
+const CRASH_LOOP_WINDOW_MS: i64 = 60_000;
+const STABLE_UPTIME_MS: i64 = 10_000;
 /// Maximum number of superseded processes that are tracked until they exit.
-const MAX_LEAVING: usize = 16;
+const MAX_SUPERSEDED: usize = 16;
 /// Maximum length of a stored health error, in characters.
-const MAX_UNFIT: usize = 400;
+const MAX_ERROR_CHARS: usize = 400;
 /// Maximum distance of a claimed incarnation above the last issued one. A larger gap cannot result from a
 /// lost counter file.
-const MAX_AHEAD: u64 = 1_000_000;
+const MAX_INCARNATION_GAP: u64 = 1_000_000;
 
 /// Reason why a process's registration or request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unwanted {
+pub enum RegistryError {
     #[error("{0}")]
     Superseded(String),
     #[error("{0} is not registered because this node daemon has just started; register again")]
-    Unknown(&'static str),
+    NotRegistered(&'static str),
     #[error(
         "{0} is not enabled on this node; start the node daemon with this role, or do not start the process"
     )]
-    NoRole(&'static str),
+    RoleNotEnabled(&'static str),
     #[error("cannot save the incarnation counter: {0}; free up space in the data directory")]
     Disk(String),
 }
@@ -71,13 +71,13 @@ impl ServiceState {
 }
 
 #[derive(Debug)]
-struct Registered {
+struct Registration {
     process: Process,
     incarnation: u64,
     since: i64,
-    beat_at: i64,
-    beaten: bool,
-    unfit: String,
+    last_heartbeat_ms: i64,
+    has_heartbeat: bool,
+    health_error: String,
     stored_ms: i64,
     stored_revision: u64,
     refused: u64,
@@ -85,21 +85,21 @@ struct Registered {
 }
 
 #[derive(Debug, Default)]
-struct Seat {
-    held: Option<Registered>,
+struct RoleState {
+    current: Option<Registration>,
     /// Exit times of the role's most recent processes.
-    ends: VecDeque<i64>,
+    exits: VecDeque<i64>,
     /// Epoch of the acknowledged move, by shard. Outlives the process, because a release is never revoked.
     released: BTreeMap<u16, u64>,
     load: BTreeMap<u16, f32>,
 }
 
-impl Seat {
+impl RoleState {
     /// Returns the number of recent exits if the role's process is in a crash loop.
     fn crash_loop(&self, now: i64) -> Option<usize> {
-        let recent = self.ends.iter().filter(|at| now - **at < ENDS_MS).count();
-        let is_stable = self.held.as_ref().is_some_and(|held| now - held.since >= LASTS_MS);
-        (recent >= ENDS && !is_stable).then_some(recent)
+        let recent = self.exits.iter().filter(|at| now - **at < CRASH_LOOP_WINDOW_MS).count();
+        let is_stable = self.current.as_ref().is_some_and(|current| now - current.since >= STABLE_UPTIME_MS);
+        (recent >= CRASH_LOOP_EXITS && !is_stable).then_some(recent)
     }
 }
 
@@ -107,16 +107,16 @@ impl Seat {
 #[derive(Debug)]
 pub struct Registry {
     counters: Incarnations,
-    seats: BTreeMap<Role, Seat>,
-    leaving: Vec<(Process, i64)>,
+    roles: BTreeMap<Role, RoleState>,
+    superseded: Vec<(Process, i64)>,
     /// Shards whose load has not been reported to the master yet.
-    fresh: BTreeSet<u16>,
+    unreported_loads: BTreeSet<u16>,
     started: i64,
 }
 
 /// An event about a service process, for the log and the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Happened {
+pub struct ServiceEvent {
     pub role: Role,
     pub kind: &'static str,
     pub text: String,
@@ -126,61 +126,70 @@ impl Registry {
     /// Creates a registry for the given roles.
     #[must_use]
     pub fn new(roles: &[Role], counters: Incarnations, now: i64) -> Registry {
-        let seats = roles.iter().map(|role| (*role, Seat::default())).collect();
-        Registry { counters, seats, leaving: Vec::new(), fresh: BTreeSet::new(), started: now }
+        let states = roles.iter().map(|role| (*role, RoleState::default())).collect();
+        Registry {
+            counters,
+            roles: states,
+            superseded: Vec::new(),
+            unreported_loads: BTreeSet::new(),
+            started: now,
+        }
     }
 
     /// Ensures that all future incarnations are above `base`.
-    pub fn above(&mut self, base: u64) {
-        self.counters.above(base);
+    pub fn set_incarnation_base(&mut self, base: u64) {
+        self.counters.set_base(base);
     }
 
     /// Registers a process and returns its incarnation. A new process supersedes the previous one.
     ///
     /// # Errors
     /// If the role is not enabled or is held by another process, or the counter cannot be persisted.
-    pub fn hello(&mut self, hello: &Hello, process: Process, now: i64) -> Result<u64, Unwanted> {
+    pub fn register(&mut self, hello: &Hello, process: Process, now: i64) -> Result<u64, RegistryError> {
         let role = hello.role;
-        let seat = self.seats.get_mut(&role).ok_or(Unwanted::NoRole(role.as_str()))?;
-        let disk = |error: std::io::Error| Unwanted::Disk(error.to_string());
+        let role_state = self.roles.get_mut(&role).ok_or(RegistryError::RoleNotEnabled(role.as_str()))?;
+        let disk = |error: std::io::Error| RegistryError::Disk(error.to_string());
         let last = self.counters.last(role);
         // On a stalled machine, the process may time out and register again. A new incarnation would make it
         // supersede itself.
-        let asks_again = seat.held.as_ref().filter(|held| !held.beaten && held.process == process);
+        let repeated = role_state
+            .current
+            .as_ref()
+            .filter(|current| !current.has_heartbeat && current.process == process);
         let incarnation = match hello.incarnation {
-            None if let Some(held) = asks_again => held.incarnation,
+            None if let Some(current) = repeated => current.incarnation,
             None => self.counters.next(role).map_err(disk)?,
-            Some(held) if held < last || held > last.saturating_add(MAX_AHEAD) => {
-                return Err(Unwanted::Superseded(format!(
+            Some(current) if current < last || current > last.saturating_add(MAX_INCARNATION_GAP) => {
+                return Err(RegistryError::Superseded(format!(
                     "a newer {} has started with incarnation {last}; this process has incarnation \
-                     {held}",
+                     {current}",
                     role.as_str()
                 )));
             }
-            Some(held) => {
-                self.counters.seen(role, held).map_err(disk)?;
-                held
+            Some(current) => {
+                self.counters.raise_to(role, current).map_err(disk)?;
+                current
             }
         };
-        if let Some(before) = seat.held.take() {
-            if before.incarnation == incarnation && before.process != process && before.process.runs() {
+        if let Some(before) = role_state.current.take() {
+            if before.incarnation == incarnation && before.process != process && before.process.is_running() {
                 let holder = before.process.pid();
-                seat.held = Some(before);
-                return Err(Unwanted::Superseded(format!(
+                role_state.current = Some(before);
+                return Err(RegistryError::Superseded(format!(
                     "process {holder} holds incarnation {incarnation}"
                 )));
             }
-            if before.process != process && self.leaving.len() < MAX_LEAVING {
-                self.leaving.push((before.process, now + LEAVE_MS));
+            if before.process != process && self.superseded.len() < MAX_SUPERSEDED {
+                self.superseded.push((before.process, now + EXIT_GRACE_MS));
             }
         }
-        seat.held = Some(Registered {
+        role_state.current = Some(Registration {
             process,
             incarnation,
             since: now,
-            beat_at: now,
-            beaten: false,
-            unfit: String::new(),
+            last_heartbeat_ms: now,
+            has_heartbeat: false,
+            health_error: String::new(),
             stored_ms: 0,
             stored_revision: 0,
             refused: 0,
@@ -193,41 +202,46 @@ impl Registry {
     ///
     /// # Errors
     /// If the sender does not hold the role.
-    pub fn beat(&mut self, role: Role, beat: &Heartbeat, now: i64) -> Result<(), Unwanted> {
-        self.wanted(role, beat.incarnation)?;
-        let Some(seat) = self.seats.get_mut(&role) else { return Ok(()) };
-        let Some(held) = seat.held.as_mut() else { return Ok(()) };
-        held.beat_at = now;
-        held.beaten = true;
-        held.unfit = beat.unfit.chars().take(MAX_UNFIT).collect();
-        (held.stored_ms, held.stored_revision) = (beat.stored_ms, beat.stored_revision);
-        held.refused = beat.refused;
-        held.metrics = beat.metrics;
-        for &(shard, load) in beat.load.iter().take(SHARDS) {
+    pub fn record_heartbeat(
+        &mut self,
+        role: Role,
+        heartbeat: &Heartbeat,
+        now: i64,
+    ) -> Result<(), RegistryError> {
+        self.ensure_current(role, heartbeat.incarnation)?;
+        let Some(role_state) = self.roles.get_mut(&role) else { return Ok(()) };
+        let Some(current) = role_state.current.as_mut() else { return Ok(()) };
+        current.last_heartbeat_ms = now;
+        current.has_heartbeat = true;
+        current.health_error = heartbeat.unfit.chars().take(MAX_ERROR_CHARS).collect();
+        (current.stored_ms, current.stored_revision) = (heartbeat.stored_ms, heartbeat.stored_revision);
+        current.refused = heartbeat.refused;
+        current.metrics = heartbeat.metrics;
+        for &(shard, load) in heartbeat.load.iter().take(SHARDS) {
             if usize::from(shard) < SHARDS && load.is_finite() && load >= 0.0 {
-                seat.load.insert(shard, load);
-                self.fresh.insert(shard);
+                role_state.load.insert(shard, load);
+                self.unreported_loads.insert(shard);
             }
         }
         Ok(())
     }
 
     /// Returns the number of values, files and settings that each process has rejected since it started.
-    pub fn refused(&self) -> impl Iterator<Item = (Role, u64)> {
-        self.seats.iter().filter_map(|(role, seat)| Some((*role, seat.held.as_ref()?.refused)))
+    pub fn rejected_counts(&self) -> impl Iterator<Item = (Role, u64)> {
+        self.roles.iter().filter_map(|(role, role_state)| Some((*role, role_state.current.as_ref()?.refused)))
     }
 
     /// Records acknowledgements of released shards.
     ///
     /// # Errors
     /// If the sender does not hold the role.
-    pub fn released(&mut self, released: &Released) -> Result<(), Unwanted> {
-        self.wanted(released.role, released.incarnation)?;
-        let Some(seat) = self.seats.get_mut(&released.role) else { return Ok(()) };
+    pub fn record_released(&mut self, released: &Released) -> Result<(), RegistryError> {
+        self.ensure_current(released.role, released.incarnation)?;
+        let Some(role_state) = self.roles.get_mut(&released.role) else { return Ok(()) };
         for &(shard, epoch) in &released.shards {
             if usize::from(shard) < SHARDS {
-                let held = seat.released.entry(shard).or_insert(epoch);
-                *held = epoch.max(*held);
+                let current = role_state.released.entry(shard).or_insert(epoch);
+                *current = epoch.max(*current);
             }
         }
         Ok(())
@@ -237,65 +251,70 @@ impl Registry {
     ///
     /// # Errors
     /// If the role is not enabled, or the incarnation is superseded or not registered.
-    pub fn wanted(&self, role: Role, incarnation: u64) -> Result<(), Unwanted> {
-        let seat = self.seats.get(&role).ok_or(Unwanted::NoRole(role.as_str()))?;
-        match &seat.held {
-            Some(held) if held.incarnation == incarnation => Ok(()),
-            _ if incarnation < self.counters.last(role) => Err(Unwanted::Superseded(format!(
+    pub fn ensure_current(&self, role: Role, incarnation: u64) -> Result<(), RegistryError> {
+        let role_state = self.roles.get(&role).ok_or(RegistryError::RoleNotEnabled(role.as_str()))?;
+        match &role_state.current {
+            Some(current) if current.incarnation == incarnation => Ok(()),
+            _ if incarnation < self.counters.last(role) => Err(RegistryError::Superseded(format!(
                 "a newer {} has started with incarnation {}; this process has incarnation {incarnation}",
                 role.as_str(),
                 self.counters.last(role)
             ))),
-            _ => Err(Unwanted::Unknown(role.as_str())),
+            _ => Err(RegistryError::NotRegistered(role.as_str())),
         }
     }
 
     /// Checks all processes. Returns the ones to kill and the resulting events. `releasing` is true while a
     /// planned move is waiting for this node.
-    pub fn tick(&mut self, releasing: bool, now: i64) -> (Vec<Process>, Vec<Happened>) {
-        let (mut kill, mut happened) = (Vec::new(), Vec::new());
-        let limit = if releasing { SILENCE_IN_MOVE_MS } else { SILENCE_MS };
-        for (role, seat) in &mut self.seats {
-            let Some(held) = &seat.held else { continue };
-            let silent = now - held.beat_at;
-            let limit = if role.duty().bears_shards { limit } else { SILENCE_MS };
-            if !held.process.runs() {
+    pub fn tick(&mut self, releasing: bool, now: i64) -> (Vec<Process>, Vec<ServiceEvent>) {
+        let (mut kill, mut events) = (Vec::new(), Vec::new());
+        let limit = if releasing { MOVE_HEARTBEAT_TIMEOUT_MS } else { HEARTBEAT_TIMEOUT_MS };
+        for (role, role_state) in &mut self.roles {
+            let Some(current) = &role_state.current else { continue };
+            let silence_ms = now - current.last_heartbeat_ms;
+            let limit = if role.duty().bears_shards { limit } else { HEARTBEAT_TIMEOUT_MS };
+            if !current.process.is_running() {
                 let text =
-                    format!("process {} (incarnation {}) exited", held.process.pid(), held.incarnation);
-                happened.push(Happened { role: *role, kind: "ended", text });
-                seat.ends.push_back(now);
-                while seat.ends.len() > ENDS {
-                    seat.ends.pop_front();
+                    format!("process {} (incarnation {}) exited", current.process.pid(), current.incarnation);
+                events.push(ServiceEvent { role: *role, kind: "ended", text });
+                role_state.exits.push_back(now);
+                while role_state.exits.len() > CRASH_LOOP_EXITS {
+                    role_state.exits.pop_front();
                 }
-                seat.held = None;
-            } else if silent > limit {
-                kill.push(held.process.clone());
-                let text = format!("killing process {}: no heartbeat for {silent} ms", held.process.pid());
-                happened.push(Happened { role: *role, kind: "hung", text });
+                role_state.current = None;
+            } else if silence_ms > limit {
+                kill.push(current.process.clone());
+                let text =
+                    format!("killing process {}: no heartbeat for {silence_ms} ms", current.process.pid());
+                events.push(ServiceEvent { role: *role, kind: "hung", text });
             }
         }
-        self.leaving.retain(|(process, until)| {
+        self.superseded.retain(|(process, until)| {
             if now > *until {
                 kill.push(process.clone());
             }
-            now <= *until && process.runs()
+            now <= *until && process.is_running()
         });
-        (kill, happened)
+        (kill, events)
     }
 
     /// Extends the heartbeat deadlines after the daemon itself stalled and could not receive heartbeats.
-    pub fn pardon(&mut self, now: i64) {
-        for held in self.seats.values_mut().filter_map(|seat| seat.held.as_mut()) {
-            held.beat_at = held.beat_at.max(now - SILENCE_IN_MOVE_MS / 2);
+    pub fn extend_deadlines(&mut self, now: i64) {
+        for current in self.roles.values_mut().filter_map(|role_state| role_state.current.as_mut()) {
+            current.last_heartbeat_ms = current.last_heartbeat_ms.max(now - MOVE_HEARTBEAT_TIMEOUT_MS / 2);
         }
     }
 
-    fn state_of(&self, seat: &Seat, now: i64) -> ServiceState {
-        match &seat.held {
-            Some(held) if now - held.beat_at > SILENCE_IN_MOVE_MS => ServiceState::Hung,
-            Some(held) if held.beaten => ServiceState::Up,
+    fn state_of(&self, role_state: &RoleState, now: i64) -> ServiceState {
+        match &role_state.current {
+            Some(current) if now - current.last_heartbeat_ms > MOVE_HEARTBEAT_TIMEOUT_MS => {
+                ServiceState::Hung
+            }
+            Some(current) if current.has_heartbeat => ServiceState::Up,
             Some(_) => ServiceState::Starting,
-            None if seat.ends.is_empty() && now - self.started < STARTING_MS => ServiceState::Starting,
+            None if role_state.exits.is_empty() && now - self.started < STARTUP_GRACE_MS => {
+                ServiceState::Starting
+            }
             None => ServiceState::Down,
         }
     }
@@ -303,67 +322,71 @@ impl Registry {
     /// Returns the state of each service that should be running.
     #[must_use]
     pub fn services(&self, now: i64) -> BTreeMap<String, String> {
-        let state = |seat| self.state_of(seat, now).as_str().to_owned();
-        self.seats.iter().map(|(role, seat)| (role.as_str().to_owned(), state(seat))).collect()
+        let state = |role_state| self.state_of(role_state, now).as_str().to_owned();
+        self.roles.iter().map(|(role, role_state)| (role.as_str().to_owned(), state(role_state))).collect()
     }
 
     /// Returns the health and metrics of each service that has a process.
     #[must_use]
     pub fn health(&self, now: i64) -> BTreeMap<String, ServiceHealth> {
-        let health = |(role, seat): (&Role, &Seat)| {
-            let held = seat.held.as_ref()?;
-            let error = match seat.crash_loop(now) {
-                Some(ends) if held.unfit.is_empty() => format!("it exited {ends} times in a minute"),
-                _ => held.unfit.clone(),
+        let health = |(role, role_state): (&Role, &RoleState)| {
+            let current = role_state.current.as_ref()?;
+            let error = match role_state.crash_loop(now) {
+                Some(exits) if current.health_error.is_empty() => {
+                    format!("it exited {exits} times in a minute")
+                }
+                _ => current.health_error.clone(),
             };
-            let uptime_s = (now - held.since) / 1000;
-            Some((role.as_str().to_owned(), ServiceHealth { uptime_s, error, metrics: held.metrics }))
+            let uptime_s = (now - current.since) / 1000;
+            Some((role.as_str().to_owned(), ServiceHealth { uptime_s, error, metrics: current.metrics }))
         };
-        self.seats.iter().filter_map(health).collect()
+        self.roles.iter().filter_map(health).collect()
     }
 
     /// Returns the latest incarnation of each role.
     #[must_use]
     pub fn incarnations(&self) -> Vec<(Role, u64)> {
-        self.seats.keys().map(|role| (*role, self.counters.last(*role))).collect()
+        self.roles.keys().map(|role| (*role, self.counters.last(*role))).collect()
     }
 
     /// Returns whether the service of this role is up and healthy on this node.
     #[must_use]
-    pub fn works(&self, role: Role, now: i64) -> bool {
-        let Some(seat) = self.seats.get(&role) else { return false };
-        let well = seat.held.as_ref().is_some_and(|held| held.unfit.is_empty());
-        well && self.state_of(seat, now) == ServiceState::Up
+    pub fn is_healthy(&self, role: Role, now: i64) -> bool {
+        let Some(role_state) = self.roles.get(&role) else { return false };
+        let no_error = role_state.current.as_ref().is_some_and(|current| current.health_error.is_empty());
+        no_error && self.state_of(role_state, now) == ServiceState::Up
     }
 
     /// Returns this node's current capabilities. The master acts on a change only if it persists.
     #[must_use]
-    pub fn duties(&self, now: i64) -> Duties {
-        let prober = self.seats.contains_key(&Role::NetworkServer);
+    pub fn capabilities(&self, now: i64) -> Capabilities {
+        let prober = self.roles.contains_key(&Role::NetworkServer);
         let none = || "network-server is not enabled on this node".to_owned();
-        Duties {
-            no_judge: !self.seats.contains_key(&Role::DataServer),
-            cannot_judge: self.trouble(|duty| duty.bears_shards, now),
-            cannot_probe: if prober { self.trouble(|duty| duty.probes, now) } else { none() },
-            level: elpis_node_api::LEVEL,
+        Capabilities {
+            no_data_server: !self.roles.contains_key(&Role::DataServer),
+            cannot_evaluate: self.first_error(|duty| duty.bears_shards, now),
+            cannot_probe: if prober { self.first_error(|duty| duty.probes, now) } else { none() },
+            level: elpis_node_api::COMPATIBILITY_LEVEL,
         }
     }
 
     /// Returns the first error among the services selected by `needed`, or an empty string if all are
     /// healthy.
-    fn trouble(&self, needed: fn(&Duty) -> bool, now: i64) -> String {
-        for (role, seat) in self.seats.iter().filter(|(role, _)| needed(&role.duty())) {
+    fn first_error(&self, needed: fn(&RoleSpec) -> bool, now: i64) -> String {
+        for (role, role_state) in self.roles.iter().filter(|(role, _)| needed(&role.duty())) {
             let name = role.as_str();
-            match &seat.held {
-                Some(held) if !held.unfit.is_empty() => return format!("{name}: {}", held.unfit),
+            match &role_state.current {
+                Some(current) if !current.health_error.is_empty() => {
+                    return format!("{name}: {}", current.health_error);
+                }
                 _ => {}
             }
-            let state = self.state_of(seat, now);
+            let state = self.state_of(role_state, now);
             if state != ServiceState::Up {
                 return format!("{name} is {}", state.as_str());
             }
-            if let Some(lately) = seat.crash_loop(now) {
-                return format!("{name} exited {lately} times in a minute");
+            if let Some(exits) = role_state.crash_loop(now) {
+                return format!("{name} exited {exits} times in a minute");
             }
         }
         String::new()
@@ -373,37 +396,40 @@ impl Registry {
     #[must_use]
     pub fn acknowledged(&self, moves: &[(u16, u64)]) -> Vec<(u16, u64)> {
         let done = |(shard, epoch): &(u16, u64)| {
-            let mut seats = self.seats.iter().filter(|(role, _)| role.duty().releases_shards);
-            seats.all(|(_, seat)| seat.released.get(shard).is_some_and(|acknowledged| acknowledged >= epoch))
+            let mut roles = self.roles.iter().filter(|(role, _)| role.duty().releases_shards);
+            roles.all(|(_, role_state)| {
+                role_state.released.get(shard).is_some_and(|acknowledged| acknowledged >= epoch)
+            })
         };
         moves.iter().copied().filter(|a_move| done(a_move)).take(MAX_RELEASED).collect()
     }
 
     /// Returns the shard loads that have not been reported to the master yet, summed over all roles.
     #[must_use]
-    pub fn loads(&self) -> Vec<(u16, f32)> {
-        let sum = |shard: &u16| self.seats.values().filter_map(|seat| seat.load.get(shard)).sum();
-        self.fresh.iter().take(MAX_LOADS).map(|shard| (*shard, sum(shard))).collect()
+    pub fn pending_loads(&self) -> Vec<(u16, f32)> {
+        let sum = |shard: &u16| self.roles.values().filter_map(|role_state| role_state.load.get(shard)).sum();
+        self.unreported_loads.iter().take(MAX_LOADS).map(|shard| (*shard, sum(shard))).collect()
     }
 
     /// Marks all loads as unreported, because a new master has none of them.
-    pub fn all_loads_unheard(&mut self) {
-        self.fresh = self.seats.values().flat_map(|seat| seat.load.keys().copied()).collect();
+    pub fn mark_all_loads_unreported(&mut self) {
+        self.unreported_loads =
+            self.roles.values().flat_map(|role_state| role_state.load.keys().copied()).collect();
     }
 
     /// Marks these loads as received by the master.
-    pub fn loads_heard(&mut self, loads: &[(u16, f32)]) {
+    pub fn mark_loads_reported(&mut self, loads: &[(u16, f32)]) {
         for (shard, _) in loads {
-            self.fresh.remove(shard);
+            self.unreported_loads.remove(shard);
         }
     }
 
     /// Returns the cluster time of the latest transaction that stored results, and the map revision under
     /// which it ran.
     #[must_use]
-    pub fn stored(&self) -> (i64, u64) {
-        let held = self.seats.values().filter_map(|seat| seat.held.as_ref());
-        held.map(|held| (held.stored_ms, held.stored_revision)).max().unwrap_or_default()
+    pub fn last_stored(&self) -> (i64, u64) {
+        let current = self.roles.values().filter_map(|role_state| role_state.current.as_ref());
+        current.map(|current| (current.stored_ms, current.stored_revision)).max().unwrap_or_default()
     }
 }
 

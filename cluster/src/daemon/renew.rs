@@ -1,10 +1,10 @@
 //! Renews this node's lease and publishes it to the services.
 
 use super::member::Member;
-use super::messages::{RENEW, Renew, Renewed};
-use super::{Agent, locked, timing};
+use super::messages::{RENEW, RenewRequest, RenewResponse};
+use super::{Daemon, lock, timing};
 use crate::lease::{Renewal, VERSION};
-use crate::profile::headroom::What;
+use crate::profile::headroom::LatencyKind;
 use crate::raft_node::RaftView;
 use crate::state::MAX_NODES;
 use crate::types::{boot_ms, monotonic_ms, unix_ms};
@@ -13,76 +13,81 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-const PACE: Duration = Duration::from_millis(200);
+const RENEW_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of a renewal. A later response is of little use, and a hung master must not block subsequent
 /// renewals.
-const PATIENCE: Duration = Duration::from_millis(400);
-const IN_FLIGHT: usize = 3;
-const PUBLISH: Duration = Duration::from_millis(100);
+const RENEW_TIMEOUT: Duration = Duration::from_millis(400);
+const MAX_IN_FLIGHT: usize = 3;
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Renews the lease until the daemon stops.
-pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
-    let places = Arc::new(Semaphore::new(IN_FLIGHT));
-    let mut ticks = super::every(PACE);
+pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
+    let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+    let mut ticks = super::interval(RENEW_INTERVAL);
     loop {
         tokio::select! {
-            () = agent.stop.cancelled() => return,
+            () = daemon.stop.cancelled() => return,
             _ = ticks.tick() => {}
             () = member.renew_now.notified() => {}
         }
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
-        let (agent, member) = (Arc::clone(&agent), Arc::clone(&member));
-        agent.tasks.clone().spawn(async move {
-            once(&agent, &member).await;
-            drop(place);
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
+        let (daemon, member) = (Arc::clone(&daemon), Arc::clone(&member));
+        daemon.tasks.clone().spawn(async move {
+            renew_once(&daemon, &member).await;
+            drop(permit);
         });
     }
 }
 
-async fn once(agent: &Agent, member: &Member) {
+async fn renew_once(daemon: &Daemon, member: &Member) {
     let view = member.node.raft_view();
     let Some(leader) = view.leader else { return };
-    let renew = say(agent, member, &view);
+    let renew = build_request(daemon, member, &view);
     let Ok(body) = serde_json::to_vec(&renew) else { return };
     let sent = boot_ms();
-    let Ok(called) = tokio::time::timeout(PATIENCE, member.node.call(leader, RENEW, body)).await else {
+    let Ok(result) = tokio::time::timeout(RENEW_TIMEOUT, member.node.call(leader, RENEW, body)).await else {
         tracing::debug!(leader, "lease renewal timed out");
         return;
     };
-    match called.map(|body| serde_json::from_slice::<Renewed>(&body)) {
-        Ok(Ok(answer)) if answer.grant.version == VERSION => {
-            if answer.grant.term == view.term {
-                locked(&agent.registry).loads_heard(&renew.renewal.loads);
+    match result.map(|body| serde_json::from_slice::<RenewResponse>(&body)) {
+        Ok(Ok(response)) if response.grant.version == VERSION => {
+            if response.grant.term == view.term {
+                lock(&daemon.registry).mark_loads_reported(&renew.renewal.loads);
             }
-            if !answer.grant.refused.is_empty() {
-                tracing::debug!(leader, why = answer.grant.refused, "lease denied");
+            if !response.grant.refused.is_empty() {
+                tracing::debug!(leader, why = response.grant.refused, "lease denied");
             }
-            if answer.grant.refused.is_empty() {
-                answer.positions.iter().take(MAX_NODES).for_each(|(node, seen)| member.seen(*node, *seen));
+            if response.grant.refused.is_empty() {
+                response
+                    .positions
+                    .iter()
+                    .take(MAX_NODES)
+                    .for_each(|(node, position)| member.record_position(*node, *position));
             }
             if leader != member.id() {
                 let now = monotonic_ms();
-                locked(&agent.gauge).add(now, What::Trip, boot_ms() - sent);
+                lock(&daemon.gauge).record(now, LatencyKind::RoundTrip, boot_ms() - sent);
             }
-            member.answered(sent, &answer.grant, answer.applied_index);
-            if answer.anew {
-                timing::start_anew(agent, member);
+            member.handle_grant(sent, &response.grant, response.applied_index);
+            if response.restart {
+                timing::restart_for_profile(daemon, member);
             }
-            for (desk, order) in
-                [(&member.desk.main, answer.database), (&member.desk.history, answer.history)]
-            {
-                if let Some(order) = order {
-                    desk.obey(answer.grant.term, &order);
+            for (supervisor, command) in [
+                (&member.supervisors.main, response.database),
+                (&member.supervisors.history, response.history),
+            ] {
+                if let Some(command) = command {
+                    supervisor.send_command(response.grant.term, &command);
                 }
             }
-            if answer.grant.refused.is_empty() {
-                agent.shelf.obey(answer.update);
+            if response.grant.refused.is_empty() {
+                daemon.image_store.set_command(response.update);
             }
         }
-        Ok(Ok(answer)) => {
+        Ok(Ok(response)) => {
             tracing::warn!(
                 leader,
-                version = answer.grant.version,
+                version = response.grant.version,
                 "the lease grant has a different protocol version; update the older node"
             );
         }
@@ -92,66 +97,66 @@ async fn once(agent: &Agent, member: &Member) {
 }
 
 /// Builds the renewal request with this node's current status.
-fn say(agent: &Agent, member: &Member, view: &RaftView) -> Renew {
-    let moves = member.moves_from_here();
+fn build_request(daemon: &Daemon, member: &Member, view: &RaftView) -> RenewRequest {
+    let moves = member.outgoing_moves();
     let session = member.state().nodes.get(&member.id()).map_or(0, |node| node.session);
-    let mut registry = locked(&agent.registry);
+    let mut registry = lock(&daemon.registry);
     if member.is_new_term(view.term) {
-        registry.all_loads_unheard();
+        registry.mark_all_loads_unreported();
     }
     let now = boot_ms();
-    let (stored_ms, stored_revision) = registry.stored();
-    let duties = super::accounts::duties(registry.duties(now), member);
-    Renew {
+    let (stored_ms, stored_revision) = registry.last_stored();
+    let capabilities = super::accounts::restrict_capabilities(registry.capabilities(now), member);
+    RenewRequest {
         renewal: Renewal {
             version: VERSION,
             session,
             applied_index: view.applied_index,
             unix_ms: unix_ms(),
-            unfit: duties.unfit(),
+            unhealthy_reason: capabilities.legacy_reason(),
             released: registry.acknowledged(&moves),
-            loads: registry.loads(),
+            loads: registry.pending_loads(),
             stored_ms,
             stored_revision,
-            keeps_addresses: registry.works(Role::AddressKeeper, now),
-            lacks_worker: !registry.works(Role::Worker, now),
-            shown: Some(member.shown()),
-            duties: Some(duties),
+            can_hold_vips: registry.is_healthy(Role::AddressKeeper, now),
+            lacks_worker: !registry.is_healthy(Role::Worker, now),
+            reported_profile: Some(member.profile_report()),
+            capabilities: Some(capabilities),
         },
         services: registry.services(now),
         service_health: registry.health(now),
-        database: member.desk.main.report(view.term),
-        history: member.desk.history.report(view.term),
-        update: agent.shelf.seen(),
-        margins: Some(timing::margins(agent)),
+        database: member.supervisors.main.report(view.term),
+        history: member.supervisors.history.report(view.term),
+        update: daemon.image_store.version_report(),
+        margins: Some(timing::margins(daemon)),
     }
 }
 
 /// Returns the daemon's status text. `master` holds whether this node is the master, and the master's name.
-fn doing(master: Option<(bool, &str)>, leased: bool) -> String {
-    let who = match master {
+fn status_text(master: Option<(bool, &str)>, has_lease: bool) -> String {
+    let role = match master {
         None => return "waiting: no contact with a master".to_owned(),
         Some((true, _)) => "master".to_owned(),
         Some((false, name)) => format!("following master {name}"),
     };
-    match leased {
-        true => format!("running, {who}"),
-        false => format!("no lease, {who}"),
+    match has_lease {
+        true => format!("running, {role}"),
+        false => format!("no lease, {role}"),
     }
 }
 
 /// Publishes the lease to the watch streams and the status text to systemd, until the daemon stops.
-pub(super) async fn publish(agent: Arc<Agent>, member: Arc<Member>) {
+pub(super) async fn publish(daemon: Arc<Daemon>, member: Arc<Member>) {
     let mut states = member.node.state();
-    let mut ticks = super::every(PUBLISH);
+    let mut ticks = super::interval(PUBLISH_INTERVAL);
     loop {
         let lease = member.publish();
         let state = member.state();
         let name = |node| state.nodes.get(&node).map_or("(unknown)", |node| node.name.as_str());
         let master = lease.master.map(|master| (master == member.id(), name(master)));
-        status::say(doing(master, boot_ms() < lease.until_boot_ms));
+        status::set(status_text(master, boot_ms() < lease.until_boot_ms));
         tokio::select! {
-            () = agent.stop.cancelled() => return,
+            () = daemon.stop.cancelled() => return,
             _ = ticks.tick() => {}
             () = member.republish.notified() => {}
             changed = states.changed() => if changed.is_err() { return },
@@ -161,13 +166,13 @@ pub(super) async fn publish(agent: Arc<Agent>, member: Arc<Member>) {
 
 #[cfg(test)]
 mod tests {
-    use super::doing;
+    use super::status_text;
 
     #[test]
-    fn a_node_says_whom_it_follows() {
-        assert_eq!(doing(Some((true, "north")), true), "running, master");
-        assert_eq!(doing(Some((false, "north")), true), "running, following master north");
-        assert_eq!(doing(Some((false, "north")), false), "no lease, following master north");
-        assert_eq!(doing(None, true), "waiting: no contact with a master");
+    fn status_text_names_the_master() {
+        assert_eq!(status_text(Some((true, "north")), true), "running, master");
+        assert_eq!(status_text(Some((false, "north")), true), "running, following master north");
+        assert_eq!(status_text(Some((false, "north")), false), "no lease, following master north");
+        assert_eq!(status_text(None, true), "waiting: no contact with a master");
     }
 }

@@ -5,13 +5,13 @@ mod response;
 mod routes;
 mod watch;
 
-use super::{Agent, AgentError};
-use authz::Standing;
+use super::{Daemon, DaemonError};
+use authz::PeerTrust;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use response::Body;
-pub(super) use response::No;
+pub(super) use response::HttpError;
 use std::convert::Infallible;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -21,31 +21,31 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
 /// Maximum number of concurrent connections; enough for a few per service, plus the CLI.
-const CONNECTIONS: usize = 128;
+const MAX_CONNECTIONS: usize = 128;
 /// Timeout for reading request headers, which also closes idle connections.
-const HEAD: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Permissions of the socket: read and write for owner and group.
-const MODE: u32 = 0o660;
+const SOCKET_MODE: u32 = 0o660;
 
 /// Credentials of the connected process.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     uid: u32,
     pid: Option<u32>,
-    standing: Standing,
+    trust: PeerTrust,
 }
 
 /// Binds the socket, replacing a stale socket file.
 ///
 /// # Errors
 /// If another node daemon is listening on it, or its directory cannot be used.
-pub(super) async fn bind(path: &Path) -> Result<UnixListener, AgentError> {
-    let failed = |source| AgentError::Socket { path: path.to_owned(), source };
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder).map_err(failed)?;
+pub(super) async fn bind(path: &Path) -> Result<UnixListener, DaemonError> {
+    let failed = |source| DaemonError::Socket { path: path.to_owned(), source };
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir).map_err(failed)?;
     }
     if UnixStream::connect(path).await.is_ok() {
-        return Err(AgentError::SocketTaken(path.to_owned()));
+        return Err(DaemonError::SocketInUse(path.to_owned()));
     }
     match std::fs::symlink_metadata(path) {
         Ok(found) if std::os::unix::fs::FileTypeExt::is_socket(&found.file_type()) => {
@@ -55,16 +55,16 @@ pub(super) async fn bind(path: &Path) -> Result<UnixListener, AgentError> {
         _ => {}
     }
     let listener = UnixListener::bind(path).map_err(failed)?;
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(MODE)).map_err(failed)?;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(SOCKET_MODE)).map_err(failed)?;
     Ok(listener)
 }
 
 /// Serves connections until the daemon stops, then closes all of them.
-pub(super) async fn serve(agent: Arc<Agent>, listener: UnixListener) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+pub(super) async fn serve(daemon: Arc<Daemon>, listener: UnixListener) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let accepted = tokio::select! {
-            () = agent.stop.cancelled() => return,
+            () = daemon.stop.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
         let stream = match accepted {
@@ -75,25 +75,25 @@ pub(super) async fn serve(agent: Arc<Agent>, listener: UnixListener) {
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             tracing::warn!("too many connections on node.sock; closing the new one");
             continue;
         };
-        let agent = Arc::clone(&agent);
-        agent.tasks.clone().spawn(async move {
-            let stop = agent.stop.clone();
-            stop.run_until_cancelled(connection(agent, stream)).await;
-            drop(place);
+        let daemon = Arc::clone(&daemon);
+        daemon.tasks.clone().spawn(async move {
+            let stop = daemon.stop.clone();
+            stop.run_until_cancelled(serve_connection(daemon, stream)).await;
+            drop(permit);
         });
     }
 }
 
-async fn connection(agent: Arc<Agent>, stream: UnixStream) {
+async fn serve_connection(daemon: Arc<Daemon>, stream: UnixStream) {
     let peer = match stream.peer_cred() {
         Ok(cred) => Peer {
             uid: cred.uid(),
             pid: cred.pid().and_then(|pid| u32::try_from(pid).ok()),
-            standing: Standing::of(cred.uid(), nix::unistd::geteuid().as_raw(), &agent.config.users),
+            trust: PeerTrust::for_user(cred.uid(), nix::unistd::geteuid().as_raw(), &daemon.config.users),
         },
         Err(error) => {
             tracing::debug!(%error, "cannot read the peer credentials of a connection");
@@ -101,11 +101,11 @@ async fn connection(agent: Arc<Agent>, stream: UnixStream) {
         }
     };
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let agent = Arc::clone(&agent);
-        async move { Ok::<Response<Body>, Infallible>(routes::answer(&agent, peer, request).await) }
+        let daemon = Arc::clone(&daemon);
+        async move { Ok::<Response<Body>, Infallible>(routes::handle(&daemon, peer, request).await) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(64 * 1024);
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(64 * 1024);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
         tracing::debug!(%error, "connection on node.sock closed");
     }

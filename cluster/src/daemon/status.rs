@@ -6,31 +6,31 @@ mod metrics;
 mod redundancy;
 mod update;
 
-pub use database::{CopyLine, DatabaseLine, MovedLine};
-pub use disk::DiskLine;
+pub use database::{DatabaseStatus, PrimaryChangeStatus, ReplicaStatus};
+pub use disk::DiskStatus;
 pub(super) use metrics::{health, metrics};
-pub(super) use redundancy::{can_lose, one_copy_of};
-pub use update::{UpdateLine, UpdateNode};
+pub(super) use redundancy::{fault_tolerance, query_database_risk};
+pub use update::{NodeUpdateStatus, UpdateStatus};
 
 use super::member::Member;
-use super::messages::{Ask, Knowledge, STATUS, VERSION};
+use super::messages::{MasterInfo, STATUS, StatusRequest, VERSION};
 use super::{
-    AcceptLine, Agent, HistoryLine, MajorityLine, MarginsLine, ProfileLine, accounts, discovery, history,
-    locked, master, quorum_loss, roles, timing,
+    AdmissionStatus, Daemon, HistoryStatus, NodeTimingStatus, ProfileStatus, QuorumLossStatus, accounts,
+    discovery, history, lock, master, quorum_loss, roles, timing,
 };
-use crate::beacon::WaitingLine;
+use crate::beacon::WaitingMachine;
 use crate::raft_node::RaftView;
 use crate::state::{ClusterState, NodeState};
 use crate::types::boot_ms;
-use elpis_node_api::{ADDRESS_JOB, NodeId, SHARDS, ServiceHealth};
+use elpis_node_api::{NodeId, SHARDS, ServiceHealth, VIP_JOB_PREFIX};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Timeout for a follower's status request to the master.
-const PATIENCE: Duration = Duration::from_millis(400);
+const MASTER_TIMEOUT: Duration = Duration::from_millis(400);
 /// Warning about the performance cost of TLS connections to the database.
-const TLS: &str = "the database connection uses TLS, which in this version adds 40 ms to every connect and every long \
+const TLS_WARNING: &str = "the database connection uses TLS, which in this version adds 40 ms to every connect and every long \
  statement (sqlx 0.9.0 does not set TCP_NODELAY) and cuts write throughput by half or more; to avoid \
  the delay, use a Unix socket, or ssl-mode=disabled on a private network";
 
@@ -55,18 +55,18 @@ pub struct Status {
     pub reason: String,
     /// Set if the cluster has lost quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub majority: Option<MajorityLine>,
-    pub nodes: Vec<NodeLine>,
+    pub majority: Option<QuorumLossStatus>,
+    pub nodes: Vec<NodeStatus>,
     /// The timing profile, which determines how quickly an unresponsive node is declared dead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub profile: Option<ProfileLine>,
-    pub shards: Shards,
+    pub profile: Option<ProfileStatus>,
+    pub shards: ShardCounts,
     /// Revision of the cluster state, which increases with every change of ownership.
     pub revision: u64,
-    pub database: Option<DatabaseLine>,
+    pub database: Option<DatabaseStatus>,
     /// The managed history database, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history: Option<HistoryLine>,
+    pub history: Option<HistoryStatus>,
     pub jobs: BTreeMap<String, String>,
     /// Virtual IPs and the name of the node that each is assigned to; the name is empty while it is
     /// unassigned.
@@ -76,23 +76,23 @@ pub struct Status {
     pub moves: usize,
     /// The most recent update rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub update: Option<UpdateLine>,
+    pub update: Option<UpdateStatus>,
     /// Machines on this node's network that announce that they are waiting to join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub waiting: Vec<WaitingLine>,
+    pub waiting: Vec<WaitingMachine>,
     /// Progress of the machine most recently added by its join code from this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accept: Option<AcceptLine>,
+    pub accept: Option<AdmissionStatus>,
     /// Recent failovers, newest first.
-    pub failovers: Vec<Failed>,
+    pub failovers: Vec<FailoverStatus>,
     pub warnings: Vec<String>,
     /// Events of the responding node, newest first.
-    pub events: Vec<EventLine>,
+    pub events: Vec<NodeEvent>,
 }
 
 /// Status of a cluster member.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct NodeLine {
+pub struct NodeStatus {
     pub id: NodeId,
     pub name: String,
     pub address: String,
@@ -133,18 +133,18 @@ pub struct NodeLine {
     pub image: String,
     /// The node's database server, if the database is managed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub database: Option<CopyLine>,
+    pub database: Option<ReplicaStatus>,
     /// The disk of that database server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disk: Option<DiskLine>,
+    pub disk: Option<DiskStatus>,
     /// The node's timing profile and timing measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timing: Option<MarginsLine>,
+    pub timing: Option<NodeTimingStatus>,
 }
 
 /// Total number of shards, and the number owned by a node with a valid lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shards {
+pub struct ShardCounts {
     pub total: usize,
     pub owned: usize,
 }
@@ -152,7 +152,7 @@ pub struct Shards {
 /// Timeline of a failover. Durations are milliseconds since the node's last heartbeat; `at` is in Unix
 /// milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failed {
+pub struct FailoverStatus {
     pub node: String,
     pub at: i64,
     pub detected_ms: i64,
@@ -166,7 +166,7 @@ pub struct Failed {
 
 /// An event on the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EventLine {
+pub struct NodeEvent {
     /// Cluster time in Unix milliseconds.
     pub at_ms: i64,
     /// A role, or `node` for the node daemon.
@@ -176,71 +176,72 @@ pub struct EventLine {
 }
 
 /// Returns the cluster status as seen from this node. A follower queries the master first.
-pub(super) async fn status(agent: &Agent) -> Status {
-    let events = locked(&agent.events).iter().rev().cloned().collect();
+pub(super) async fn status(daemon: &Daemon) -> Status {
+    let events = lock(&daemon.events).iter().rev().cloned().collect();
     let base = Status { version: 1, events, ..Status::default() };
-    if let Some(why) = &agent.given_up {
-        let shards = Shards { total: SHARDS, owned: 0 };
+    if let Some(why) = &daemon.eviction_reason {
+        let shards = ShardCounts { total: SHARDS, owned: 0 };
         return Status { state: "given-up".to_owned(), reason: why.clone(), shards, ..base };
     }
-    let Some(member) = agent.member() else {
-        let joining = agent.identity.try_lock().is_err();
+    let Some(member) = daemon.member() else {
+        let joining = daemon.identity.try_lock().is_err();
         let reason =
             if joining { "this node is joining a cluster" } else { "this node is not part of a cluster" };
         return Status {
             state: if joining { "joining" } else { "no-cluster" }.to_owned(),
             reason: reason.to_owned(),
-            shards: Shards { total: SHARDS, owned: 0 },
+            shards: ShardCounts { total: SHARDS, owned: 0 },
             ..base
         };
     };
     let view = member.node.raft_view();
     // A node that has just started still has its state from before the shutdown, and must not present that as
     // current.
-    let behind = |known: &Knowledge| !member.is_current(&view) && member.state().revision < known.revision;
-    let knowledge = ask_leader(agent, &member, &view).await.filter(|known| !behind(known));
-    let mut status = of_cluster(&member.state(), &view, knowledge.as_ref(), base);
+    let is_stale = |info: &MasterInfo| !member.is_caught_up(&view) && member.state().revision < info.revision;
+    let master_info = query_master(daemon, &member, &view).await.filter(|info| !is_stale(info));
+    let mut status = build_status(&member.state(), &view, master_info.as_ref(), base);
     status.node = Some(member.id());
-    status.waiting = discovery::others(agent, &member.state());
-    status.accept = agent.accepts.line();
-    if knowledge.is_none()
-        && let Some(line) = quorum_loss::line_of(&member)
+    status.waiting = discovery::candidates(daemon, &member.state());
+    status.accept = daemon.admissions.status();
+    if master_info.is_none()
+        && let Some(quorum_loss) = quorum_loss::current_status(&member)
     {
-        status.reason.clone_from(&line.text);
-        status.majority = Some(line);
+        status.reason.clone_from(&quorum_loss.text);
+        status.majority = Some(quorum_loss);
     }
     if let Some(mine) = status.nodes.iter_mut().find(|node| node.id == member.id()) {
-        let registry = locked(&agent.registry);
+        let registry = lock(&daemon.registry);
         mine.services = registry.services(boot_ms());
         mine.service_health = registry.health(boot_ms());
-        let duties = accounts::duties(registry.duties(boot_ms()), &member);
-        (mine.unfit, mine.cannot_probe) = (duties.cannot_judge, duties.cannot_probe);
+        let duties = accounts::restrict_capabilities(registry.capabilities(boot_ms()), &member);
+        (mine.unfit, mine.cannot_probe) = (duties.cannot_evaluate, duties.cannot_probe);
     }
     status
 }
 
-pub(super) async fn ask_leader(agent: &Agent, member: &Member, view: &RaftView) -> Option<Knowledge> {
+pub(super) async fn query_master(daemon: &Daemon, member: &Member, view: &RaftView) -> Option<MasterInfo> {
     if view.is_leader {
-        return master::knowledge(agent, member);
+        return master::master_info(daemon, member);
     }
-    let body = serde_json::to_vec(&Ask { version: VERSION }).ok()?;
-    let asked = tokio::time::timeout(PATIENCE, member.node.call(view.leader?, STATUS, body)).await.ok()?;
-    serde_json::from_slice(&asked.ok()?).ok()
+    let body = serde_json::to_vec(&StatusRequest { version: VERSION }).ok()?;
+    let response =
+        tokio::time::timeout(MASTER_TIMEOUT, member.node.call(view.leader?, STATUS, body)).await.ok()?;
+    serde_json::from_slice(&response.ok()?).ok()
 }
 
 /// Builds the status from the replicated state and the master's view, which is `None` if no master is
 /// reachable.
-fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, base: Status) -> Status {
-    let holds =
-        |id: NodeId| known.and_then(|known| known.nodes.get(&id)).is_some_and(|node| node.lease_ms_left > 0);
-    let of_all = known;
-    let seen = |id: NodeId| of_all.and_then(|known| known.updates.get(&id));
-    let nodes: Vec<NodeLine> = state
+fn build_status(state: &ClusterState, view: &RaftView, info: Option<&MasterInfo>, base: Status) -> Status {
+    let has_lease =
+        |id: NodeId| info.and_then(|info| info.nodes.get(&id)).is_some_and(|node| node.lease_ms_left > 0);
+    let master_info = info;
+    let reported = |id: NodeId| master_info.and_then(|info| info.updates.get(&id));
+    let nodes: Vec<NodeStatus> = state
         .members()
         .map(|(id, node)| {
-            let known = known.and_then(|known| known.nodes.get(&id)).cloned().unwrap_or_default();
-            let (roles, roles_off) = roles::of_node(state, of_all, id);
-            NodeLine {
+            let info = info.and_then(|info| info.nodes.get(&id)).cloned().unwrap_or_default();
+            let (roles, roles_off) = roles::node_roles(state, master_info, id);
+            NodeStatus {
                 id,
                 name: node.name.clone(),
                 address: node.address.clone(),
@@ -254,39 +255,40 @@ fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, 
                 drained: node.draining,
                 voter: view.voters.contains(&id),
                 session: node.session,
-                shards: state.owned(id),
-                lease_ms_left: known.lease_ms_left,
-                services: known.services,
-                service_health: known.service_health,
-                unfit: known.unfit,
+                shards: state.owned_count(id),
+                lease_ms_left: info.lease_ms_left,
+                services: info.services,
+                service_health: info.service_health,
+                unfit: info.unfit,
                 roles,
                 roles_off,
-                probes: state.probed(id),
-                cannot_probe: known.duties.map(|duties| duties.cannot_probe).unwrap_or_default(),
-                skew_ms: known.skew_ms,
-                program: seen(id).map_or_else(|| node.version.clone(), |seen| seen.runs.clone()),
-                image: seen(id).map(|seen| seen.version.clone()).unwrap_or_default(),
-                database: of_all.and_then(|known| database::copy(state, known, id)),
-                disk: of_all
-                    .and_then(|known| known.database.get(&id))
-                    .and_then(|known| disk::line(state, &known.disks)),
-                timing: timing::of_node(known.shown, known.margins),
+                probes: state.probed_count(id),
+                cannot_probe: info.capabilities.map(|duties| duties.cannot_probe).unwrap_or_default(),
+                skew_ms: info.skew_ms,
+                program: reported(id)
+                    .map_or_else(|| node.version.clone(), |reported| reported.running_version.clone()),
+                image: reported(id).map(|reported| reported.version.clone()).unwrap_or_default(),
+                database: master_info.and_then(|info| database::replica_status(state, info, id)),
+                disk: master_info
+                    .and_then(|info| info.database.get(&id))
+                    .and_then(|info| disk::disk_status(state, &info.disks)),
+                timing: timing::node_timing(info.profile, info.margins),
             }
         })
         .collect();
     let name = |id: NodeId| state.nodes.get(&id).map_or_else(|| id.to_string(), |node| node.name.clone());
-    let (can_lose, reason) = can_lose(state, view, known);
-    let mut warnings = known.map(|known| known.warnings.clone()).unwrap_or_default();
-    warnings.extend(known.map(|known| disk::warnings(state, known)).unwrap_or_default());
-    warnings.extend(known.map(|known| timing::warnings(state, known)).unwrap_or_default());
-    let database = state.database.as_ref().map(|named| database::database(state, named, known));
+    let (can_lose, reason) = fault_tolerance(state, view, info);
+    let mut warnings = info.map(|info| info.warnings.clone()).unwrap_or_default();
+    warnings.extend(info.map(|info| disk::warnings(state, info)).unwrap_or_default());
+    warnings.extend(info.map(|info| timing::warnings(state, info)).unwrap_or_default());
+    let database = state.database.as_ref().map(|config| database::database(state, config, info));
     if let Some(database) = &database {
-        let database::Accounts { made, wanted, error } = &database.accounts;
+        let database::AccountCounts { made, wanted, error } = &database.accounts;
         if !error.is_empty() {
             warnings.push(format!("only {made} of {wanted} database accounts have been created: {error}"));
         }
         if database.tls {
-            warnings.push(TLS.to_owned());
+            warnings.push(TLS_WARNING.to_owned());
         }
     } else {
         warnings.push(
@@ -300,35 +302,35 @@ fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, 
         uuid: Some(state.uuid.clone()),
         generation: state.generation,
         revision: state.revision,
-        master: known.map(|known| name(known.leader)),
+        master: info.map(|info| name(info.leader)),
         term: view.term,
         can_lose,
         reason,
-        profile: Some(timing::line(state, known)),
-        shards: Shards {
+        profile: Some(timing::profile_status(state, info)),
+        shards: ShardCounts {
             total: SHARDS,
-            owned: state.shards.iter().filter(|shard| shard.owner != 0 && holds(shard.owner)).count(),
+            owned: state.shards.iter().filter(|shard| shard.owner != 0 && has_lease(shard.owner)).count(),
         },
         database,
-        history: history::line(state, known),
+        history: history::status_of(state, info),
         jobs: state.jobs.iter().map(|(job, at)| (job.clone(), name(at.node))).collect(),
         addresses: addresses(state, name),
         moves: state.moves().count(),
-        update: update::line(state, of_all),
+        update: update::update_status(state, master_info),
         failovers: state
             .failovers
             .iter()
             .rev()
-            .map(|seen| Failed {
-                node: seen.name.clone(),
-                at: seen.at_ms,
-                detected_ms: seen.detected_ms,
-                reassigned_ms: seen.reassigned_ms,
-                first_result_ms: seen.first_result_ms,
-                moved: seen.moved,
-                missed: seen.missed,
-                recorded_twice: seen.recorded_twice,
-                reason: seen.reason.clone(),
+            .map(|reported| FailoverStatus {
+                node: reported.name.clone(),
+                at: reported.at_ms,
+                detected_ms: reported.detected_ms,
+                reassigned_ms: reported.reassigned_ms,
+                first_result_ms: reported.first_result_ms,
+                moved: reported.moved,
+                missed: reported.missed,
+                recorded_twice: reported.recorded_twice,
+                reason: reported.reason.clone(),
             })
             .collect(),
         nodes,
@@ -339,7 +341,7 @@ fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, 
 
 fn addresses(state: &ClusterState, name: impl Fn(NodeId) -> String) -> BTreeMap<String, String> {
     let holder = |address: &String| {
-        state.jobs.get(&format!("{ADDRESS_JOB}{address}")).map_or_else(String::new, |job| name(job.node))
+        state.jobs.get(&format!("{VIP_JOB_PREFIX}{address}")).map_or_else(String::new, |job| name(job.node))
     };
     state.addresses.iter().map(|address| (address.clone(), holder(address))).collect()
 }

@@ -3,18 +3,18 @@
 
 mod image_store;
 
-pub(super) use image_store::{Shelf, part, receive};
+pub(super) use image_store::{ImageStore, read_chunk, receive};
 
 use super::member::Member;
-use super::sock::No;
-use super::{Agent, locked, master, status};
+use super::sock::HttpError;
+use super::{Daemon, lock, master, status};
 use crate::state::Command;
 use crate::update::{
-    Act, Entry, Image, Next, Order, Planner, Refused, Rollout, Seen, Sight, WATCH_MS, against, is_newer,
-    seconds, turns,
+    DEFAULT_OBSERVATION_MS, Image, Planner, Rollout, RolloutEntry, RolloutError, RolloutPlan, RolloutView,
+    UpdateAction, UpdateCommand, UpdateReport, estimate_seconds, is_newer, rollout_blockers, update_order,
 };
 use hyper::StatusCode;
-use image_store::{blocking, take};
+use image_store::{download, run_blocking};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -29,136 +29,151 @@ pub trait Machine: Send + Sync + Debug {
     ///
     /// # Errors
     /// If the image is rejected. The message is shown to operators.
-    fn check(&self, image: &Path) -> Result<String, String>;
+    fn verify_image(&self, image: &Path) -> Result<String, String>;
     /// Returns the machine's current update state.
-    fn look(&self) -> Look;
+    fn state(&self) -> MachineState;
     /// Asks the machine to install the image next to the running version, or to restart. A failure is
     /// reported with `id` in [`MachineState::failed`].
     ///
     /// # Errors
     /// If the request could not be submitted.
-    fn order(&self, act: Act, id: i64) -> Result<(), String>;
+    fn submit(&self, act: UpdateAction, id: i64) -> Result<(), String>;
 }
 
 /// The versions and update activity of a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Look {
+pub struct MachineState {
     /// The running version. This field and the next five are copied into the version report sent to the
     /// master.
-    pub runs: String,
-    pub kept: bool,
-    pub written: String,
-    pub doing: String,
+    pub running: String,
+    pub confirmed: bool,
+    pub installed: String,
+    pub activity: String,
     pub fell_back: String,
-    pub refuses: String,
+    pub blocker: String,
     /// ID and error message of the last failed request.
     pub failed: Option<(i64, String)>,
 }
 
-const PACE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a request that had no effect is submitted again.
-const AGAIN: Duration = Duration::from_secs(120);
+const RESUBMIT_INTERVAL: Duration = Duration::from_secs(120);
 /// Maximum observation period for an updated node, in seconds.
-const LONGEST_WATCH_S: u32 = 86_400;
+const MAX_OBSERVATION_S: u32 = 86_400;
 
 /// Polls the machine's state and executes the master's update commands until the daemon stops.
-pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
-    let Some(machine) = agent.shelf.machine.clone() else { return };
-    let mut ticks = super::every(PACE);
+pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
+    let Some(machine) = daemon.image_store.machine.clone() else { return };
+    let mut ticks = super::interval(POLL_INTERVAL);
     loop {
         tokio::select! {
-            () = agent.stop.cancelled() => return,
+            () = daemon.stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        let shown = Arc::clone(&machine);
-        let (look, room) = tokio::join!(blocking(move || Ok(shown.look())), async { agent.shelf.room() },);
-        let order = {
-            let mut inner = locked(&agent.shelf.inner);
-            match look {
-                Ok(look) => inner.look = look,
+        let host = Arc::clone(&machine);
+        let (machine_state, free_bytes) =
+            tokio::join!(run_blocking(move || Ok(host.state())), async { daemon.image_store.free_space() },);
+        let command = {
+            let mut inner = lock(&daemon.image_store.inner);
+            match machine_state {
+                Ok(machine_state) => inner.machine_state = machine_state,
                 Err(error) => tracing::warn!(error, "cannot read this machine's update state"),
             }
-            inner.room_bytes = room;
-            inner.order.clone()
+            inner.free_bytes = free_bytes;
+            inner.command.clone()
         };
-        match order {
-            Some(order) => agent
+        match command {
+            Some(command) => daemon
                 .stop
-                .run_until_cancelled(obey(&agent, &member, &machine, &order))
+                .run_until_cancelled(execute(&daemon, &member, &machine, &command))
                 .await
                 .unwrap_or_default(),
-            None => purge(&agent, &member).await,
+            None => purge_image(&daemon, &member).await,
         }
     }
 }
 
-async fn obey(agent: &Agent, member: &Member, machine: &Arc<dyn Machine>, order: &Order) {
-    let id = order.begun_ms;
-    if order.act == Act::Take {
-        let (held, failed) = {
-            let inner = locked(&agent.shelf.inner);
-            (inner.held.clone(), inner.failed.clone())
+async fn execute(daemon: &Daemon, member: &Member, machine: &Arc<dyn Machine>, command: &UpdateCommand) {
+    let id = command.begun_ms;
+    if command.action == UpdateAction::Fetch {
+        let (stored, failed) = {
+            let inner = lock(&daemon.image_store.inner);
+            (inner.stored.clone(), inner.failed.clone())
         };
-        if held.as_ref() == Some(&order.image) || failed.is_some_and(|(of, _)| of == id) {
+        if stored.as_ref() == Some(&command.image) || failed.is_some_and(|(rollout_id, _)| rollout_id == id) {
             return;
         }
-        let taken = take(&agent.shelf, member, machine, order).await;
-        match taken {
-            Ok(()) => agent.note(None, "update", &format!("received image {}", order.image.version)),
+        let result = download(&daemon.image_store, member, machine, command).await;
+        match result {
+            Ok(()) => {
+                daemon.record_event(None, "update", &format!("received image {}", command.image.version))
+            }
             Err(why) => {
-                agent.note(
+                daemon.record_event(
                     None,
                     "update",
-                    &format!("failed to receive image {}: {why}", order.image.version),
+                    &format!("failed to receive image {}: {why}", command.image.version),
                 );
-                locked(&agent.shelf.inner).failed = Some((id, why));
+                lock(&daemon.image_store.inner).failed = Some((id, why));
             }
         }
         return;
     }
     {
-        let mut inner = locked(&agent.shelf.inner);
-        if order.act == Act::Write && inner.held.as_ref() != Some(&order.image) {
+        let mut inner = lock(&daemon.image_store.inner);
+        if command.action == UpdateAction::Write && inner.stored.as_ref() != Some(&command.image) {
             inner.failed = Some((id, "the image was replaced during the update; upload it again".to_owned()));
             return;
         }
         // The command may already be fulfilled, because the master learns of a restart only afterwards.
-        let (look, version) = (&inner.look, &order.image.version);
-        if look.runs == *version || (look.written == *version) != (order.act == Act::Restart) {
+        let (machine_state, version) = (&inner.machine_state, &command.image.version);
+        if machine_state.running == *version
+            || (machine_state.installed == *version) != (command.action == UpdateAction::Restart)
+        {
             return;
         }
-        let recently = |(of, act, at): &(i64, Act, Instant)| {
-            *of == id && *act == order.act && (at.elapsed() < AGAIN || !inner.look.doing.is_empty())
+        let is_recent = |(rollout_id, act, at): &(i64, UpdateAction, Instant)| {
+            *rollout_id == id
+                && *act == command.action
+                && (at.elapsed() < RESUBMIT_INTERVAL || !inner.machine_state.activity.is_empty())
         };
-        if inner.told.as_ref().is_some_and(recently) {
+        if inner.last_submitted.as_ref().is_some_and(is_recent) {
             return;
         }
-        inner.told = Some((id, order.act, Instant::now()));
+        inner.last_submitted = Some((id, command.action, Instant::now()));
     }
-    let (version, act) = (&order.image.version, order.act);
-    let words =
-        if act == Act::Write { "is being installed next to the running version" } else { "is being started" };
-    agent.note(None, "update", &format!("version {version} {words}"));
-    let told = Arc::clone(machine);
-    if let Err(why) = blocking(move || told.order(act, id)).await {
-        agent.note(None, "update", &format!("failed to submit the update request to the machine: {why}"));
-        locked(&agent.shelf.inner).failed = Some((id, why));
+    let (version, act) = (&command.image.version, command.action);
+    let action = if act == UpdateAction::Write {
+        "is being installed next to the running version"
+    } else {
+        "is being started"
+    };
+    daemon.record_event(None, "update", &format!("version {version} {action}"));
+    let host = Arc::clone(machine);
+    if let Err(why) = run_blocking(move || host.submit(act, id)).await {
+        daemon.record_event(
+            None,
+            "update",
+            &format!("failed to submit the update request to the machine: {why}"),
+        );
+        lock(&daemon.image_store.inner).failed = Some((id, why));
     }
 }
 
 /// Deletes the image of a completed rollout to free disk space, once this node runs it and no other node
 /// needs it.
-async fn purge(agent: &Agent, member: &Member) {
+async fn purge_image(daemon: &Daemon, member: &Member) {
     let state = member.state();
-    let over = state.rollout.as_ref().filter(|rollout| !rollout.goes_on() && rollout.stopped.is_none());
-    let Some(over) = over.map(|rollout| &rollout.image) else { return };
-    agent.shelf.purge(over).await;
+    let completed =
+        state.rollout.as_ref().filter(|rollout| !rollout.is_in_progress() && rollout.stopped.is_none());
+    let Some(completed) = completed.map(|rollout| &rollout.image) else { return };
+    daemon.image_store.purge(completed).await;
 }
 
 /// Body of `POST /v1/update/start`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Start {
+pub(super) struct StartRequest {
     with_pause: bool,
     /// Observation period for each node, in seconds; defaults to 60.
     watch_s: Option<u32>,
@@ -168,7 +183,7 @@ pub(super) struct Start {
 
 /// The plan of a rollout, which may or may not have been started.
 #[derive(Debug, Serialize)]
-pub(super) struct Plan {
+pub(super) struct StartResponse {
     version: String,
     /// Node names in update order.
     nodes: Vec<String>,
@@ -180,69 +195,78 @@ pub(super) struct Plan {
 }
 
 /// Starts a rollout of the newest image stored on any node, or reports why it cannot start.
-pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Result<Plan, No> {
-    let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
-    if order.watch_s.is_some_and(|seconds| !(1..=LONGEST_WATCH_S).contains(&seconds)) {
-        return Err(No::bad(format!(
-            "the observation period must be between 1 and {LONGEST_WATCH_S} seconds"
+pub(super) async fn start(
+    daemon: &Daemon,
+    member: &Member,
+    request: StartRequest,
+) -> Result<StartResponse, HttpError> {
+    let unprocessable = |why: String| HttpError(StatusCode::UNPROCESSABLE_ENTITY, why);
+    if request.watch_s.is_some_and(|seconds| !(1..=MAX_OBSERVATION_S).contains(&seconds)) {
+        return Err(HttpError::bad_request(format!(
+            "the observation period must be between 1 and {MAX_OBSERVATION_S} seconds"
         )));
     }
     let view = member.node.raft_view();
-    let Some(known) = status::ask_leader(agent, member, &view).await else {
-        return Err(No(StatusCode::SERVICE_UNAVAILABLE, "the cluster has no master".to_owned()));
+    let Some(info) = status::query_master(daemon, member, &view).await else {
+        return Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, "the cluster has no master".to_owned()));
     };
     let state = member.state();
-    if let Some(going) = state.rollout.as_ref().filter(|rollout| rollout.goes_on() && !order.dry) {
-        return Err(no(Refused::GoesOn(going.image.version.clone()).to_string()));
+    if let Some(active) = state.rollout.as_ref().filter(|rollout| rollout.is_in_progress() && !request.dry) {
+        return Err(unprocessable(RolloutError::InProgress(active.image.version.clone()).to_string()));
     }
-    let held = |id: u64| {
-        let seen = if id == member.id() { agent.shelf.seen() } else { known.updates.get(&id).cloned() };
-        seen.filter(|seen| !seen.holds.is_empty())
-            .map(|seen| (id, Image { version: seen.version, sha256: seen.holds, bytes: seen.bytes }))
+    let image_on = |id: u64| {
+        let reported = if id == member.id() {
+            daemon.image_store.version_report()
+        } else {
+            info.updates.get(&id).cloned()
+        };
+        reported.filter(|reported| !reported.image_sha256.is_empty()).map(|reported| {
+            (id, Image { version: reported.version, sha256: reported.image_sha256, bytes: reported.bytes })
+        })
     };
     // This node may still store the image of a failed update, so choose the newest version. Among equal
     // versions, prefer the local image.
-    let own = held(member.id()).into_iter();
+    let own = image_on(member.id()).into_iter();
     let found = own
-        .chain(state.members().filter_map(|(id, _)| held(id)))
+        .chain(state.members().filter_map(|(id, _)| image_on(id)))
         .reduce(|best, next| if is_newer(&next.1.version, &best.1.version) { next } else { best });
     let Some((holder, image)) = found else {
-        return Err(no(
-            "no node has an update image; upload one first with `elpis update upload FILE`".to_owned()
+        return Err(unprocessable(
+            "no node has an update image; upload one first with `elpis update upload FILE`".to_owned(),
         ));
     };
-    let (can_lose, reason) = status::can_lose(&state, &view, Some(&known));
-    let sight = Sight {
+    let (can_lose, reason) = status::fault_tolerance(&state, &view, Some(&info));
+    let inputs = RolloutView {
         state: &state,
-        seen: &known.updates,
-        me: known.leader,
-        can_lose,
+        reports: &info.updates,
+        me: info.leader,
+        tolerated_failures: can_lose,
         reason: &reason,
-        now_ms: known.cluster_now_ms,
+        now_ms: info.cluster_now_ms,
     };
     let name = |id: u64| state.nodes.get(&id).map_or_else(|| id.to_string(), |node| node.name.clone());
-    let watch_ms = order.watch_s.map_or(WATCH_MS, |seconds| i64::from(seconds) * 1_000);
-    let turns = turns(&sight, &image);
-    let mut plan = Plan {
+    let watch_ms = request.watch_s.map_or(DEFAULT_OBSERVATION_MS, |seconds| i64::from(seconds) * 1_000);
+    let turns = update_order(&inputs, &image);
+    let mut plan = StartResponse {
         version: image.version.clone(),
         nodes: turns.iter().map(|turn| name(turn.node)).collect(),
-        seconds: seconds(turns.len(), watch_ms),
-        against: against(&sight, &image, order.with_pause),
+        seconds: estimate_seconds(turns.len(), watch_ms),
+        against: rollout_blockers(&inputs, &image, request.with_pause),
         begun: false,
     };
-    if order.dry {
+    if request.dry {
         return Ok(plan);
     }
     if !plan.against.is_empty() {
-        return Err(no(plan.against.join("; ")));
+        return Err(unprocessable(plan.against.join("; ")));
     }
-    let begin = Entry::Begin {
+    let begin = RolloutEntry::Begin {
         image,
         holder,
         turns,
-        with_pause: order.with_pause,
+        with_pause: request.with_pause,
         watch_ms,
-        at_ms: known.cluster_now_ms,
+        at_ms: info.cluster_now_ms,
     };
     member.node.propose(Command::Update(begin)).await?;
     super::audit::record(member, &format!("update to {}", plan.version)).await;
@@ -251,41 +275,41 @@ pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Resul
 }
 
 /// Stops the current rollout and undrains the node that was being updated.
-pub(super) async fn stop(member: &Member) -> Result<(), No> {
+pub(super) async fn stop(member: &Member) -> Result<(), HttpError> {
     let state = member.state();
     let turn = state.rollout.as_ref().and_then(Rollout::current);
-    let sight = Sight {
+    let inputs = RolloutView {
         state: &state,
-        seen: &BTreeMap::new(),
+        reports: &BTreeMap::new(),
         me: member.id(),
-        can_lose: 0,
+        tolerated_failures: 0,
         reason: "",
         now_ms: member.cluster_now_ms(),
     };
-    let stop = crate::update::stop(&sight, turn, "stopped by an operator".to_owned());
+    let stop = crate::update::stop_command(&inputs, turn, "stopped by an operator".to_owned());
     member.node.propose(stop).await?;
     super::audit::record(member, "update stopped").await;
     Ok(())
 }
 
 /// Runs the rollout planner on the master. Returns `None` if there is no rollout in progress or no quorum.
-pub(super) fn lead(
-    agent: &Agent,
+pub(super) fn plan_next_step(
+    daemon: &Daemon,
     member: &Member,
     planner: &mut Planner,
-    seen: &BTreeMap<u64, Seen>,
-) -> Option<Next> {
+    reported: &BTreeMap<u64, UpdateReport>,
+) -> Option<RolloutPlan> {
     let (state, view) = (member.state(), member.node.raft_view());
-    state.rollout.as_ref().filter(|rollout| rollout.goes_on())?;
-    let known = master::knowledge(agent, member)?;
-    let (can_lose, reason) = status::can_lose(&state, &view, Some(&known));
-    let sight = Sight {
+    state.rollout.as_ref().filter(|rollout| rollout.is_in_progress())?;
+    let info = master::master_info(daemon, member)?;
+    let (can_lose, reason) = status::fault_tolerance(&state, &view, Some(&info));
+    let inputs = RolloutView {
         state: &state,
-        seen,
+        reports: reported,
         me: member.id(),
-        can_lose,
+        tolerated_failures: can_lose,
         reason: &reason,
-        now_ms: known.cluster_now_ms,
+        now_ms: info.cluster_now_ms,
     };
-    Some(planner.next(&sight))
+    Some(planner.plan(&inputs))
 }

@@ -3,11 +3,11 @@
 //! The worker needs notification channels, including their secrets, when there is no quorum and no database. It can read
 //! neither the cluster key nor the data folder, so the node daemon stores the text for it without interpreting it.
 
-use super::Agent;
+use super::Daemon;
 use super::member::Member;
-use super::sock::No;
+use super::sock::HttpError;
 use crate::key::ClusterKey;
-use elpis_node_api::atomic_file::write_whole;
+use elpis_node_api::atomic_file::write_atomic;
 use hyper::StatusCode;
 use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::Path;
@@ -19,23 +19,24 @@ const FILE: &str = "worker.state";
 static WRITING: Mutex<()> = Mutex::new(());
 
 /// Returns the stored text, or an empty string if there is none.
-pub(super) async fn load(agent: &Agent, member: &Member) -> Result<String, No> {
-    with_file(agent, member, read).await
+pub(super) async fn load(daemon: &Daemon, member: &Member) -> Result<String, HttpError> {
+    with_file(daemon, member, read).await
 }
 
 /// Replaces the stored text durably.
-pub(super) async fn save(agent: &Agent, member: &Member, text: String) -> Result<(), No> {
-    with_file(agent, member, move |path, key| write(path, key, &text)).await
+pub(super) async fn save(daemon: &Daemon, member: &Member, text: String) -> Result<(), HttpError> {
+    with_file(daemon, member, move |path, key| write(path, key, &text)).await
 }
 
 async fn with_file<T: Send + 'static>(
-    agent: &Agent,
+    daemon: &Daemon,
     member: &Member,
     work: impl FnOnce(&Path, &ClusterKey) -> IoResult<T> + Send + 'static,
-) -> Result<T, No> {
-    let failed = |why: String| No(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot use {FILE}: {why}"));
+) -> Result<T, HttpError> {
+    let failed =
+        |why: String| HttpError(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot use {FILE}: {why}"));
     let key = member.key.clone().ok_or_else(|| failed("this node has no cluster key".to_owned()))?;
-    let path = agent.config.raft.data_dir.join(FILE);
+    let path = daemon.config.raft.data_dir.join(FILE);
     let done = tokio::task::spawn_blocking(move || work(&path, &key)).await;
     done.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
 }
@@ -44,15 +45,15 @@ fn read(path: &Path, key: &ClusterKey) -> IoResult<String> {
     match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         encrypted => key
-            .open(FILE, &encrypted?)
+            .decrypt(FILE, &encrypted?)
             .ok_or_else(|| Error::new(ErrorKind::InvalidData, "it is corrupt or belongs to another cluster")),
     }
 }
 
 fn write(path: &Path, key: &ClusterKey, text: &str) -> IoResult<()> {
-    let encrypted = key.seal(FILE, text).ok_or_else(|| Error::other("encryption failed"))?;
-    let _writing = super::locked(&WRITING);
-    write_whole(path, encrypted.as_bytes(), 0o600)
+    let encrypted = key.encrypt(FILE, text).ok_or_else(|| Error::other("encryption failed"))?;
+    let _writing = super::lock(&WRITING);
+    write_atomic(path, encrypted.as_bytes(), 0o600)
 }
 
 #[cfg(test)]

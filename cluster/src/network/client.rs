@@ -4,13 +4,16 @@ mod key_lookup;
 mod link;
 mod removed;
 
-use super::{CONNECT, GREETING_MAX, HANDSHAKE, Hello, Kind, NetError, read_frame, write_frame};
+use super::{
+    CONNECT_TIMEOUT, FrameKind, HANDSHAKE_TIMEOUT, Hello, MAX_HANDSHAKE_FRAME_BYTES, NetError, read_frame,
+    write_frame,
+};
 use crate::identity::{Identity, Peer};
-use crate::profile::{Greeting, Profile};
-use crate::recovery::GivenUp;
+use crate::profile::{Profile, ProfileHandshake};
+use crate::recovery::Eviction;
 use crate::state::{ClusterState, NodeState};
 use crate::tls;
-use crate::types::{PROTOCOL, TypeConfig};
+use crate::types::{PROTOCOL_VERSION, TypeConfig};
 use link::{Link, exchange};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
@@ -43,43 +46,43 @@ pub enum Lane {
     Bulk,
 }
 
-type Slot = Arc<tokio::sync::Mutex<Link<Box<TlsStream<TcpStream>>>>>;
+type ConnectionSlot = Arc<tokio::sync::Mutex<Link<Box<TlsStream<TcpStream>>>>>;
 
 /// Connections to the other members.
 #[derive(Debug)]
 pub struct Peers {
     identity: Identity,
-    me: Hello,
+    base_hello: Hello,
     /// The timing profile that Raft runs with on this node.
-    patience: Profile,
+    election_profile: Profile,
     state: watch::Receiver<Arc<ClusterState>>,
     /// Bounded by members × lanes.
-    slots: Mutex<HashMap<(u64, Lane), Slot>>,
+    slots: Mutex<HashMap<(u64, Lane), ConnectionSlot>>,
     /// Keys and addresses of members that are not in the local state yet, learned from other members.
     relayed: Mutex<BTreeMap<u64, Peer>>,
     /// Time of the last key lookup.
-    asked: Mutex<Option<Instant>>,
+    last_lookup: Mutex<Option<Instant>>,
     /// Set once a member of a later generation has been seen, which means that this node was evicted.
-    newer: Mutex<Option<GivenUp>>,
+    eviction: Mutex<Option<Eviction>>,
 }
 
 impl Peers {
     pub(crate) fn new(
         identity: Identity,
         state: watch::Receiver<Arc<ClusterState>>,
-        patience: Profile,
+        election_profile: Profile,
     ) -> Self {
-        let me = match &identity.place {
-            Some(place) => Hello {
-                protocol: PROTOCOL,
-                cluster: place.cluster.clone(),
-                generation: place.generation,
-                node: place.node,
+        let me = match &identity.enrollment {
+            Some(enrollment) => Hello {
+                protocol: PROTOCOL_VERSION,
+                cluster: enrollment.cluster.clone(),
+                generation: enrollment.generation,
+                node: enrollment.node,
                 boot_id: identity.boot_id.clone(),
                 profile: None,
             },
             None => Hello {
-                protocol: PROTOCOL,
+                protocol: PROTOCOL_VERSION,
                 cluster: String::new(),
                 generation: 0,
                 node: 0,
@@ -89,13 +92,13 @@ impl Peers {
         };
         Peers {
             identity,
-            me,
-            patience,
+            base_hello: me,
+            election_profile,
             state,
             slots: Mutex::default(),
             relayed: Mutex::default(),
-            asked: Mutex::default(),
-            newer: Mutex::default(),
+            last_lookup: Mutex::default(),
+            eviction: Mutex::default(),
         }
     }
 
@@ -104,38 +107,38 @@ impl Peers {
     }
 
     /// Returns this node's current hello message.
-    pub(crate) fn me(&self) -> Hello {
-        let profile = Some(Greeting::new(self.patience, &self.state.borrow().profile));
-        Hello { profile, ..self.me.clone() }
+    pub(crate) fn base_hello(&self) -> Hello {
+        let profile = Some(ProfileHandshake::new(self.election_profile, &self.state.borrow().profile));
+        Hello { profile, ..self.base_hello.clone() }
     }
 
     /// Returns the member that has this key. For nodes that are not in the local state yet, it falls back to
     /// the peers learned at the join: a new node that is still applying old entries must accept a leader that
     /// was admitted by a later entry.
-    pub(crate) fn pinned(&self, spki: &str) -> Option<u64> {
+    pub(crate) fn member_by_pin(&self, spki: &str) -> Option<u64> {
         let state = self.state.borrow();
         if let Some((id, _)) = state.members().find(|(_, node)| node.spki == spki) {
             return Some(id);
         }
-        let fits = |(id, peer): &(&u64, &Peer)| peer.spki == spki && !state.nodes.contains_key(id);
-        let mut peers = self.identity.place.as_ref()?.peers.iter();
-        if let Some((id, _)) = peers.find(fits) {
+        let matches_pin = |(id, peer): &(&u64, &Peer)| peer.spki == spki && !state.nodes.contains_key(id);
+        let mut peers = self.identity.enrollment.as_ref()?.peers.iter();
+        if let Some((id, _)) = peers.find(matches_pin) {
             return Some(*id);
         }
         let relayed = self.relayed.lock().unwrap_or_else(PoisonError::into_inner);
-        relayed.iter().find(fits).map(|(id, _)| *id)
+        relayed.iter().find(matches_pin).map(|(id, _)| *id)
     }
 
     /// Returns the pin and address of a member. Falls back to the peers learned at the join if the member is
     /// not in the local state yet.
-    fn find(&self, node: u64) -> Option<(String, String)> {
+    fn pin_and_address(&self, node: u64) -> Option<(String, String)> {
         let state = self.state.borrow();
         match state.nodes.get(&node) {
             Some(known) if known.state == NodeState::Removed => None,
             Some(known) => Some((known.spki.clone(), known.address.clone())),
             None => {
                 let relayed = self.relayed.lock().unwrap_or_else(PoisonError::into_inner);
-                let at_join = self.identity.place.as_ref()?.peers.get(&node);
+                let at_join = self.identity.enrollment.as_ref()?.peers.get(&node);
                 let peer = at_join.or_else(|| relayed.get(&node))?;
                 Some((peer.spki.clone(), peer.address.clone()))
             }
@@ -143,24 +146,29 @@ impl Peers {
     }
 
     async fn connect(&self, node: u64) -> Result<TlsStream<TcpStream>, NetError> {
-        let (pin, address) = self.find(node).ok_or(NetError::Unknown(node))?;
+        let (pin, address) = self.pin_and_address(node).ok_or(NetError::Unknown(node))?;
         let unreachable = |why: String| NetError::Unreachable { node, address: address.clone(), why };
-        let config = tls::client(&self.identity, Some(&pin), tls::ALPN_PEER)
+        let config = tls::client_config(&self.identity, Some(&pin), tls::ALPN_PEER)
             .map_err(|e| unreachable(e.to_string()))?;
-        let me = self.me();
-        let greet = async {
-            let tcp = tokio::time::timeout(CONNECT, TcpStream::connect(&address)).await??;
+        let me = self.base_hello();
+        let handshake = async {
+            let tcp = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await??;
             tcp.set_nodelay(true)?;
             let name = ServerName::try_from("elpis").map_err(std::io::Error::other)?;
             let mut stream = TlsConnector::from(config).connect(name, tcp).await?;
-            write_frame(&mut stream, Kind::Hello, &serde_json::to_vec(&me).map_err(std::io::Error::other)?)
-                .await?;
-            let answer = read_frame(&mut stream, GREETING_MAX).await?;
-            Ok::<_, std::io::Error>((stream, answer))
+            write_frame(
+                &mut stream,
+                FrameKind::Hello,
+                &serde_json::to_vec(&me).map_err(std::io::Error::other)?,
+            )
+            .await?;
+            let response = read_frame(&mut stream, MAX_HANDSHAKE_FRAME_BYTES).await?;
+            Ok::<_, std::io::Error>((stream, response))
         };
-        let greeted = tokio::time::timeout(HANDSHAKE, greet).await.map_err(|_| NetError::Timeout(node))?;
-        match greeted.map_err(|e| unreachable(e.to_string()))? {
-            (stream, (Kind::Hello, body)) => {
+        let handshake_result =
+            tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| NetError::Timeout(node))?;
+        match handshake_result.map_err(|e| unreachable(e.to_string()))? {
+            (stream, (FrameKind::Hello, body)) => {
                 let hello: Hello = serde_json::from_slice(&body).map_err(|e| unreachable(e.to_string()))?;
                 if hello.node != node {
                     return Err(unreachable(format!(
@@ -168,11 +176,11 @@ impl Peers {
                         hello.node
                     )));
                 }
-                if hello.is_later(&me) {
-                    let mark = GivenUp::new(hello.cluster.clone(), hello.generation, node);
-                    self.newer.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(mark);
+                if hello.is_later_generation(&me) {
+                    let marker = Eviction::new(hello.cluster.clone(), hello.generation, node);
+                    self.eviction.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(marker);
                 }
-                match hello.misfit(&me) {
+                match hello.incompatibility(&me) {
                     Some(why) => Err(NetError::Refused { node, why }),
                     None => Ok(stream),
                 }
@@ -187,11 +195,11 @@ impl Peers {
     ///
     /// # Errors
     /// If there is no response, or the member rejects the request.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         self: &Arc<Self>,
         node: u64,
         lane: Lane,
-        kind: Kind,
+        kind: FrameKind,
         body: &[u8],
         ttl: Duration,
     ) -> Result<Vec<u8>, NetError> {
@@ -199,32 +207,33 @@ impl Peers {
             let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(slots.entry((node, lane)).or_default())
         };
-        let asking = async {
-            let make = || {
+        let exchange_future = async {
+            let connect = || {
                 let peers = Arc::clone(self);
                 async move { peers.connect(node).await.map(Box::new) }
             };
-            slot.lock().await.ask(node, kind, body, late(ttl), make).await
+            slot.lock().await.request(node, kind, body, grace_period(ttl), connect).await
         };
-        let (kind, body) = tokio::time::timeout(ttl, asking).await.map_err(|_| NetError::Timeout(node))??;
-        answer(node, kind, body)
+        let (kind, body) =
+            tokio::time::timeout(ttl, exchange_future).await.map_err(|_| NetError::Timeout(node))??;
+        into_result(node, kind, body)
     }
 
     /// Sends a request once, over a new connection. Used for proposals, which must not be resent without the
     /// caller's knowledge.
-    pub(crate) async fn ask_once(
+    pub(crate) async fn request_once(
         &self,
         node: u64,
-        kind: Kind,
+        kind: FrameKind,
         body: &[u8],
         ttl: Duration,
     ) -> Result<Vec<u8>, NetError> {
-        let asking = async {
+        let exchange_future = async {
             // Nothing has been sent yet, so give up early: another node may become leader before this peer
             // responds.
-            let made = tokio::time::timeout(CONNECT, self.connect(node)).await;
-            let mut stream = made.unwrap_or_else(|_| {
-                let address = self.find(node).map(|(_, address)| address).unwrap_or_default();
+            let connected = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(node)).await;
+            let mut stream = connected.unwrap_or_else(|_| {
+                let address = self.pin_and_address(node).map(|(_, address)| address).unwrap_or_default();
                 Err(NetError::Unreachable { node, address, why: "the handshake timed out".to_owned() })
             })?;
             exchange(&mut stream, kind, body).await.map_err(|e| NetError::Unreachable {
@@ -233,30 +242,31 @@ impl Peers {
                 why: e.to_string(),
             })
         };
-        let (kind, body) = tokio::time::timeout(ttl, asking).await.map_err(|_| NetError::Timeout(node))??;
-        answer(node, kind, body)
+        let (kind, body) =
+            tokio::time::timeout(ttl, exchange_future).await.map_err(|_| NetError::Timeout(node))??;
+        into_result(node, kind, body)
     }
 }
 
 /// Returns how long to keep waiting for a response after its request has timed out. After that the connection
 /// is probably dead. With heartbeats tenths of a second apart, this must be detected before an election is
 /// due. Pure.
-fn late(ttl: Duration) -> Duration {
+fn grace_period(ttl: Duration) -> Duration {
     (ttl * 8).clamp(Duration::from_millis(500), Duration::from_secs(3))
 }
 
-fn answer(node: u64, kind: Kind, body: Vec<u8>) -> Result<Vec<u8>, NetError> {
+fn into_result(node: u64, kind: FrameKind, body: Vec<u8>) -> Result<Vec<u8>, NetError> {
     match kind {
-        Kind::Answer => Ok(body),
+        FrameKind::Response => Ok(body),
         _ => Err(NetError::Refused { node, why: String::from_utf8_lossy(&body).into_owned() }),
     }
 }
 
 /// Factory for openraft's network clients.
 #[derive(Clone, Debug)]
-pub struct Factory(pub(crate) Arc<Peers>);
+pub struct NetworkFactory(pub(crate) Arc<Peers>);
 
-impl RaftNetworkFactory<TypeConfig> for Factory {
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, _: &BasicNode) -> Client {
@@ -279,28 +289,28 @@ pub struct Client {
 }
 
 impl Client {
-    async fn raw<A: DeserializeOwned>(
+    async fn request_raw<A: DeserializeOwned>(
         &self,
         lane: Lane,
-        kind: Kind,
+        kind: FrameKind,
         body: &[u8],
         ttl: Duration,
     ) -> Result<A, NetError> {
-        let answer = self.peers.ask(self.target, lane, kind, body, ttl).await?;
-        serde_json::from_slice(&answer)
+        let response = self.peers.request(self.target, lane, kind, body, ttl).await?;
+        serde_json::from_slice(&response)
             .map_err(|e| NetError::Refused { node: self.target, why: e.to_string() })
     }
 
     async fn rpc<Q: Serialize, A: DeserializeOwned>(
         &self,
         lane: Lane,
-        kind: Kind,
-        question: &Q,
+        kind: FrameKind,
+        request: &Q,
         option: &RPCOption,
     ) -> Result<A, RPCError<TypeConfig>> {
-        let body = serde_json::to_vec(question).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
+        let body = serde_json::to_vec(request).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
         // The soft TTL leaves the last quarter of the time to openraft, as it requires.
-        self.raw(lane, kind, &body, option.soft_ttl())
+        self.request_raw(lane, kind, &body, option.soft_ttl())
             .await
             .map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
     }
@@ -314,7 +324,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(self.lane, Kind::Append, &rpc, &option).await
+        self.rpc(self.lane, FrameKind::Append, &rpc, &option).await
     }
 
     async fn vote(
@@ -322,7 +332,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(Lane::Vote, Kind::Vote, &rpc, &option).await
+        self.rpc(Lane::Vote, FrameKind::Vote, &rpc, &option).await
     }
 
     async fn pre_vote(
@@ -330,7 +340,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(Lane::Vote, Kind::PreVote, &rpc, &option).await
+        self.rpc(Lane::Vote, FrameKind::PreVote, &rpc, &option).await
     }
 
     async fn transfer_leader(
@@ -338,7 +348,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(Lane::Vote, Kind::Transfer, &rpc, &option).await
+        self.rpc(Lane::Vote, FrameKind::Transfer, &rpc, &option).await
     }
 
     async fn full_snapshot(
@@ -349,13 +359,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let unreachable = |e: NetError| StreamingError::Unreachable(Unreachable::new(&e));
-        let head = serde_json::to_vec(&(vote, &snapshot.meta))
+        let header = serde_json::to_vec(&(vote, &snapshot.meta))
             .map_err(|e| unreachable(NetError::Refused { node: self.target, why: e.to_string() }))?;
-        let length = u32::try_from(head.len()).unwrap_or(u32::MAX);
-        let body = [&length.to_be_bytes()[..], &head, &snapshot.snapshot].concat();
+        let length = u32::try_from(header.len()).unwrap_or(u32::MAX);
+        let body = [&length.to_be_bytes()[..], &header, &snapshot.snapshot].concat();
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.raw(Lane::Snapshot, Kind::Snapshot, &body, option.hard_ttl().max(Duration::from_secs(10))) => {
+            sent = self.request_raw(Lane::Snapshot, FrameKind::Snapshot, &body, option.hard_ttl().max(Duration::from_secs(10))) => {
                 sent.map_err(unreachable)
             }
         }
@@ -365,7 +375,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::Place;
+    use crate::identity::Enrollment;
     use crate::state::Command;
 
     fn admit(spki: &str) -> Command {
@@ -382,12 +392,12 @@ mod tests {
     }
 
     #[test]
-    fn a_joiner_knows_a_later_leader_and_forgets_a_removed_one() {
+    fn joining_node_trusts_later_leader_but_not_removed_node() {
         let folder = tempfile::tempdir().unwrap();
         let mut identity = Identity::open(folder.path()).unwrap();
         let peer = |spki: &str| Peer { spki: spki.to_owned(), address: String::new() };
         let peers = BTreeMap::from([(2, peer("first")), (5, peer("later"))]);
-        let place = Place {
+        let enrollment = Enrollment {
             version: 1,
             node: 9,
             uuid: "u".into(),
@@ -396,25 +406,29 @@ mod tests {
             peers,
             profile: None,
         };
-        identity.settle(place).unwrap();
+        identity.save_enrollment(enrollment).unwrap();
         let mut state = ClusterState::default();
         state.apply(1, &Command::InitCluster { uuid: "c".into(), name: "c".into() }).unwrap();
         state.apply(2, &admit("first")).unwrap();
         let (sender, receiver) = watch::channel(Arc::new(state.clone()));
         let peers = Peers::new(identity, receiver, Profile::Lan);
-        assert_eq!(peers.pinned("first"), Some(2));
-        assert_eq!(peers.pinned("later"), Some(5), "admitted by an entry that this node has not applied yet");
-        assert_eq!(peers.pinned("stranger"), None);
+        assert_eq!(peers.member_by_pin("first"), Some(2));
+        assert_eq!(
+            peers.member_by_pin("later"),
+            Some(5),
+            "admitted by an entry that this node has not applied yet"
+        );
+        assert_eq!(peers.member_by_pin("stranger"), None);
 
         state.apply(5, &admit("later")).unwrap();
         state.apply(6, &Command::Remove { node: 5 }).unwrap();
         sender.send_replace(Arc::new(state));
         assert_eq!(
-            peers.pinned("later"),
+            peers.member_by_pin("later"),
             None,
             "the peer list from the join must not readmit a removed node"
         );
-        assert_eq!((peers.former("later"), peers.former("first")), (Some(5), None));
-        assert_eq!(peers.others(), [2, 5].into());
+        assert_eq!((peers.removed_by_pin("later"), peers.removed_by_pin("first")), (Some(5), None));
+        assert_eq!(peers.other_members(), [2, 5].into());
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::identity::IdentityError;
 use crate::network::NetError;
-use crate::state::Refused;
+use crate::state::CommandError;
 
 /// An error in an operation of a Raft node.
 #[derive(Debug, thiserror::Error)]
@@ -16,11 +16,11 @@ pub enum NodeError {
         "this node already belongs to the cluster {0}; empty its data directory before creating or joining \
      another"
     )]
-    HasCluster(String),
+    AlreadyInCluster(String),
     #[error("cannot listen on {address}: {source}; free the port or choose another")]
-    Port { address: String, source: std::io::Error },
+    Listen { address: String, source: std::io::Error },
     #[error("{0}")]
-    Refused(#[source] Refused),
+    Refused(#[source] CommandError),
     #[error(
         "no master accepted the request: the cluster has lost quorum or an election is in progress; try \
      again"

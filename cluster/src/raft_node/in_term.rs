@@ -1,8 +1,8 @@
 //! Proposals that are valid only during the proposing leader's term.
 
-use super::propose::PROPOSE;
+use super::propose::PROPOSE_TIMEOUT;
 use super::{NodeError, RaftNode};
-use crate::state::{Applied, Command};
+use crate::state::{ApplyOutcome, Command};
 use crate::types::Proposal;
 use openraft::errors::ClientWriteError;
 use openraft::impls::{ProgressResponder, leader_id_adv::LeaderId};
@@ -15,21 +15,24 @@ impl RaftNode {
     /// # Errors
     /// [`NodeError::NoLeader`] if the command was not written, and [`NodeError::OutcomeUnknown`] if it may
     /// have been.
-    pub async fn propose_in_term(&self, term: u64, command: Command) -> Result<Applied, NodeError> {
+    pub async fn propose_in_term(&self, term: u64, command: Command) -> Result<ApplyOutcome, NodeError> {
         let leader = LeaderId { term, node_id: self.inner.id };
-        let (responder, answer) = ProgressResponder::complete_only();
+        let (responder, response) = ProgressResponder::complete_only();
         let writing = async {
             let write = self.inner.raft.write(Proposal(command)).with_leader(leader).responder(responder);
             write.await.map_err(NodeError::raft)?;
-            answer.await.map_err(|_| NodeError::OutcomeUnknown("Raft stopped".to_owned()))
+            response.await.map_err(|_| NodeError::OutcomeUnknown("Raft stopped".to_owned()))
         };
-        let written = tokio::time::timeout(PROPOSE, writing).await.map_err(|_| {
-            NodeError::OutcomeUnknown(format!("no quorum confirmed it within {} s", PROPOSE.as_secs()))
+        let written = tokio::time::timeout(PROPOSE_TIMEOUT, writing).await.map_err(|_| {
+            NodeError::OutcomeUnknown(format!(
+                "no quorum confirmed it within {} s",
+                PROPOSE_TIMEOUT.as_secs()
+            ))
         })??;
         match written {
             Ok(written) => match written.data.0 {
                 Some(outcome) => outcome.map_err(NodeError::Refused),
-                None => Ok(Applied::Unchanged),
+                None => Ok(ApplyOutcome::Unchanged),
             },
             Err(ClientWriteError::ForwardToLeader(_)) => Err(NodeError::NoLeader),
             Err(error) => Err(NodeError::raft(error)),

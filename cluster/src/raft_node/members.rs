@@ -1,8 +1,8 @@
 //! Raft membership: learners, voters (always an odd number), removal and leadership transfer.
 
 use super::{Inner, NodeError};
-use crate::network::{Kind, NetError};
-use crate::state::{Command, NodeState, Refused};
+use crate::network::{FrameKind, NetError};
+use crate::state::{Command, CommandError, NodeState};
 use crate::types::{boot_ms, monotonic_ms};
 use openraft::{BasicNode, ChangeMembers};
 use serde::{Deserialize, Serialize};
@@ -11,11 +11,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Maximum number of voters.
-const VOTERS: usize = 5;
+const MAX_VOTERS: usize = 5;
 /// Timeout for a membership change. It is long because a change waits for a learner to catch up.
-const CHANGE: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of entries that a node may lag by and still count as caught up.
-const LAG: u64 = 32;
+const MAX_LAG_ENTRIES: u64 = 32;
 /// Minimum time from an election to a leadership transfer, and between two membership changes, in
 /// milliseconds.
 const SETTLE_MS: i64 = 10_000;
@@ -36,7 +36,7 @@ pub enum MemberChange {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Changed {
+pub(super) enum ChangeResult {
     Done,
     NotLeader(Option<u64>),
     Failed(String),
@@ -45,53 +45,55 @@ pub(super) enum Changed {
 impl Inner {
     pub(super) async fn change_members(&self, change: MemberChange) -> Result<(), NodeError> {
         let body = serde_json::to_vec(&change).map_err(|e| NodeError::Raft(e.to_string()))?;
-        let until = tokio::time::Instant::now() + CHANGE;
+        let deadline = tokio::time::Instant::now() + CHANGE_TIMEOUT;
         loop {
             let leader = self.view().leader;
             let changed = match leader.filter(|leader| *leader != self.id) {
-                None => self.change_here(&change).await,
-                Some(leader) => match self.peers.ask_once(leader, Kind::Member, &body, CHANGE).await {
-                    Ok(answer) => {
-                        serde_json::from_slice(&answer).map_err(|e| NodeError::Raft(e.to_string()))?
+                None => self.change_as_leader(&change).await,
+                Some(leader) => {
+                    match self.peers.request_once(leader, FrameKind::Member, &body, CHANGE_TIMEOUT).await {
+                        Ok(response) => {
+                            serde_json::from_slice(&response).map_err(|e| NodeError::Raft(e.to_string()))?
+                        }
+                        Err(error @ NetError::Timeout(_)) => {
+                            return Err(NodeError::OutcomeUnknown(error.to_string()));
+                        }
+                        Err(_) => ChangeResult::NotLeader(None),
                     }
-                    Err(error @ NetError::Timeout(_)) => {
-                        return Err(NodeError::OutcomeUnknown(error.to_string()));
-                    }
-                    Err(_) => Changed::NotLeader(None),
-                },
+                }
             };
             match changed {
-                Changed::Done => return Ok(()),
-                Changed::Failed(why) => return Err(NodeError::Raft(why)),
-                Changed::NotLeader(_) if tokio::time::Instant::now() >= until => {
+                ChangeResult::Done => return Ok(()),
+                ChangeResult::Failed(why) => return Err(NodeError::Raft(why)),
+                ChangeResult::NotLeader(_) if tokio::time::Instant::now() >= deadline => {
                     return Err(NodeError::NoLeader);
                 }
-                Changed::NotLeader(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+                ChangeResult::NotLeader(_) => tokio::time::sleep(Duration::from_millis(100)).await,
             }
         }
     }
 
-    pub(super) async fn change_here(&self, change: &MemberChange) -> Changed {
+    pub(super) async fn change_as_leader(&self, change: &MemberChange) -> ChangeResult {
         if !self.view().is_leader {
-            return Changed::NotLeader(self.view().leader);
+            return ChangeResult::NotLeader(self.view().leader);
         }
         match (self.change_locked(change).await, change) {
-            (Ok(()), MemberChange::AddLearner { node, .. }) => self.follow_up(*node).await,
-            (Ok(()), _) => Changed::Done,
+            (Ok(()), MemberChange::AddLearner { node, .. }) => self.wait_for_learner(*node).await,
+            (Ok(()), _) => ChangeResult::Done,
             (Err(changed), _) => changed,
         }
     }
 
     /// Makes the change on this leader once the previous one has finished. Does not wait for a learner to
     /// catch up.
-    pub(super) async fn change_locked(&self, change: &MemberChange) -> Result<(), Changed> {
-        let _one_at_a_time = self.changing.lock().await;
+    pub(super) async fn change_locked(&self, change: &MemberChange) -> Result<(), ChangeResult> {
+        let _guard = self.membership_lock.lock().await;
         let view = self.view();
         if !view.is_leader || view.transferring {
-            return Err(Changed::NotLeader(view.leader.filter(|leader| *leader != self.id)));
+            return Err(ChangeResult::NotLeader(view.leader.filter(|leader| *leader != self.id)));
         }
-        let done = self.change_alone(change).await;
-        self.sole.store(self.view().voters == [self.id], Ordering::SeqCst);
+        let done = self.apply_change(change).await;
+        self.is_sole_voter.store(self.view().voters == [self.id], Ordering::SeqCst);
         done
     }
 
@@ -99,16 +101,17 @@ impl Inner {
     /// between two changes, and openraft has a bug in resolving the log conflict of rapid changes across
     /// elections (openraft#1544). A sole voter cannot lose an election, so a new cluster grows without
     /// waiting.
-    async fn settled(&self) {
+    async fn wait_until_settled(&self) {
         if self.view().voters.len() > 1 {
-            let rest = SETTLE_MS - (monotonic_ms() - self.changed_at.load(Ordering::SeqCst));
-            if let Ok(rest @ 1..) = u64::try_from(rest) {
-                tokio::time::sleep(Duration::from_millis(rest)).await;
+            let remaining_ms =
+                SETTLE_MS - (monotonic_ms() - self.membership_changed_ms.load(Ordering::SeqCst));
+            if let Ok(remaining_ms @ 1..) = u64::try_from(remaining_ms) {
+                tokio::time::sleep(Duration::from_millis(remaining_ms)).await;
             }
         }
     }
 
-    async fn change_alone(&self, change: &MemberChange) -> Result<(), Changed> {
+    async fn apply_change(&self, change: &MemberChange) -> Result<(), ChangeResult> {
         match change {
             MemberChange::AddLearner { node, address } => {
                 // Skip an existing member: another entry would only add a settling delay.
@@ -119,13 +122,13 @@ impl Inner {
                 let add = BTreeMap::from([(*node, BasicNode::new(address.clone()))]);
                 self.change_raft(ChangeMembers::AddNodes(add)).await
             }
-            MemberChange::Balance => self.set_voters(self.best_voters(None)).await,
+            MemberChange::Balance => self.set_voters(self.desired_voters(None)).await,
             MemberChange::Grow => self.set_voters(self.grown_voters(&self.view())).await,
-            MemberChange::Remove { node } if *node == self.id => Err(self.leave().await),
+            MemberChange::Remove { node } if *node == self.id => Err(self.step_down_for_removal().await),
             MemberChange::Remove { node } => {
                 let view = self.view();
                 if view.voters.contains(node) {
-                    self.set_voters(self.best_voters(Some(*node))).await?;
+                    self.set_voters(self.desired_voters(Some(*node))).await?;
                 }
                 let audit = Command::Audit {
                     at_ms: self.cluster_time_ms().await,
@@ -133,17 +136,18 @@ impl Inner {
                     what: format!("remove node {node}"),
                 };
                 match self.propose(Command::Batch(vec![Command::Remove { node: *node }, audit])).await {
-                    Ok(_) | Err(NodeError::Refused(Refused::Removed(_) | Refused::UnknownNode(_))) => {}
-                    Err(error) => return Err(Changed::Failed(error.to_string())),
+                    Ok(_)
+                    | Err(NodeError::Refused(CommandError::Removed(_) | CommandError::UnknownNode(_))) => {}
+                    Err(error) => return Err(ChangeResult::Failed(error.to_string())),
                 }
                 if view.voters.contains(node) || view.learners.contains(node) {
                     // Give the node a moment to learn of its removal before replication to it stops.
-                    let told = async {
-                        while !self.caught_up(*node) {
+                    let replicated = async {
+                        while !self.is_caught_up(*node) {
                             tokio::time::sleep(Duration::from_millis(20)).await;
                         }
                     };
-                    let _ = tokio::time::timeout(Duration::from_secs(1), told).await;
+                    let _ = tokio::time::timeout(Duration::from_secs(1), replicated).await;
                     self.change_raft(ChangeMembers::RemoveNodes(BTreeSet::from([*node]))).await?;
                 }
                 Ok(())
@@ -151,98 +155,101 @@ impl Inner {
         }
     }
 
-    async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), Changed> {
+    async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), ChangeResult> {
         if voters.iter().copied().eq(self.view().voters.iter().copied().collect::<BTreeSet<_>>()) {
             return Ok(());
         }
         self.change_raft(ChangeMembers::ReplaceAllVoters(voters)).await
     }
 
-    async fn change_raft(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), Changed> {
-        self.settled().await;
-        let changed = tokio::time::timeout(CHANGE, self.raft.change_membership(change, true)).await;
-        self.changed_at.store(monotonic_ms(), Ordering::SeqCst);
+    async fn change_raft(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), ChangeResult> {
+        self.wait_until_settled().await;
+        let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, true)).await;
+        self.membership_changed_ms.store(monotonic_ms(), Ordering::SeqCst);
         match changed {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(match error.forward_to_leader() {
-                Some(to) => Changed::NotLeader(to.leader_id),
-                None => Changed::Failed(error.to_string()),
+                Some(to) => ChangeResult::NotLeader(to.leader_id),
+                None => ChangeResult::Failed(error.to_string()),
             }),
-            Err(_) => Err(Changed::Failed(format!(
+            Err(_) => Err(ChangeResult::Failed(format!(
                 "no quorum accepted the change within {} s; start the nodes that are down",
-                CHANGE.as_secs()
+                CHANGE_TIMEOUT.as_secs()
             ))),
         }
     }
 
     /// Hands over leadership because this leader is to be removed. The next leader then removes it.
-    async fn leave(&self) -> Changed {
+    async fn step_down_for_removal(&self) -> ChangeResult {
         let view = self.view();
         if view.voters == [self.id] {
-            let heirs = self.best_voters(Some(self.id));
-            if heirs.is_empty() {
-                return Changed::Failed(
+            let successors = self.desired_voters(Some(self.id));
+            if successors.is_empty() {
+                return ChangeResult::Failed(
                     "no other node has caught up, so none can take over as master".to_owned(),
                 );
             }
-            return match self.set_voters(heirs).await {
-                Ok(()) => Changed::NotLeader(None),
+            return match self.set_voters(successors).await {
+                Ok(()) => ChangeResult::NotLeader(None),
                 Err(changed) => changed,
             };
         }
-        let Some(heir) = view.voters.iter().copied().find(|id| *id != self.id && self.caught_up(*id)) else {
-            return Changed::Failed(
+        let Some(successor) = view.voters.iter().copied().find(|id| *id != self.id && self.is_caught_up(*id))
+        else {
+            return ChangeResult::Failed(
                 "no other voter has caught up, so none can take over as master".to_owned(),
             );
         };
         if let Some(elected) = view.elected_at_boot_ms
-            && let Ok(rest @ 1..) = u64::try_from(SETTLE_MS - (boot_ms() - elected))
+            && let Ok(remaining_ms @ 1..) = u64::try_from(SETTLE_MS - (boot_ms() - elected))
         {
-            tokio::time::sleep(Duration::from_millis(rest)).await;
+            tokio::time::sleep(Duration::from_millis(remaining_ms)).await;
         }
-        match self.transfer_leader(heir).await {
-            Ok(()) => Changed::NotLeader(None),
-            Err(error) => Changed::Failed(error.to_string()),
+        match self.transfer_leader(successor).await {
+            Ok(()) => ChangeResult::NotLeader(None),
+            Err(error) => ChangeResult::Failed(error.to_string()),
         }
     }
 
     /// Waits until a new learner has caught up.
-    async fn follow_up(&self, node: u64) -> Changed {
-        let until = tokio::time::Instant::now() + CHANGE / 2;
-        while !self.caught_up(node) {
+    async fn wait_for_learner(&self, node: u64) -> ChangeResult {
+        let deadline = tokio::time::Instant::now() + CHANGE_TIMEOUT / 2;
+        while !self.is_caught_up(node) {
             if !self.view().is_leader {
-                return Changed::NotLeader(None);
+                return ChangeResult::NotLeader(None);
             }
-            if tokio::time::Instant::now() >= until {
-                return Changed::Failed(format!("node {node} is not catching up; check that it is running"));
+            if tokio::time::Instant::now() >= deadline {
+                return ChangeResult::Failed(format!(
+                    "node {node} is not catching up; check that it is running"
+                ));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        Changed::Done
+        ChangeResult::Done
     }
 
     /// Returns whether the node is known to have nearly all of the log.
-    pub(super) fn caught_up(&self, node: u64) -> bool {
+    pub(super) fn is_caught_up(&self, node: u64) -> bool {
         if node == self.id {
             return true;
         }
         let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&self.raft.metrics()).clone();
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&node).copied()).flatten();
         let matched = matched.map(|id| id.index);
-        matched.is_some_and(|matched| matched + LAG >= metrics.last_log_index.unwrap_or(0))
+        matched.is_some_and(|matched| matched + MAX_LAG_ENTRIES >= metrics.last_log_index.unwrap_or(0))
     }
 
     /// Returns the desired voters, an odd number: the leader, the current voters, then live learners, oldest
     /// first. Learners that have not caught up are excluded, because they would only weaken the quorum.
-    fn best_voters(&self, without: Option<u64>) -> BTreeSet<u64> {
+    fn desired_voters(&self, without: Option<u64>) -> BTreeSet<u64> {
         let view = self.view();
         let state = self.snapshot();
         let down = |id: &u64| state.nodes.get(id).is_some_and(|node| node.state == NodeState::Down);
-        let ready = view.learners.iter().filter(|id| self.caught_up(**id));
-        let mut order: Vec<u64> =
+        let ready = view.learners.iter().filter(|id| self.is_caught_up(**id));
+        let mut ranked: Vec<u64> =
             view.voters.iter().chain(ready).copied().filter(|id| Some(*id) != without).collect();
-        order.sort_by_key(|id| (*id != self.id, down(id), !view.voters.contains(id), *id));
-        odd_prefix(&order)
+        ranked.sort_by_key(|id| (*id != self.id, down(id), !view.voters.contains(id), *id));
+        odd_prefix(&ranked)
     }
 
     pub(super) async fn transfer_leader(&self, to: u64) -> Result<(), NodeError> {
@@ -271,10 +278,10 @@ impl Inner {
     }
 }
 
-pub(super) fn odd_prefix(order: &[u64]) -> BTreeSet<u64> {
-    let most = order.len().min(VOTERS);
-    let count = if most.is_multiple_of(2) { most.saturating_sub(1) } else { most };
-    order.iter().take(count).copied().collect()
+pub(super) fn odd_prefix(ranked: &[u64]) -> BTreeSet<u64> {
+    let limit = ranked.len().min(MAX_VOTERS);
+    let count = if limit.is_multiple_of(2) { limit.saturating_sub(1) } else { limit };
+    ranked.iter().take(count).copied().collect()
 }
 
 #[cfg(test)]
@@ -282,10 +289,10 @@ mod tests {
     use super::odd_prefix;
 
     #[test]
-    fn voters_are_never_even() {
+    fn voter_count_is_always_odd() {
         for (members, voters) in [(1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (9, 5)] {
-            let order: Vec<u64> = (1..=members).collect();
-            assert_eq!(odd_prefix(&order).len(), voters);
+            let ranked: Vec<u64> = (1..=members).collect();
+            assert_eq!(odd_prefix(&ranked).len(), voters);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Proposals, written locally or forwarded to the leader.
 
 use super::{Inner, NodeError};
-use crate::network::{Kind, NetError};
-use crate::state::{Applied, Command};
+use crate::network::{FrameKind, NetError};
+use crate::state::{ApplyOutcome, Command};
 use crate::types::{Outcome, Proposal};
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
@@ -10,70 +10,81 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 /// How long a proposal waits for a leader to accept it.
-pub(super) const PROPOSE: Duration = Duration::from_secs(5);
+pub(super) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Forwarded {
+pub(super) enum ProposeResult {
     Done(Outcome),
     NotLeader(Option<u64>),
     Failed(String),
 }
 
 impl Inner {
-    pub(crate) async fn propose(&self, command: Command) -> Result<Applied, NodeError> {
-        let until = tokio::time::Instant::now() + PROPOSE;
+    pub(crate) async fn propose(&self, command: Command) -> Result<ApplyOutcome, NodeError> {
+        let deadline = tokio::time::Instant::now() + PROPOSE_TIMEOUT;
         let proposal = Proposal(command);
         let body = serde_json::to_vec(&proposal).map_err(|e| NodeError::Raft(e.to_string()))?;
-        let mut hint = None;
+        let mut leader_hint = None;
         loop {
-            let answer = match hint.take().filter(|leader| *leader != self.id) {
-                None => self.propose_here(proposal.clone()).await,
-                Some(leader) => match self.peers.ask_once(leader, Kind::Propose, &body, PROPOSE).await {
-                    Ok(answer) => serde_json::from_slice(&answer)
-                        .map_err(|e| NodeError::OutcomeUnknown(e.to_string()))?,
-                    // The connection was never established, so nothing was sent.
-                    Err(error @ (NetError::Unknown(_) | NetError::Refused { .. })) => {
-                        tracing::debug!(%error, "the leader did not accept a proposal");
-                        Forwarded::NotLeader(None)
+            let response = match leader_hint.take().filter(|leader| *leader != self.id) {
+                None => self.propose_locally(proposal.clone()).await,
+                Some(leader) => {
+                    match self.peers.request_once(leader, FrameKind::Propose, &body, PROPOSE_TIMEOUT).await {
+                        Ok(response) => serde_json::from_slice(&response)
+                            .map_err(|e| NodeError::OutcomeUnknown(e.to_string()))?,
+                        // The connection was never established, so nothing was sent.
+                        Err(error @ (NetError::Unknown(_) | NetError::Refused { .. })) => {
+                            tracing::debug!(%error, "the leader did not accept a proposal");
+                            ProposeResult::NotLeader(None)
+                        }
+                        Err(NetError::Unreachable { address, .. }) if !address.is_empty() => {
+                            ProposeResult::NotLeader(None)
+                        }
+                        Err(error) => return Err(NodeError::OutcomeUnknown(error.to_string())),
                     }
-                    Err(NetError::Unreachable { address, .. }) if !address.is_empty() => {
-                        Forwarded::NotLeader(None)
-                    }
-                    Err(error) => return Err(NodeError::OutcomeUnknown(error.to_string())),
-                },
+                }
             };
-            match answer {
-                Forwarded::Done(Outcome(Some(outcome))) => return outcome.map_err(NodeError::Refused),
-                Forwarded::Done(Outcome(None)) => return Ok(Applied::Unchanged),
-                Forwarded::Failed(why) => return Err(NodeError::OutcomeUnknown(why)),
-                Forwarded::NotLeader(Some(leader)) if leader != self.id => hint = Some(leader),
-                Forwarded::NotLeader(_) => {}
+            match response {
+                ProposeResult::Done(Outcome(Some(outcome))) => return outcome.map_err(NodeError::Refused),
+                ProposeResult::Done(Outcome(None)) => return Ok(ApplyOutcome::Unchanged),
+                ProposeResult::Failed(why) => return Err(NodeError::OutcomeUnknown(why)),
+                ProposeResult::NotLeader(Some(leader)) if leader != self.id => leader_hint = Some(leader),
+                ProposeResult::NotLeader(_) => {}
             }
-            if tokio::time::Instant::now() >= until {
+            if tokio::time::Instant::now() >= deadline {
                 return Err(NodeError::NoLeader);
             }
-            if hint.is_none() {
+            if leader_hint.is_none() {
                 // There is no notification when another node becomes leader, so poll at this interval.
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
     }
 
-    pub(super) async fn propose_here(&self, proposal: Proposal) -> Forwarded {
+    pub(super) async fn propose_locally(&self, proposal: Proposal) -> ProposeResult {
         // Without a timeout, a leader that has lost quorum would block the caller until quorum returns.
-        let Ok(written) = tokio::time::timeout(PROPOSE, self.raft.client_write(proposal)).await else {
-            return Forwarded::Failed(format!("no quorum confirmed it within {} s", PROPOSE.as_secs()));
+        let Ok(written) = tokio::time::timeout(PROPOSE_TIMEOUT, self.raft.client_write(proposal)).await
+        else {
+            return ProposeResult::Failed(format!(
+                "no quorum confirmed it within {} s",
+                PROPOSE_TIMEOUT.as_secs()
+            ));
         };
         match written {
-            Ok(written) => Forwarded::Done(written.data),
+            Ok(written) => ProposeResult::Done(written.data),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
-                Forwarded::NotLeader(to.leader_id)
+                ProposeResult::NotLeader(to.leader_id)
             }
-            Err(error) => Forwarded::Failed(error.to_string()),
+            Err(error) => ProposeResult::Failed(error.to_string()),
         }
     }
 
-    pub(super) async fn handle(&self, peer: u64, kind: String, body: Vec<u8>) -> Result<Vec<u8>, String> {
+    pub(super) async fn handle_call(
+        &self,
+        peer: u64,
+        kind: String,
+        body: Vec<u8>,
+    ) -> Result<Vec<u8>, String> {
         let handler = self.handler.read().unwrap_or_else(PoisonError::into_inner).clone();
         match handler {
             Some(handler) => handler(peer, kind, body).await,

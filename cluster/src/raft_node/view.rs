@@ -64,14 +64,14 @@ pub(super) async fn watch_elections(inner: Arc<Inner>, stop: CancellationToken) 
     let mut metrics = inner.raft.server_metrics();
     loop {
         let (state, term) = {
-            let seen = metrics.borrow_watched();
-            (seen.state, seen.vote.leader_id.term)
+            let current = metrics.borrow_watched();
+            (current.state, current.vote.leader_id.term)
         };
-        let known =
+        let is_recorded =
             inner.elected.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|e| e.term == term);
-        if state == ServerState::Leader && !known {
+        if state == ServerState::Leader && !is_recorded {
             let at_boot_ms = boot_ms();
-            match inner.store.leader_before(term, inner.id).await {
+            match inner.store.previous_leader(term, inner.id).await {
                 Ok(predecessor) => {
                     let elected = Elected { term, at_boot_ms, predecessor };
                     *inner.elected.lock().unwrap_or_else(PoisonError::into_inner) = Some(elected);
@@ -87,8 +87,8 @@ pub(super) async fn watch_elections(inner: Arc<Inner>, stop: CancellationToken) 
 }
 
 impl Inner {
-    pub(crate) fn patience(&self) -> crate::profile::Profile {
-        self.patience
+    pub(crate) fn election_profile(&self) -> crate::profile::Profile {
+        self.election_profile
     }
 
     pub(super) fn view(&self) -> RaftView {

@@ -21,7 +21,7 @@ fn config(folder: &Path) -> Config {
 }
 
 /// Creates a node with some log entries, stops it, and returns a recovery request for it.
-async fn stopped(config: &Config) -> Recovery {
+async fn stopped_node(config: &Config) -> RecoveryRequest {
     let mut identity = Identity::open(&config.data_dir).unwrap();
     let node = RaftNode::init_cluster(config.clone(), &mut identity, "c").await.unwrap();
     for number in 0..20 {
@@ -31,20 +31,20 @@ async fn stopped(config: &Config) -> Recovery {
     }
     node.shutdown().await;
     drop(node);
-    released(&config.data_dir).await;
-    let place = identity.place.unwrap();
-    Recovery::of(&place, 7, "node 2".into(), "recover".into())
+    wait_for_release(&config.data_dir).await;
+    let enrollment = identity.enrollment.unwrap();
+    RecoveryRequest::new(&enrollment, 7, "node 2".into(), "recover".into())
 }
 
 /// Waits until the last task of a node that was stopped in this process has released its store.
-async fn released(folder: &Path) {
+async fn wait_for_release(folder: &Path) {
     LogStore::<TypeConfig>::open(&folder.join("raft.redb")).await.unwrap();
 }
 
 /// Checks that the node starts, becomes the leader and accepts entries. Returns its generation.
-async fn starts(config: &Config) -> u64 {
+async fn assert_starts(config: &Config) -> u64 {
     let identity = Identity::open(&config.data_dir).unwrap();
-    let generation = identity.place.as_ref().unwrap().generation;
+    let generation = identity.enrollment.as_ref().unwrap().generation;
     let node = RaftNode::start(config.clone(), identity).await.unwrap();
     let written = tokio::time::timeout(Duration::from_secs(20), node.propose(Command::ConfigChanged)).await;
     written.unwrap().unwrap();
@@ -54,30 +54,32 @@ async fn starts(config: &Config) -> u64 {
     if generation == 1 {
         assert_eq!(state.joins.len(), 16);
     } else {
-        assert!(state.joins.is_empty() && state.revision > INDEX_JUMP, "{}", state.revision);
-        assert!(node.raft_view().applied_index > INDEX_JUMP && node.raft_view().term > JUMP);
+        assert!(state.joins.is_empty() && state.revision > RECOVERY_INDEX_JUMP, "{}", state.revision);
+        assert!(
+            node.raft_view().applied_index > RECOVERY_INDEX_JUMP && node.raft_view().term > RECOVERY_JUMP
+        );
         assert_eq!(state.audit.last().unwrap().what, "recover");
         assert_ne!(state.nodes[&2].state, NodeState::Removed);
     }
     node.shutdown().await;
     drop(node);
-    released(&config.data_dir).await;
+    wait_for_release(&config.data_dir).await;
     generation
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killed_after_any_step_it_is_old_or_new_and_never_half() {
-    let steps = [Step::Made, Step::Placed, Step::Settled, Step::Done];
+async fn crash_after_any_step_leaves_old_or_new_store() {
+    let steps = [Step::StoreCreated, Step::StoreReplaced, Step::GenerationSaved, Step::Done];
     for killed_after in 0..=steps.len() {
         let folder = tempfile::tempdir().unwrap();
         let config = config(folder.path());
-        let order = stopped(&config).await;
+        let request = stopped_node(&config).await;
         let store = std::fs::read(folder.path().join("raft.redb")).unwrap();
         // Nothing happens until the request is renamed into place, even if a crash left a partial file.
         std::fs::write(folder.path().join("recovery.new"), b"{").unwrap();
         let mut identity = Identity::open(folder.path()).unwrap();
         assert_eq!(roll_forward(&mut identity).await.unwrap(), None);
-        order.write(folder.path()).unwrap();
+        request.write(folder.path()).unwrap();
         // A partial new store from an earlier attempt.
         std::fs::write(folder.path().join("raft.redb.recovered"), &store[..store.len() / 2]).unwrap();
         for expected in &steps[..killed_after] {
@@ -87,54 +89,57 @@ async fn killed_after_any_step_it_is_old_or_new_and_never_half() {
             assert!(folder.path().join("raft.redb").is_file(), "a store must exist after every step");
         }
         let mut identity = Identity::open(folder.path()).unwrap();
-        let carried = roll_forward(&mut identity).await.unwrap();
+        let executed = roll_forward(&mut identity).await.unwrap();
         assert_eq!(
-            carried,
-            (killed_after < steps.len()).then(|| order.clone()),
+            executed,
+            (killed_after < steps.len()).then(|| request.clone()),
             "killed after {killed_after} steps"
         );
         assert_eq!(roll_forward(&mut identity).await.unwrap(), None, "the request runs only once");
-        let kept = folder.path().join("raft.redb.before-recovery-2");
-        let (old, last, _) = read_all(&kept).await.unwrap();
-        assert!(old.generation == 1 && last < INDEX_JUMP && old.joins.len() == 16, "the old store is kept");
+        let backup = folder.path().join("raft.redb.before-recovery-2");
+        let (old, last, _) = read_all(&backup).await.unwrap();
+        assert!(
+            old.generation == 1 && last < RECOVERY_INDEX_JUMP && old.joins.len() == 16,
+            "the old store is kept"
+        );
         assert!(!folder.path().join("raft.redb.recovered").exists());
-        assert_eq!(starts(&config).await, 2, "killed after {killed_after} steps");
-        assert_eq!(starts(&config).await, 2, "second start");
+        assert_eq!(assert_starts(&config).await, 2, "killed after {killed_after} steps");
+        assert_eq!(assert_starts(&config).await, 2, "second start");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_order_that_does_not_fit_changes_nothing() {
+async fn mismatched_request_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(folder.path());
-    let order = stopped(&config).await;
-    let odd = [
-        Recovery { cluster: "other".into(), ..order.clone() },
-        Recovery { node: 3, ..order.clone() },
-        Recovery { generation: 5, ..order.clone() },
-        Recovery { version: 9, ..order.clone() },
+    let request = stopped_node(&config).await;
+    let mismatched = [
+        RecoveryRequest { cluster: "other".into(), ..request.clone() },
+        RecoveryRequest { node: 3, ..request.clone() },
+        RecoveryRequest { generation: 5, ..request.clone() },
+        RecoveryRequest { version: 9, ..request.clone() },
     ];
-    for order in odd {
-        order.write(folder.path()).unwrap();
+    for request in mismatched {
+        request.write(folder.path()).unwrap();
         let mut identity = Identity::open(folder.path()).unwrap();
         let error = roll_forward(&mut identity).await.unwrap_err();
-        assert!(matches!(error, RecoveryError::Odd { .. }), "{error}");
+        assert!(matches!(error, RecoveryError::InvalidRequest { .. }), "{error}");
     }
-    for damaged in [b"{".to_vec(), vec![b' '; 70_000]] {
-        std::fs::write(folder.path().join("recovery.json"), damaged).unwrap();
+    for corrupt in [b"{".to_vec(), vec![b' '; 70_000]] {
+        std::fs::write(folder.path().join("recovery.json"), corrupt).unwrap();
         let mut identity = Identity::open(folder.path()).unwrap();
         assert!(roll_forward(&mut identity).await.is_err());
     }
     std::fs::remove_file(folder.path().join("recovery.json")).unwrap();
-    assert_eq!(starts(&config).await, 1);
+    assert_eq!(assert_starts(&config).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_store_is_left_alone() {
+async fn corrupt_store_is_left_untouched() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(folder.path());
-    let order = stopped(&config).await;
-    order.write(folder.path()).unwrap();
+    let request = stopped_node(&config).await;
+    request.write(folder.path()).unwrap();
     let path = folder.path().join("raft.redb");
     let mut bytes = std::fs::read(&path).unwrap();
     bytes.truncate(5000);
@@ -143,24 +148,24 @@ async fn a_damaged_store_is_left_alone() {
     let error = roll_forward(&mut identity).await.unwrap_err();
     assert!(matches!(error, RecoveryError::Store { .. }), "{error}");
     assert!(!folder.path().join("raft.redb.before-recovery-2").exists());
-    assert_eq!(identity.place.unwrap().generation, 1);
+    assert_eq!(identity.enrollment.unwrap().generation, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_recovery_goes_on_from_the_snapshot_of_the_first() {
+async fn second_recovery_builds_on_snapshot_of_first() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(folder.path());
-    stopped(&config).await.write(folder.path()).unwrap();
+    stopped_node(&config).await.write(folder.path()).unwrap();
     for generation in [2, 3] {
         let mut identity = Identity::open(folder.path()).unwrap();
         assert!(roll_forward(&mut identity).await.unwrap().is_some());
-        assert_eq!(starts(&config).await, generation);
-        let place = identity.place.unwrap();
-        Recovery::of(&place, 8, "node 2".into(), "recover".into()).write(folder.path()).unwrap();
+        assert_eq!(assert_starts(&config).await, generation);
+        let enrollment = identity.enrollment.unwrap();
+        RecoveryRequest::new(&enrollment, 8, "node 2".into(), "recover".into()).write(folder.path()).unwrap();
     }
     let (first, before, _) = read_all(&folder.path().join("raft.redb.before-recovery-2")).await.unwrap();
     let (second, last, _) = read_all(&folder.path().join("raft.redb.before-recovery-3")).await.unwrap();
     assert_eq!((first.generation, second.generation), (1, 2));
     // Entries written after the first recovery are included: both the snapshot and the log that follows it.
-    assert!(last > before + INDEX_JUMP && second.config_revision == first.config_revision + 1);
+    assert!(last > before + RECOVERY_INDEX_JUMP && second.config_revision == first.config_revision + 1);
 }

@@ -1,8 +1,8 @@
 //! Nodes reconnect after their addresses have changed.
 
 use crate::agents;
-use agents::{Node, joined, three};
-use elpis_cluster::daemon::addresses::Cards;
+use agents::{Node, form_cluster, start_three_nodes};
+use elpis_cluster::daemon::addresses::Interfaces;
 use elpis_node_api::SHARDS;
 use std::net::{IpAddr, TcpListener};
 use std::sync::{Arc, Mutex};
@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex};
 /// First one node moves, probably a follower. Then two move at once, including the master, so that both can
 /// reach only the third.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
+async fn nodes_keep_working_after_restart_with_new_addresses() {
     let folder = tempfile::tempdir().unwrap();
-    let mut nodes: Vec<Option<Node>> = three(folder.path()).await.into_iter().map(Some).collect();
+    let mut nodes: Vec<Option<Node>> = start_three_nodes(folder.path()).await.into_iter().map(Some).collect();
     for (host, moved) in [("127.0.0.2", &[2][..]), ("127.0.0.3", &[0, 1])] {
         let mut configs = Vec::new();
         for at in moved {
-            configs.push((*at, nodes[*at].take().unwrap().end().await));
+            configs.push((*at, nodes[*at].take().unwrap().shutdown().await));
         }
         for (at, mut config) in configs {
             let listen = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
@@ -25,65 +25,67 @@ async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
             nodes[at] = Some(Node::start(config));
         }
         let nodes: Vec<&Node> = nodes.iter().flatten().collect();
-        let wanted: Vec<String> = nodes.iter().map(|node| node.config.raft.advertise.clone()).collect();
+        let expected: Vec<String> = nodes.iter().map(|node| node.config.raft.advertise.clone()).collect();
         for node in &nodes {
-            let status = node.until("all nodes are up at their new addresses", |status| {
+            let status = node.wait_until("all nodes are up at their new addresses", |status| {
                 let at = status.nodes.iter().map(|node| &node.address);
-                at.eq(&wanted)
+                at.eq(&expected)
                     && status.nodes.iter().all(|node| node.state == "up" && node.lease_ms_left > 0)
                     && (status.shards.owned, status.can_lose) == (SHARDS, 1)
             });
             status.await;
         }
         // Joining nodes are given the member's current address.
-        let words = nodes[0].ask(elpis_node_api::Method::POST, "/v1/cluster/add-node", serde_json::json!({}));
-        assert_eq!(words.await.unwrap()["address"], wanted[0]);
+        let invitation =
+            nodes[0].call(elpis_node_api::Method::POST, "/v1/cluster/add-node", serde_json::json!({}));
+        assert_eq!(invitation.await.unwrap()["address"], expected[0]);
     }
     for node in nodes.into_iter().flatten() {
-        node.end().await;
+        node.shutdown().await;
     }
 }
 
 /// A machine's address changes while it runs. Its node daemon is then restarted with its original
 /// configuration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_machine_gets_another_address_is_followed() {
+async fn cluster_follows_address_change_of_running_node() {
     let folder = tempfile::tempdir().unwrap();
-    let has = Arc::new(Mutex::new(vec![("a".to_owned(), IpAddr::from([127, 0, 0, 2]))]));
-    let mut config = Node::new(folder.path(), "n3", &[]).end().await;
+    let interfaces = Arc::new(Mutex::new(vec![("a".to_owned(), IpAddr::from([127, 0, 0, 2]))]));
+    let mut config = Node::new(folder.path(), "n3", &[]).shutdown().await;
     let port = config.raft.listen.port();
     config.raft.listen.set_ip([0, 0, 0, 0].into());
     config.raft.advertise = format!("127.0.0.2:{port}");
-    let cards = has.clone();
-    config.cards = Some(Cards(Arc::new(move || Ok(cards.lock().unwrap().clone()))));
+    let shared_interfaces = interfaces.clone();
+    config.interfaces = Some(Interfaces(Arc::new(move || Ok(shared_interfaces.lock().unwrap().clone()))));
     let third = Node::start(config);
     let mut nodes =
-        joined(vec![Node::new(folder.path(), "n1", &[]), Node::new(folder.path(), "n2", &[]), third]).await;
+        form_cluster(vec![Node::new(folder.path(), "n1", &[]), Node::new(folder.path(), "n2", &[]), third])
+            .await;
     let third = nodes.pop().unwrap();
-    let gets = |last: u8| has.lock().unwrap()[0].1 = [127, 0, 0, last].into();
-    let stands = async |last: u8| {
-        let wanted = format!("127.0.0.{last}:{port}");
-        let status = nodes[0].until("the cluster has the node's current address", |status| {
-            status.nodes[2].address == wanted && status.nodes[2].state == "up" && status.can_lose == 1
+    let set_address = |last_octet: u8| interfaces.lock().unwrap()[0].1 = [127, 0, 0, last_octet].into();
+    let wait_for_address = async |last_octet: u8| {
+        let expected = format!("127.0.0.{last_octet}:{port}");
+        let status = nodes[0].wait_until("the cluster has the node's current address", |status| {
+            status.nodes[2].address == expected && status.nodes[2].state == "up" && status.can_lose == 1
         });
         status.await
     };
-    stands(2).await;
-    gets(4);
-    stands(4).await;
+    wait_for_address(2).await;
+    set_address(4);
+    wait_for_address(4).await;
     // After the restart, the node must not report its original address, which it no longer has.
-    let config = third.end().await;
-    nodes[0].until("the node is down", |status| status.nodes[2].state != "up").await;
+    let config = third.shutdown().await;
+    nodes[0].wait_until("the node is down", |status| status.nodes[2].state != "up").await;
     let third = Node::start(config);
     nodes[0]
-        .until("the node is back", |status| {
+        .wait_until("the node is back", |status| {
             assert_eq!(status.nodes[2].address, format!("127.0.0.4:{port}"));
             status.nodes[2].state == "up" && status.nodes[2].lease_ms_left > 0
         })
         .await;
-    gets(2);
-    stands(2).await;
+    set_address(2);
+    wait_for_address(2).await;
     for node in nodes.into_iter().chain([third]) {
-        node.end().await;
+        node.shutdown().await;
     }
 }

@@ -2,10 +2,10 @@
 //! unresponsive one, and three of which one dies.
 
 use crate::agents;
-use agents::{LIMIT, Node, three};
-use elpis_cluster::daemon::accounts::{Maker, Order};
-use elpis_cluster::daemon::{AgentError, run};
-use elpis_node_api::{Heartbeat, Hello, Link, Method, Role, SHARDS, VERSION, Welcome};
+use agents::{Node, TIMEOUT, start_three_nodes};
+use elpis_cluster::daemon::accounts::{ProvisionRequest, Provisioner};
+use elpis_cluster::daemon::{DaemonError, run};
+use elpis_node_api::{Heartbeat, Hello, Method, NodeClient, Role, SHARDS, VERSION, Welcome};
 use serde_json::{Value, json};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,35 +29,38 @@ impl Drop for Sleeper {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_serves_its_servers_and_kills_a_silent_one() {
+async fn single_node_serves_services_and_kills_unresponsive_one() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::new(folder.path(), "n1", &[Role::NetworkServer, Role::Console]);
-    node.until("the node responds without a cluster", |status| status.state == "no-cluster").await;
+    node.wait_until("the node responds without a cluster", |status| status.state == "no-cluster").await;
     let hello = Hello { version: VERSION, role: Role::Console, pid: std::process::id(), incarnation: None };
-    let early = node.ask(Method::POST, "/v1/hello", json!(hello)).await.unwrap_err();
+    let early = node.call(Method::POST, "/v1/hello", json!(hello)).await.unwrap_err();
     assert!(early.contains("503"), "{early}");
-    assert!(node.ask(Method::GET, "/healthz", Value::Null).await.unwrap_err().contains("503"));
+    assert!(node.call(Method::GET, "/healthz", Value::Null).await.unwrap_err().contains("503"));
 
     let database = json!({"url": "mysql://localhost/x", "user": "u", "password": "very secret"});
-    let made =
-        node.ask(Method::POST, "/v1/cluster/init", json!({"name": "c", "database": database})).await.unwrap();
-    assert_eq!(made["node"], 2);
-    let again = node.ask(Method::POST, "/v1/cluster/init", json!({"name": "d"})).await.unwrap_err();
+    let created = node
+        .call(Method::POST, "/v1/cluster/init", json!({"name": "c", "database": database}))
+        .await
+        .unwrap();
+    assert_eq!(created["node"], 2);
+    let again = node.call(Method::POST, "/v1/cluster/init", json!({"name": "d"})).await.unwrap_err();
     assert!(again.contains("belongs to the cluster"), "{again}");
 
     // A service connects and receives the map, a lease and shards.
-    let link = Link::connect(&node.socket(), Role::NetworkServer).await.unwrap();
+    let link = NodeClient::connect(&node.socket(), Role::NetworkServer).await.unwrap();
     assert_eq!((link.welcome().node, link.welcome().incarnation), (2, 1));
     let mut map = link.map();
-    let limit = tokio::time::timeout(LIMIT, async {
-        while link.owned(&map.borrow_and_update()).len() < SHARDS || link.gate().session_if_valid() != Some(1)
+    let limit = tokio::time::timeout(TIMEOUT, async {
+        while link.owned(&map.borrow_and_update()).len() < SHARDS
+            || link.lease_guard().session_if_valid() != Some(1)
         {
             let _ = tokio::time::timeout(Duration::from_millis(50), map.changed()).await;
         }
     });
     limit.await.unwrap();
     let limit = tokio::time::timeout(
-        LIMIT,
+        TIMEOUT,
         map.wait_for(|map| map.database.as_ref().is_some_and(|database| database.ready)),
     );
     let database = limit.await.unwrap().unwrap().database.clone().unwrap();
@@ -70,14 +73,14 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     );
 
     // The lease is renewed, so it stays valid well beyond its duration.
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(2) {
-        assert_eq!(link.gate().session_if_valid(), Some(1), "after {:?}", began.elapsed());
+    let started = Instant::now();
+    while started.elapsed() < Duration::from_secs(2) {
+        assert_eq!(link.lease_guard().session_if_valid(), Some(1), "after {:?}", started.elapsed());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     link.report_event("test", "words").await.unwrap();
     let status = node
-        .until("the status is complete", |status| {
+        .wait_until("the status is complete", |status| {
             status.shards.owned == SHARDS && status.nodes[0].services["network-server"] == "up"
         })
         .await;
@@ -87,9 +90,9 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     assert!(!serde_json::to_string(&status).unwrap().contains("very secret"));
 
     // A console that sends one heartbeat and then stops is killed.
-    let mut silent = Sleeper::new();
-    let hello = Hello { pid: silent.0.id(), ..hello };
-    let welcome = node.ask(Method::POST, "/v1/hello", json!(hello)).await.unwrap();
+    let mut unresponsive = Sleeper::new();
+    let hello = Hello { pid: unresponsive.0.id(), ..hello };
+    let welcome = node.call(Method::POST, "/v1/hello", json!(hello)).await.unwrap();
     let welcome: Welcome = serde_json::from_value(welcome).unwrap();
     let beat = Heartbeat {
         version: VERSION,
@@ -97,184 +100,191 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
         incarnation: welcome.incarnation,
         ..Heartbeat::default()
     };
-    let began = Instant::now();
-    node.ask(Method::POST, "/v1/heartbeat", json!(beat)).await.unwrap();
-    while silent.0.try_wait().unwrap().is_none() {
-        assert!(began.elapsed() < LIMIT);
+    let started = Instant::now();
+    node.call(Method::POST, "/v1/heartbeat", json!(beat)).await.unwrap();
+    while unresponsive.0.try_wait().unwrap().is_none() {
+        assert!(started.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let took = began.elapsed();
-    assert!(took > Duration::from_millis(1900) && took < Duration::from_secs(4), "{took:?}");
-    node.until("the console is down", |status| status.nodes[0].services["console"] == "down").await;
+    let elapsed = started.elapsed();
+    assert!(elapsed > Duration::from_millis(1900) && elapsed < Duration::from_secs(4), "{elapsed:?}");
+    node.wait_until("the console is down", |status| status.nodes[0].services["console"] == "down").await;
 
     // The node daemon restarts. The service's process keeps its incarnation and its assignments.
     let socket = node.socket();
-    let config = node.end().await;
-    let began = Instant::now();
-    while link.gate().session_if_valid().is_some() {
+    let config = node.shutdown().await;
+    let started = Instant::now();
+    while link.lease_guard().session_if_valid().is_some() {
         assert!(
-            began.elapsed() < Duration::from_secs(2),
+            started.elapsed() < Duration::from_secs(2),
             "the lease guard is still valid after the lease has expired"
         );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let node = Node::start(config);
-    while link.gate().session_if_valid().is_none() {
-        assert!(began.elapsed() < LIMIT, "the lease guard did not become valid again");
+    while link.lease_guard().session_if_valid().is_none() {
+        assert!(started.elapsed() < TIMEOUT, "the lease guard did not become valid again");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(link.welcome().incarnation, 1);
-    node.until("the network server is up again", |status| status.nodes[0].services["network-server"] == "up")
-        .await;
+    node.wait_until("the network server is up again", |status| {
+        status.nodes[0].services["network-server"] == "up"
+    })
+    .await;
 
     // A second node daemon on the same socket is rejected. A second instance of a service supersedes the
     // first.
-    let twin = run(node.config.clone(), CancellationToken::new()).await.unwrap_err();
-    assert!(matches!(twin, AgentError::SocketTaken(_)), "{twin}");
-    let second = Link::connect(&socket, Role::NetworkServer).await.unwrap();
+    let duplicate = run(node.config.clone(), CancellationToken::new()).await.unwrap_err();
+    assert!(matches!(duplicate, DaemonError::SocketInUse(_)), "{duplicate}");
+    let second = NodeClient::connect(&socket, Role::NetworkServer).await.unwrap();
     assert_eq!(second.welcome().incarnation, 2);
-    tokio::time::timeout(LIMIT, link.superseded()).await.unwrap();
-    assert_eq!(link.gate().session_if_valid(), None);
+    tokio::time::timeout(TIMEOUT, link.superseded()).await.unwrap();
+    assert_eq!(link.lease_guard().session_if_valid(), None);
     drop((link, second));
-    node.end().await;
+    node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
+async fn master_creates_accounts_and_reports_failures() {
     let folder = tempfile::tempdir().unwrap();
-    let orders: Arc<Mutex<Vec<Order>>> = Arc::default();
+    let requests: Arc<Mutex<Vec<ProvisionRequest>>> = Arc::default();
     let broken = Arc::new(AtomicBool::new(true));
-    let maker = Maker::new({
-        let (orders, broken) = (Arc::clone(&orders), Arc::clone(&broken));
-        move |order| {
+    let maker = Provisioner::new({
+        let (requests, broken) = (Arc::clone(&requests), Arc::clone(&broken));
+        move |request| {
             // A request that only tests the login creates no accounts.
-            let works = broken.load(Ordering::SeqCst) && !order.make.is_empty();
-            let said = match (order.url.as_str(), works) {
+            let should_fail = broken.load(Ordering::SeqCst) && !request.create.is_empty();
+            let result = match (request.url.as_str(), should_fail) {
                 ("mysql://wrong/x", _) => Err("nobody answers there".to_owned()),
                 (_, true) => Err("it lacks something".to_owned()),
                 (_, false) => Ok(()),
             };
-            if !order.make.is_empty() {
-                orders.lock().unwrap().push(order);
+            if !request.create.is_empty() {
+                requests.lock().unwrap().push(request);
             }
-            async move { said }
+            async move { result }
         }
     });
-    let node = Node::with(folder.path(), "n1", &[Role::Console, Role::TentacleServer], maker);
-    node.until("the node responds without a cluster", |status| status.state == "no-cluster").await;
+    let node = Node::with_accounts(folder.path(), "n1", &[Role::Console, Role::TentacleServer], maker);
+    node.wait_until("the node responds without a cluster", |status| status.state == "no-cluster").await;
     let database = json!({"url": "mysql://h/x", "user": "root", "password": "very secret"});
     let wrong = json!({"url": "mysql://wrong/x", "user": "root", "password": "very secret"});
     let init = json!({"name": "c", "database": wrong.clone()});
-    let refused = node.ask(Method::POST, "/v1/cluster/init", init).await.unwrap_err();
-    assert!(refused.contains("nobody answers there; nothing was changed"), "{refused}");
+    let error = node.call(Method::POST, "/v1/cluster/init", init).await.unwrap_err();
+    assert!(error.contains("nobody answers there; nothing was changed"), "{error}");
     assert_eq!(node.status().await.unwrap().state, "no-cluster");
     let init = json!({"name": "c", "database": database});
-    node.ask(Method::POST, "/v1/cluster/init", init).await.unwrap();
+    node.call(Method::POST, "/v1/cluster/init", init).await.unwrap();
     let status = node
-        .until("the failure is reported", |status| {
+        .wait_until("the failure is reported", |status| {
             status.database.as_ref().is_some_and(|database| database.accounts.error == "it lacks something")
         })
         .await;
     assert!(status.warnings.iter().any(|text| text.contains("0 of 4 database accounts are made")));
     let (console, tentacle) = (
-        Link::connect(&node.socket(), Role::Console).await.unwrap(),
-        Link::connect(&node.socket(), Role::TentacleServer).await.unwrap(),
+        NodeClient::connect(&node.socket(), Role::Console).await.unwrap(),
+        NodeClient::connect(&node.socket(), Role::TentacleServer).await.unwrap(),
     );
     let mut map = console.map();
     let first = map.wait_for(|map| map.database.is_some()).await.unwrap().database.clone().unwrap();
     assert!(!first.ready && first.password != "very secret" && first.user != "root");
     // The master learns of it from the node's next heartbeat.
-    node.until("the node is unhealthy because of its accounts", |status| {
+    node.wait_until("the node is unhealthy because of its accounts", |status| {
         status.nodes[0].unfit.contains("accounts are not made")
     })
     .await;
 
     broken.store(false, Ordering::SeqCst);
     let ready = map.wait_for(|map| map.database.as_ref().is_some_and(|database| database.ready));
-    let ready = tokio::time::timeout(LIMIT, ready).await.unwrap().unwrap().database.clone().unwrap();
-    node.until("all accounts are created", |status| {
+    let ready = tokio::time::timeout(TIMEOUT, ready).await.unwrap().unwrap().database.clone().unwrap();
+    node.wait_until("all accounts are created", |status| {
         let database = status.database.as_ref().unwrap();
         (database.accounts.made, database.accounts.error.as_str()) == (4, "")
     })
     .await;
-    let last = orders.lock().unwrap().last().unwrap().clone();
+    let last = requests.lock().unwrap().last().unwrap().clone();
     assert_eq!((last.url.as_str(), last.user.as_str()), ("mysql://h/x", "root"));
     assert_eq!(last.password.0, "very secret");
     assert!(!format!("{last:?}").contains("very secret") && last.drop.is_empty());
-    let mine = last.make.iter().find(|account| account.role == Role::Console).unwrap();
-    assert_eq!((&mine.user, &mine.password.0), (&ready.user, &ready.password));
-    assert_eq!(last.make.len(), 4);
+    let console_account = last.create.iter().find(|account| account.role == Role::Console).unwrap();
+    assert_eq!((&console_account.user, &console_account.password.0), (&ready.user, &ready.password));
+    assert_eq!(last.create.len(), 4);
     let none = tentacle.map().borrow().database.clone().unwrap();
     assert_eq!((none.user.as_str(), none.password.as_str()), ("", ""));
 
     // A database that cannot be logged in to is not saved.
-    let refused = node.ask(Method::POST, "/v1/cluster/database", wrong).await.unwrap_err();
-    assert!(refused.contains("nobody answers there; nothing was changed"), "{refused}");
+    let error = node.call(Method::POST, "/v1/cluster/database", wrong).await.unwrap_err();
+    assert!(error.contains("nobody answers there; nothing was changed"), "{error}");
 
     // Setting the same database again changes nothing. After a restart, the new master ensures that the
     // accounts exist.
-    node.ask(Method::POST, "/v1/cluster/database", database).await.unwrap();
+    node.call(Method::POST, "/v1/cluster/database", database).await.unwrap();
     assert_eq!(node.status().await.unwrap().database.unwrap().epoch, 1);
-    let before = orders.lock().unwrap().len();
-    let node = Node::start(node.end().await);
-    node.until("the node is the master again", |status| status.master.is_some()).await;
-    let began = Instant::now();
-    while orders.lock().unwrap().len() == before {
-        assert!(began.elapsed() < LIMIT, "the new master created no accounts");
+    let before = requests.lock().unwrap().len();
+    let node = Node::start(node.shutdown().await);
+    node.wait_until("the node is the master again", |status| status.master.is_some()).await;
+    let started = Instant::now();
+    while requests.lock().unwrap().len() == before {
+        assert!(started.elapsed() < TIMEOUT, "the new master created no accounts");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert_eq!(orders.lock().unwrap().last().unwrap().make, last.make);
-    node.end().await;
+    assert_eq!(requests.lock().unwrap().last().unwrap().create, last.create);
+    node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_share_the_work_and_one_may_die() {
+async fn three_nodes_share_shards_and_survive_one_failure() {
     let folder = tempfile::tempdir().unwrap();
-    let mut nodes = three(folder.path()).await;
+    let mut nodes = start_three_nodes(folder.path()).await;
     let master = nodes[0].status().await.unwrap().master.unwrap();
 
     // A follower dies, and its shards move.
-    let at = nodes.iter().position(|node| node.config.raft.name != master).unwrap();
-    let dead = nodes.remove(at).end().await;
-    let began = Instant::now();
+    let index = nodes.iter().position(|node| node.config.raft.name != master).unwrap();
+    let dead = nodes.remove(index).shutdown().await;
+    let started = Instant::now();
     let status = nodes[0]
-        .until("the follower's shards have moved", |status| {
+        .wait_until("the follower's shards have moved", |status| {
             status.shards.owned == SHARDS
                 && status.nodes.iter().any(|node| node.state == "down" && node.shards == 0)
         })
         .await;
-    let took = began.elapsed();
-    println!("a follower's shards moved in {took:?}: {:?}", status.failovers);
-    assert!(took < Duration::from_secs(4), "{took:?}");
+    let elapsed = started.elapsed();
+    println!("a follower's shards moved in {elapsed:?}: {:?}", status.failovers);
+    assert!(elapsed < Duration::from_secs(4), "{elapsed:?}");
     assert_eq!(status.can_lose, 0);
 
     // The follower returns with the current state, not the one from its shutdown, and is assigned work again.
-    let today = nodes[0].status().await.unwrap().revision;
+    let current_revision = nodes[0].status().await.unwrap().revision;
     nodes.push(Node::start(dead));
-    let first = nodes[2].until("the restarted node knows a master", |status| status.master.is_some()).await;
-    assert!(first.revision >= today, "revision {} is older than {today}", first.revision);
+    let first =
+        nodes[2].wait_until("the restarted node knows a master", |status| status.master.is_some()).await;
+    assert!(
+        first.revision >= current_revision,
+        "revision {} is older than {current_revision}",
+        first.revision
+    );
     nodes[0]
-        .until("the follower is back", |status| {
+        .wait_until("the follower is back", |status| {
             status.can_lose == 1 && status.moves == 0 && status.nodes.iter().all(|node| node.shards > 1200)
         })
         .await;
 
     // The master dies.
-    let at = nodes.iter().position(|node| node.config.raft.name == master).unwrap();
-    let dead = nodes.remove(at).end().await;
-    let began = Instant::now();
+    let index = nodes.iter().position(|node| node.config.raft.name == master).unwrap();
+    let dead = nodes.remove(index).shutdown().await;
+    let started = Instant::now();
     let status = nodes[0]
-        .until("the master's shards have moved", |status| {
+        .wait_until("the master's shards have moved", |status| {
             status.shards.owned == SHARDS
                 && status.nodes.iter().any(|node| node.name == master && node.shards == 0)
         })
         .await;
-    let took = began.elapsed();
-    println!("the master's shards moved in {took:?}: {:?}", status.failovers.first());
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    let elapsed = started.elapsed();
+    println!("the master's shards moved in {elapsed:?}: {:?}", status.failovers.first());
+    assert!(elapsed < Duration::from_secs(5), "{elapsed:?}");
     let status = nodes[0]
-        .until("the timeline shows the reassignment", |status| {
-            status.failovers.first().is_some_and(|seen| seen.reassigned_ms.is_some())
+        .wait_until("the timeline shows the reassignment", |status| {
+            status.failovers.first().is_some_and(|failover| failover.reassigned_ms.is_some())
         })
         .await;
     assert_eq!((status.failovers[0].node.as_str(), status.failovers.len()), (master.as_str(), 2));
@@ -282,26 +292,26 @@ async fn three_nodes_share_the_work_and_one_may_die() {
 
     // A drain moves all shards away in two phases. After that, the node can be removed.
     nodes[0]
-        .until("all nodes are back", |status| {
+        .wait_until("all nodes are back", |status| {
             status.can_lose == 1 && status.moves == 0 && status.nodes.iter().all(|node| node.shards > 1200)
         })
         .await;
-    nodes[0].ask(Method::POST, "/v1/node/drain", json!({"node": "n3"})).await.unwrap();
+    nodes[0].call(Method::POST, "/v1/node/drain", json!({"node": "n3"})).await.unwrap();
     nodes[0]
-        .until("the drained node has no shards", |status| {
+        .wait_until("the drained node has no shards", |status| {
             status.nodes.iter().any(|node| node.name == "n3" && node.state == "draining" && node.shards == 0)
                 && (status.shards.owned, status.moves) == (SHARDS, 0)
         })
         .await;
     // Only the console knows who requested the drain. Its audit record can be read on every node.
     let line = json!({"who": "eva (console from 10.0.0.9)", "what": "drain n3"});
-    nodes[0].ask(Method::POST, "/v1/audit", line).await.unwrap();
-    assert!(nodes[0].ask(Method::POST, "/v1/audit", json!({"who": "", "what": "x"})).await.is_err());
+    nodes[0].call(Method::POST, "/v1/audit", line).await.unwrap();
+    assert!(nodes[0].call(Method::POST, "/v1/audit", json!({"who": "", "what": "x"})).await.is_err());
     for node in &nodes {
         let begin = Instant::now();
         // Each node reads its own state, which can lag behind the master's.
         loop {
-            let audit = node.ask(Method::GET, "/v1/audit", Value::Null).await.unwrap();
+            let audit = node.call(Method::GET, "/v1/audit", Value::Null).await.unwrap();
             let last = audit.as_array().unwrap().last().unwrap();
             if last["who"] == "eva (console from 10.0.0.9)" && last["what"] == "drain n3" {
                 break;
@@ -313,6 +323,6 @@ async fn three_nodes_share_the_work_and_one_may_die() {
     let key = |node: &Node| std::fs::read(node.config.raft.data_dir.join("cluster.key")).unwrap();
     assert!(nodes.iter().all(|node| key(node) == key(&nodes[0])), "all nodes must have the same cluster key");
     for node in nodes {
-        node.end().await;
+        node.shutdown().await;
     }
 }

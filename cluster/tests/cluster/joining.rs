@@ -15,63 +15,63 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-const LIMIT: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
-async fn until(what: &str, mut wanted: impl FnMut() -> bool) -> Duration {
+async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> Duration {
     let started = Instant::now();
-    while !wanted() {
-        assert!(started.elapsed() < LIMIT, "timed out after {LIMIT:?} waiting for: {what}");
+    while !condition() {
+        assert!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     started.elapsed()
 }
 
-async fn first(folder: &TempDir) -> RaftNode {
+async fn start_first_node(folder: &TempDir) -> RaftNode {
     let config = config(folder.path(), "n1");
     let mut identity = Identity::open(&config.data_dir).unwrap();
     RaftNode::init_cluster(config, &mut identity, "test").await.unwrap()
 }
 
-async fn enter(config: Config, address: &str, words: &str) -> Result<RaftNode, JoinError> {
+async fn join_node(config: Config, address: &str, words: &str) -> Result<RaftNode, JoinError> {
     let mut identity = Identity::open(&config.data_dir).unwrap();
     join(config, &mut identity, address, words, |_| {}).await
 }
 
 /// Returns a code that is well-formed but wrong.
-fn wrong(words: &str) -> String {
+fn wrong_code(words: &str) -> String {
     join_code::encode(join_code::decode(words).unwrap() ^ 1)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_form_by_words_and_one_leaves() {
+async fn three_nodes_form_cluster_and_leader_is_removed() {
     let folder = tempfile::tempdir().unwrap();
-    let n1 = first(&folder).await;
+    let n1 = start_first_node(&folder).await;
     let code = add_node(&n1).await.unwrap();
-    let told: Mutex<Vec<Progress>> = Mutex::default();
+    let reports: Mutex<Vec<Progress>> = Mutex::default();
     let started = Instant::now();
     let second = config(folder.path(), "n2");
     let mut identity = Identity::open(&second.data_dir).unwrap();
     let n2 = join(second, &mut identity, &code.address, &code.words, |progress| {
-        told.lock().unwrap().push(progress);
+        reports.lock().unwrap().push(progress);
     })
     .await
     .unwrap();
     println!("second node joined in {:?}", started.elapsed());
-    assert_eq!(identity.place.as_ref().map(|place| place.node), Some(n2.id()));
-    let told = told.into_inner().unwrap();
-    let ended: Vec<&str> = told.iter().filter(|p| p.ms.is_some()).map(|p| p.step.name()).collect();
+    assert_eq!(identity.enrollment.as_ref().map(|place| place.node), Some(n2.id()));
+    let reports = reports.into_inner().unwrap();
+    let ended: Vec<&str> = reports.iter().filter(|p| p.ms.is_some()).map(|p| p.step.name()).collect();
     assert_eq!(ended, ["connect", "prove", "check", "start", "follow"]);
-    println!("{told:?}");
+    println!("{reports:?}");
 
     // The third node joins right afterwards through the second, which is not the leader.
     let code = add_node(&n2).await.unwrap();
     let started = Instant::now();
-    let n3 = enter(config(folder.path(), "n3"), &code.address, &code.words).await.unwrap();
+    let n3 = join_node(config(folder.path(), "n3"), &code.address, &code.words).await.unwrap();
     println!("third node joined in {:?}", started.elapsed());
     assert!(started.elapsed() < Duration::from_secs(20));
     let nodes = [&n1, &n2, &n3];
-    let took = until("three voters", || nodes.iter().all(|n| n.raft_view().voters.len() == 3)).await;
-    println!("three voters after {took:?}");
+    let elapsed = wait_until("three voters", || nodes.iter().all(|n| n.raft_view().voters.len() == 3)).await;
+    println!("three voters after {elapsed:?}");
     let audit = n1.state().borrow().audit.iter().map(|line| line.what.clone()).collect::<Vec<_>>();
     assert_eq!(audit.iter().filter(|what| what.contains("admitted")).count(), 2, "{audit:?}");
 
@@ -86,7 +86,7 @@ async fn three_nodes_form_by_words_and_one_leaves() {
     let started = Instant::now();
     remove(&n2, n1.id()).await.unwrap();
     println!("the leader was removed in {:?}", started.elapsed());
-    until("all nodes see the removal", || {
+    wait_until("all nodes see the removal", || {
         [&n2, &n3].iter().all(|n| {
             let view = n.raft_view();
             n.state().borrow().nodes[&n1.id()].state == NodeState::Removed
@@ -105,27 +105,27 @@ async fn three_nodes_form_by_words_and_one_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrong_words_burn_the_code_and_a_used_one_admits_nobody() {
+async fn rejects_revoked_and_used_join_codes() {
     let folder = tempfile::tempdir().unwrap();
-    let n1 = first(&folder).await;
+    let n1 = start_first_node(&folder).await;
     let code = add_node(&n1).await.unwrap();
     let stranger = config(folder.path(), "n2");
     for left in (0..5).rev() {
-        let error = enter(stranger.clone(), &code.address, &wrong(&code.words)).await.unwrap_err();
+        let error = join_node(stranger.clone(), &code.address, &wrong_code(&code.words)).await.unwrap_err();
         assert!(error.to_string().contains("join code is wrong"), "{error}");
         assert_eq!(error.to_string().contains("revoked"), left == 0, "{error}");
         assert_eq!(n1.state().borrow().joins.values().next().unwrap().tries, left);
     }
-    let error = enter(stranger.clone(), &code.address, &code.words).await.unwrap_err();
+    let error = join_node(stranger.clone(), &code.address, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("five failed attempts"), "{error}");
     let audit = n1.state().borrow().audit.clone();
     assert_eq!(audit.iter().filter(|line| line.what.contains("wrong join code")).count(), 5);
     assert!(audit.iter().any(|line| line.what.contains("n2 refused")));
 
     let code = add_node(&n1).await.unwrap();
-    let n2 = enter(stranger, &code.address, &code.words).await.unwrap();
+    let n2 = join_node(stranger, &code.address, &code.words).await.unwrap();
     // Another machine tries the same code.
-    let error = enter(config(folder.path(), "n3"), &code.address, &code.words).await.unwrap_err();
+    let error = join_node(config(folder.path(), "n3"), &code.address, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("already used"), "{error}");
     assert_eq!(n1.state().borrow().members().count(), 2);
     n2.shutdown().await;
@@ -133,9 +133,9 @@ async fn wrong_words_burn_the_code_and_a_used_one_admits_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_names_everything_at_once() {
+async fn rejection_lists_all_reasons() {
     let folder = tempfile::tempdir().unwrap();
-    let n1 = first(&folder).await;
+    let n1 = start_first_node(&folder).await;
     let code = add_node(&n1).await.unwrap();
     // Make the code expired, as it would be after an hour.
     let (name, old) = n1.state().borrow().joins.iter().next().map(|(n, j)| (n.clone(), j.clone())).unwrap();
@@ -153,19 +153,19 @@ async fn a_refusal_names_everything_at_once() {
     let mut identity = Identity::open(&bad.data_dir).unwrap();
     let error = join(bad, &mut identity, &code.address, &code.words, |_| {}).await.unwrap_err();
     let reasons = error.reasons();
-    for wanted in
+    for expected in
         ["cannot listen", "expired", "name n1", "belongs to node 2", "cannot reach the cluster port"]
     {
-        assert!(reasons.iter().any(|reason| reason.contains(wanted)), "{wanted} is not in {reasons:?}");
+        assert!(reasons.iter().any(|reason| reason.contains(expected)), "{expected} is not in {reasons:?}");
     }
     assert_eq!(reasons.len(), 5, "{reasons:?}");
-    assert!(identity.place.is_none());
+    assert!(identity.enrollment.is_none());
     assert_eq!(n1.state().borrow().members().count(), 1);
 
     // A port that presents a different key does not belong to the joining node.
     let code = add_node(&n1).await.unwrap();
     let bad = Config { advertise: n1.config().advertise.clone(), ..config(folder.path(), "bad") };
-    let error = enter(bad, &code.address, &code.words).await.unwrap_err();
+    let error = join_node(bad, &code.address, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("cannot reach the cluster port"), "{error}");
     assert!(error.to_string().contains("belongs to another machine"), "{error}");
 
@@ -180,30 +180,31 @@ async fn a_refusal_names_everything_at_once() {
     .await
     .unwrap_err();
     assert!(error.to_string().contains("belongs to the cluster"), "{error}");
-    let n2 = enter(config(folder.path(), "n2"), &code.address, &code.words).await.unwrap();
+    let n2 = join_node(config(folder.path(), "n2"), &code.address, &code.words).await.unwrap();
     n2.shutdown().await;
     n1.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_sits_between_is_refused() {
+async fn rejects_man_in_the_middle() {
     let folder = tempfile::tempdir().unwrap();
-    let n1 = first(&folder).await;
+    let n1 = start_first_node(&folder).await;
     let code = add_node(&n1).await.unwrap();
-    let between = Identity::open(&folder.path().join("between")).unwrap();
+    let relay_identity = Identity::open(&folder.path().join("between")).unwrap();
     let relay = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let relay_address = relay.local_addr().unwrap().to_string();
     let target = code.address.clone();
     let relaying = tokio::spawn(async move {
-        let acceptor = TlsAcceptor::from(tls::server(&between).unwrap());
-        let connector = TlsConnector::from(tls::client(&between, None, tls::ALPN_JOIN).unwrap());
+        let acceptor = TlsAcceptor::from(tls::server_config(&relay_identity).unwrap());
+        let connector =
+            TlsConnector::from(tls::client_config(&relay_identity, None, tls::ALPN_JOIN).unwrap());
         let (tcp, _) = relay.accept().await.unwrap();
         let mut left = acceptor.accept(tcp).await.unwrap();
         let tcp = tokio::net::TcpStream::connect(target).await.unwrap();
         let mut right = connector.connect(ServerName::try_from("elpis").unwrap(), tcp).await.unwrap();
         let _ = tokio::io::copy_bidirectional(&mut left, &mut right).await;
     });
-    let error = enter(config(folder.path(), "n2"), &relay_address, &code.words).await.unwrap_err();
+    let error = join_node(config(folder.path(), "n2"), &relay_address, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("join code is wrong"), "{error}");
     assert_eq!(n1.state().borrow().members().count(), 1);
     assert_eq!(
@@ -215,24 +216,25 @@ async fn who_sits_between_is_refused() {
 
     // A cluster that does not know the code cannot impersonate the member either.
     let elsewhere = tempfile::tempdir().unwrap();
-    let other = first(&elsewhere).await;
-    let error = enter(config(folder.path(), "n3"), &other.config().advertise, &code.words).await.unwrap_err();
+    let other = start_first_node(&elsewhere).await;
+    let error =
+        join_node(config(folder.path(), "n3"), &other.config().advertise, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("is active"), "{error}");
     // The same code works without the relay.
-    let n2 = enter(config(folder.path(), "n2"), &code.address, &code.words).await.unwrap();
+    let n2 = join_node(config(folder.path(), "n2"), &code.address, &code.words).await.unwrap();
     for node in [other, n2, n1] {
         node.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn noise_on_the_join_protocol_ends_in_bounded_time() {
+async fn malformed_join_frames_end_connection_in_bounded_time() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let folder = tempfile::tempdir().unwrap();
-    let n1 = first(&folder).await;
+    let n1 = start_first_node(&folder).await;
     add_node(&n1).await.unwrap();
     let noise = Identity::open(&folder.path().join("noise")).unwrap();
-    let connector = TlsConnector::from(tls::client(&noise, None, tls::ALPN_JOIN).unwrap());
+    let connector = TlsConnector::from(tls::client_config(&noise, None, tls::ALPN_JOIN).unwrap());
     let bodies: [&[u8]; 5] =
         [b"", b"\xff\xff\xff\xff", b"\0\0\0\x02\0{", b"\0\0\0\x0b\0{\"mac\":\"\"}", b"\0\0\x40\x01\0"];
     for body in bodies {
@@ -240,19 +242,19 @@ async fn noise_on_the_join_protocol_ends_in_bounded_time() {
         let mut stream = connector.connect(ServerName::try_from("elpis").unwrap(), tcp).await.unwrap();
         stream.write_all(body).await.unwrap();
         stream.shutdown().await.unwrap();
-        let mut answer = Vec::new();
-        let read = tokio::time::timeout(LIMIT, stream.read_to_end(&mut answer)).await;
+        let mut response = Vec::new();
+        let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response)).await;
         assert!(read.is_ok(), "the connection stays open after {body:?}");
-        assert!(answer.len() < 1024, "{} bytes for {body:?}", answer.len());
+        assert!(response.len() < 1024, "{} bytes for {body:?}", response.len());
     }
     assert!(n1.raft_view().is_leader && n1.raft_view().failed.is_none());
     n1.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_the_answer_asks_again_and_the_places_are_bounded() {
+async fn retries_after_lost_response_and_limits_concurrent_joins() {
     let folder = tempfile::tempdir().unwrap();
-    let n1 = first(&folder).await;
+    let n1 = start_first_node(&folder).await;
     let code = add_node(&n1).await.unwrap();
     let second = config(folder.path(), "n2");
     let mut identity = Identity::open(&second.data_dir).unwrap();
@@ -268,23 +270,23 @@ async fn a_node_that_lost_the_answer_asks_again_and_the_places_are_bounded() {
         console_address: String::new(),
         version: String::new(),
     };
-    let burn = Command::BurnJoin { code: name, whole: true };
-    n1.propose(Command::Batch(vec![burn, admit])).await.unwrap();
+    let revoke = Command::BurnJoin { code: name, whole: true };
+    n1.propose(Command::Batch(vec![revoke, admit])).await.unwrap();
 
     // Eight idle connections take all permits, so a ninth is rejected immediately.
     let noise = Identity::open(&folder.path().join("noise")).unwrap();
-    let connector = TlsConnector::from(tls::client(&noise, None, tls::ALPN_JOIN).unwrap());
-    let mut silent = Vec::new();
+    let connector = TlsConnector::from(tls::client_config(&noise, None, tls::ALPN_JOIN).unwrap());
+    let mut idle = Vec::new();
     for _ in 0..8 {
         let tcp = tokio::net::TcpStream::connect(&code.address).await.unwrap();
         let mut stream = connector.connect(ServerName::try_from("elpis").unwrap(), tcp).await.unwrap();
         // The member's first message shows that this connection holds a permit.
         tokio::io::AsyncReadExt::read_u32(&mut stream).await.unwrap();
-        silent.push(stream);
+        idle.push(stream);
     }
     let error = join(second.clone(), &mut identity, &code.address, &code.words, |_| {}).await.unwrap_err();
     assert!(error.to_string().contains("too many nodes are joining"), "{error}");
-    drop(silent);
+    drop(idle);
 
     let started = Instant::now();
     let n2 = loop {
@@ -296,7 +298,7 @@ async fn a_node_that_lost_the_answer_asks_again_and_the_places_are_bounded() {
         match joining.await.unwrap() {
             Ok(node) => break node,
             Err(error) => {
-                assert!(error.to_string().contains("too many") && started.elapsed() < LIMIT, "{error}");
+                assert!(error.to_string().contains("too many") && started.elapsed() < TIMEOUT, "{error}");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }

@@ -2,28 +2,28 @@
 //! and the loss of the leader.
 
 use crate::nodes;
-use elpis_cluster::identity::{Identity, Peer, Place};
+use elpis_cluster::identity::{Enrollment, Identity, Peer};
 use elpis_cluster::raft_node::{Config, MemberChange, RaftNode};
-use elpis_cluster::state::{Applied, Command};
+use elpis_cluster::state::{ApplyOutcome, Command};
 use nodes::config;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until `condition` holds. Panics after a timeout.
-async fn until(what: &str, mut wanted: impl FnMut() -> bool) -> Duration {
+async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> Duration {
     let started = Instant::now();
-    while !wanted() {
-        assert!(started.elapsed() < LIMIT, "timed out after {LIMIT:?} waiting for: {what}");
+    while !condition() {
+        assert!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     started.elapsed()
 }
 
 /// Admits another node through `first` and starts it, as a join would.
-async fn grow(first: &RaftNode, folder: &Path, name: &str) -> (RaftNode, Config) {
+async fn add_learner(first: &RaftNode, folder: &Path, name: &str) -> (RaftNode, Config) {
     start_admitted(first, config(folder, name)).await
 }
 
@@ -40,7 +40,7 @@ async fn start_admitted(first: &RaftNode, config: Config) -> (RaftNode, Config) 
         console_address: String::new(),
         version: "0.1.0".to_owned(),
     };
-    let Applied::Admitted(node) = first.propose(admit).await.unwrap() else {
+    let ApplyOutcome::Admitted(node) = first.propose(admit).await.unwrap() else {
         panic!("the node was not admitted")
     };
     let state = first.state().borrow().clone();
@@ -50,7 +50,7 @@ async fn start_admitted(first: &RaftNode, config: Config) -> (RaftNode, Config) 
         .map(|(id, n)| (*id, Peer { spki: n.spki.clone(), address: n.address.clone() }))
         .collect();
     identity
-        .settle(Place {
+        .save_enrollment(Enrollment {
             version: 1,
             node,
             uuid,
@@ -66,15 +66,15 @@ async fn start_admitted(first: &RaftNode, config: Config) -> (RaftNode, Config) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_survives_the_leader_and_a_restart() {
+async fn commit_survives_leader_loss_and_restart() {
     let folder = tempfile::tempdir().unwrap();
     let first_config = config(folder.path(), "n1");
     let mut identity = Identity::open(&first_config.data_dir).unwrap();
     let first = RaftNode::init_cluster(first_config.clone(), &mut identity, "test").await.unwrap();
-    let (second, _) = grow(&first, folder.path(), "n2").await;
-    let (third, _) = grow(&first, folder.path(), "n3").await;
+    let (second, _) = add_learner(&first, folder.path(), "n2").await;
+    let (third, _) = add_learner(&first, folder.path(), "n3").await;
     first.change_members(MemberChange::Balance).await.unwrap();
-    until("all nodes see three voters", || {
+    wait_until("all nodes see three voters", || {
         [&first, &second, &third].iter().all(|n| n.raft_view().voters.len() == 3)
     })
     .await;
@@ -85,7 +85,7 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     // A follower's proposal reaches the leader.
     second.propose(Command::Assign { shards: vec![(7, second.id())] }).await.unwrap();
     let owner = |node: &RaftNode| node.state().borrow().map().shards[7].node;
-    until("all nodes have the assignment", || {
+    wait_until("all nodes have the assignment", || {
         [&first, &second, &third].iter().all(|n| owner(n) == second.id())
     })
     .await;
@@ -93,19 +93,19 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     let dead = first.id();
     first.shutdown().await;
     drop(first);
-    let took = until("a new leader", || {
+    let elapsed = wait_until("a new leader", || {
         second.raft_view().leader.is_some_and(|l| l != dead)
             && third.raft_view().leader.is_some_and(|l| l != dead)
     })
     .await;
-    assert!(took < Duration::from_secs(10), "electing a new leader took {took:?}");
+    assert!(elapsed < Duration::from_secs(10), "electing a new leader took {elapsed:?}");
     third.propose(Command::Assign { shards: vec![(8, third.id())] }).await.unwrap();
 
     // The old leader restarts from its disk and catches up.
-    let back =
+    let restarted =
         RaftNode::start(first_config.clone(), Identity::open(&first_config.data_dir).unwrap()).await.unwrap();
-    until("the restarted node caught up", || {
-        let map = back.state().borrow().map();
+    wait_until("the restarted node caught up", || {
+        let map = restarted.state().borrow().map();
         map.shards[7].node == second.id() && map.shards[8].node == third.id()
     })
     .await;
@@ -113,14 +113,14 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     // Without quorum, a proposal fails in bounded time.
     second.shutdown().await;
     third.shutdown().await;
-    let alone = back.propose(Command::Assign { shards: vec![(9, second.id())] });
-    assert!(tokio::time::timeout(LIMIT, alone).await.unwrap().is_err());
-    back.shutdown().await;
+    let proposal = restarted.propose(Command::Assign { shards: vec![(9, second.id())] });
+    assert!(tokio::time::timeout(TIMEOUT, proposal).await.unwrap().is_err());
+    restarted.shutdown().await;
 }
 
 /// Starts a proxy in front of a node that delays the first response of each connection, like a machine that
 /// is slow at cryptography or far away.
-async fn slow_at_first(to: std::net::SocketAddr, late: Duration) -> String {
+async fn start_slow_proxy(to: std::net::SocketAddr, delay: Duration) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -131,7 +131,7 @@ async fn slow_at_first(to: std::net::SocketAddr, late: Duration) -> String {
                     (client.into_split(), server.into_split());
                 tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
                 from_server.readable().await?;
-                tokio::time::sleep(late).await;
+                tokio::time::sleep(delay).await;
                 tokio::io::copy(&mut from_server, &mut to_client).await
             });
         }
@@ -141,29 +141,29 @@ async fn slow_at_first(to: std::net::SocketAddr, late: Duration) -> String {
 
 /// The handshake outlasts every request timeout, so a request that times out must not discard it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_handshake_is_finished_all_the_same() {
+async fn slow_handshake_completes_despite_request_timeouts() {
     let folder = tempfile::tempdir().unwrap();
     let first_config = config(folder.path(), "n1");
     let mut identity = Identity::open(&first_config.data_dir).unwrap();
     let first = RaftNode::init_cluster(first_config, &mut identity, "test").await.unwrap();
     let mut slow = config(folder.path(), "n2");
-    slow.advertise = slow_at_first(slow.listen, Duration::from_millis(1_500)).await;
+    slow.advertise = start_slow_proxy(slow.listen, Duration::from_millis(1_500)).await;
     let (second, _) = start_admitted(&first, slow).await;
     second.on_call(|_, _, body| async move { Ok(body) });
-    let (begin, mut given_up) = (Instant::now(), 0);
+    let (begin, mut timeouts) = (Instant::now(), 0);
     while first.call(second.id(), "echo", b"x".to_vec()).await.is_err() {
-        given_up += 1;
-        assert!(begin.elapsed() < LIMIT, "no response after {given_up} requests");
+        timeouts += 1;
+        assert!(begin.elapsed() < TIMEOUT, "no response after {timeouts} requests");
     }
-    assert!(given_up > 0, "the handshake was not slow, so the test proves nothing");
+    assert!(timeouts > 0, "the handshake was not slow, so the test proves nothing");
     let state = |node: &RaftNode| node.state().borrow().nodes.len();
-    until("the slow node has caught up", || state(&second) == state(&first)).await;
+    wait_until("the slow node has caught up", || state(&second) == state(&first)).await;
     first.shutdown().await;
     second.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_another_key_is_not_let_in() {
+async fn rejects_node_with_unpinned_key() {
     let folder = tempfile::tempdir().unwrap();
     let first_config = config(folder.path(), "n1");
     let mut identity = Identity::open(&first_config.data_dir).unwrap();
@@ -176,7 +176,7 @@ async fn a_node_with_another_key_is_not_let_in() {
         first.id(),
         Peer { spki: state.nodes[&first.id()].spki.clone(), address: first_config.advertise.clone() },
     )]);
-    let place = Place {
+    let enrollment = Enrollment {
         version: 1,
         node: 9,
         uuid: "u".to_owned(),
@@ -185,12 +185,12 @@ async fn a_node_with_another_key_is_not_let_in() {
         peers,
         profile: None,
     };
-    stranger.settle(place).unwrap();
+    stranger.save_enrollment(enrollment).unwrap();
     let node = RaftNode::start(config, stranger).await.unwrap();
     first.on_call(|_, _, _| async { Ok(b"heard".to_vec()) });
     assert!(node.call(first.id(), "renew", Vec::new()).await.is_err());
     // The same call from an admitted node succeeds, which shows that the pin caused the rejection above.
-    let (admitted, _) = grow(&first, folder.path(), "n2").await;
+    let (admitted, _) = add_learner(&first, folder.path(), "n2").await;
     assert_eq!(admitted.call(first.id(), "renew", Vec::new()).await.unwrap(), b"heard");
     admitted.shutdown().await;
     node.shutdown().await;

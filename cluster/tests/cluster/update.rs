@@ -2,12 +2,12 @@
 //! like an appliance: a reboot stops the node daemon and starts it with the other version.
 
 use crate::agents;
-use agents::{LIMIT, Node, joined};
+use agents::{Node, TIMEOUT, form_cluster};
 use bytes::Bytes;
 use elpis_cluster::daemon::Status;
-use elpis_cluster::daemon::accounts::Maker;
-use elpis_cluster::daemon::update::{Look, Machine};
-use elpis_cluster::update::Act;
+use elpis_cluster::daemon::accounts::Provisioner;
+use elpis_cluster::daemon::update::{Machine, MachineState};
+use elpis_cluster::update::UpdateAction;
 use elpis_node_api::{Method, upload};
 use http_body_util::Full;
 use serde_json::{Value, json};
@@ -16,108 +16,113 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Debug, Default)]
-struct World {
-    look: Look,
+struct MockState {
+    look: MachineState,
     /// Whether the new version fails on this machine.
-    bad: bool,
+    new_version_fails: bool,
     /// Whether a reboot was requested.
-    restarts: bool,
+    reboot_requested: bool,
 }
 
 /// A mock machine. Its images are text files whose first word is the version.
 #[derive(Clone, Debug, Default)]
-struct Fake(Arc<Mutex<World>>);
+struct MockMachine(Arc<Mutex<MockState>>);
 
-impl Machine for Fake {
-    fn check(&self, image: &Path) -> Result<String, String> {
+impl Machine for MockMachine {
+    fn verify_image(&self, image: &Path) -> Result<String, String> {
         let text = std::fs::read_to_string(image).map_err(|error| error.to_string())?;
         let version = text.split(' ').next().unwrap_or_default().to_owned();
         if version.is_empty() { Err("it is not signed".to_owned()) } else { Ok(version) }
     }
 
-    fn look(&self) -> Look {
+    fn state(&self) -> MachineState {
         self.0.lock().unwrap().look.clone()
     }
 
-    fn order(&self, act: Act, _: i64) -> Result<(), String> {
-        let mut world = self.0.lock().unwrap();
+    fn submit(&self, act: UpdateAction, _: i64) -> Result<(), String> {
+        let mut state = self.0.lock().unwrap();
         match act {
-            Act::Take => return Err("this action is never sent to a machine".to_owned()),
-            Act::Write => {
-                (world.look.written, world.look.fell_back) = ("2".to_owned(), String::new());
+            UpdateAction::Fetch => return Err("this action is never sent to a machine".to_owned()),
+            UpdateAction::Write => {
+                (state.look.installed, state.look.fell_back) = ("2".to_owned(), String::new());
             }
-            Act::Restart => world.restarts = true,
+            UpdateAction::Restart => state.reboot_requested = true,
         }
         Ok(())
     }
 }
 
-impl Fake {
-    fn starts(&self) -> bool {
-        self.0.lock().unwrap().restarts
+impl MockMachine {
+    fn is_reboot_requested(&self) -> bool {
+        self.0.lock().unwrap().reboot_requested
     }
 
     /// Updates the state as a reboot would.
-    fn started(&self) {
-        let mut world = self.0.lock().unwrap();
-        let written = std::mem::take(&mut world.look.written);
-        if world.bad {
-            world.look.fell_back = written;
+    fn finish_reboot(&self) {
+        let mut state = self.0.lock().unwrap();
+        let written = std::mem::take(&mut state.look.installed);
+        if state.new_version_fails {
+            state.look.fell_back = written;
         } else {
-            world.look.runs = written;
+            state.look.running = written;
         }
-        world.restarts = false;
+        state.reboot_requested = false;
     }
 }
 
-fn three(folder: &Path) -> (Vec<Node>, Vec<Fake>) {
-    let machines: Vec<Fake> = (0..3)
+fn start_three_nodes(folder: &Path) -> (Vec<Node>, Vec<MockMachine>) {
+    let machines: Vec<MockMachine> = (0..3)
         .map(|_| {
-            let look = Look { runs: "1".to_owned(), kept: true, ..Look::default() };
-            Fake(Arc::new(Mutex::new(World { look, ..World::default() })))
+            let look = MachineState { running: "1".to_owned(), confirmed: true, ..MachineState::default() };
+            MockMachine(Arc::new(Mutex::new(MockState { look, ..MockState::default() })))
         })
         .collect();
     let nodes = ["n1", "n2", "n3"].into_iter().zip(&machines);
-    let node = |(name, machine): (&str, &Fake)| {
-        Node::of(folder, name, Maker::new(|_| async { Ok(()) }), Some(Arc::new(machine.clone())))
+    let node = |(name, machine): (&str, &MockMachine)| {
+        Node::with_machine(
+            folder,
+            name,
+            Provisioner::new(|_| async { Ok(()) }),
+            Some(Arc::new(machine.clone())),
+        )
     };
     (nodes.map(node).collect(), machines)
 }
 
-async fn send(node: &Node, image: String) -> Result<Value, String> {
+async fn upload_image(node: &Node, image: String) -> Result<Value, String> {
     let body = Full::new(Bytes::from(image));
-    upload(&node.socket(), "/v1/update/image", body, LIMIT).await.map_err(|error| error.to_string())
+    upload(&node.socket(), "/v1/update/image", body, TIMEOUT).await.map_err(|error| error.to_string())
 }
 
 /// Reboots machines on request until the status of a node that knows a master satisfies `condition`. Returns
 /// that status and the names of the rebooted nodes.
-async fn until(
+async fn wait_until(
     nodes: &mut Vec<Node>,
-    machines: &[Fake],
+    machines: &[MockMachine],
     what: &str,
-    wanted: impl Fn(&Status) -> bool,
+    condition: impl Fn(&Status) -> bool,
 ) -> (Status, Vec<String>) {
     let (begun, mut restarted) = (Instant::now(), Vec::new());
     loop {
-        for (at, machine) in machines.iter().enumerate() {
-            if machine.starts() {
-                let node = nodes.remove(at);
-                let config = node.end().await;
-                machine.started();
+        for (index, machine) in machines.iter().enumerate() {
+            if machine.is_reboot_requested() {
+                let node = nodes.remove(index);
+                let config = node.shutdown().await;
+                machine.finish_reboot();
                 restarted.push(config.raft.name.clone());
-                nodes.insert(at, Node::start(config));
+                nodes.insert(index, Node::start(config));
             }
         }
         for node in nodes.iter() {
             if let Some(status) = node.status().await
                 && status.master.is_some()
-                && wanted(&status)
+                && condition(&status)
             {
                 return (status, restarted);
             }
         }
         assert!(
-            begun.elapsed() < LIMIT * 4,
+            begun.elapsed() < TIMEOUT * 4,
             "timed out waiting until {what}; {:#?}",
             nodes[0].status().await
         );
@@ -126,28 +131,31 @@ async fn until(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
+async fn updates_nodes_one_at_a_time_with_master_last() {
     let folder = tempfile::tempdir().unwrap();
-    let (nodes, machines) = three(folder.path());
-    let mut nodes = joined(nodes).await;
+    let (nodes, machines) = start_three_nodes(folder.path());
+    let mut nodes = form_cluster(nodes).await;
     let master = nodes[0].status().await.unwrap().master.unwrap();
 
     // An invalid image is rejected, and so is an update without an image.
-    let refused = send(&nodes[1], " nothing".repeat(100_000)).await.unwrap_err();
-    assert!(refused.contains("the image is not taken: it is not signed"), "{refused}");
+    let error = upload_image(&nodes[1], " nothing".repeat(100_000)).await.unwrap_err();
+    assert!(error.contains("the image is not taken: it is not signed"), "{error}");
     let start = |node: &Node, body: Value| {
         let socket = node.socket();
         async move {
             elpis_node_api::request::<Value>(&socket, Method::POST, "/v1/update/start", Some(&body)).await
         }
     };
-    let refused = start(&nodes[1], json!({})).await.unwrap_err().to_string();
-    assert!(refused.contains("no node has an image"), "{refused}");
+    let error = start(&nodes[1], json!({})).await.unwrap_err().to_string();
+    assert!(error.contains("no node has an image"), "{error}");
 
     // Larger than one chunk of the transfer between nodes.
     let image = format!("2 {}", "x".repeat(3 << 20));
-    let taken = send(&nodes[1], image.clone()).await.unwrap();
-    assert_eq!((taken["version"].as_str(), taken["bytes"].as_u64()), (Some("2"), Some(image.len() as u64)));
+    let uploaded = upload_image(&nodes[1], image.clone()).await.unwrap();
+    assert_eq!(
+        (uploaded["version"].as_str(), uploaded["bytes"].as_u64()),
+        (Some("2"), Some(image.len() as u64))
+    );
     let plan = start(&nodes[1], json!({ "dry": true })).await.unwrap();
     assert_eq!(
         (plan["against"].as_array().unwrap().len(), plan["begun"].as_bool()),
@@ -158,7 +166,7 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     start(&nodes[1], json!({ "watch_s": 1 })).await.unwrap();
     let again = start(&nodes[0], json!({})).await.unwrap_err().to_string();
     assert!(again.contains("an update to 2 goes on"), "{again}");
-    let (status, restarted) = until(&mut nodes, &machines, "all nodes are updated", |status| {
+    let (status, restarted) = wait_until(&mut nodes, &machines, "all nodes are updated", |status| {
         status.update.as_ref().is_some_and(|update| update.state != "going")
     })
     .await;
@@ -169,24 +177,24 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     // Images that are no longer needed are deleted.
     let begun = Instant::now();
     while nodes.iter().any(|node| node.config.raft.data_dir.join("update/image.iso").exists()) {
-        assert!(begun.elapsed() < LIMIT, "an image was not deleted");
+        assert!(begun.elapsed() < TIMEOUT, "an image was not deleted");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     for node in nodes {
-        node.end().await;
+        node.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_that_does_not_work_on_one_stops_all_and_leaves_the_others_alone() {
+async fn failed_update_on_one_node_stops_the_rollout() {
     let folder = tempfile::tempdir().unwrap();
-    let (nodes, machines) = three(folder.path());
-    let mut nodes = joined(nodes).await;
-    machines.iter().for_each(|machine| machine.0.lock().unwrap().bad = true);
-    send(&nodes[0], "2 bad".to_owned()).await.unwrap();
-    let started = nodes[0].ask(Method::POST, "/v1/update/start", json!({ "watch_s": 1 })).await.unwrap();
+    let (nodes, machines) = start_three_nodes(folder.path());
+    let mut nodes = form_cluster(nodes).await;
+    machines.iter().for_each(|machine| machine.0.lock().unwrap().new_version_fails = true);
+    upload_image(&nodes[0], "2 bad".to_owned()).await.unwrap();
+    let started = nodes[0].call(Method::POST, "/v1/update/start", json!({ "watch_s": 1 })).await.unwrap();
     assert_eq!(started["begun"], true);
-    let (status, restarted) = until(&mut nodes, &machines, "the update has stopped", |status| {
+    let (status, restarted) = wait_until(&mut nodes, &machines, "the update has stopped", |status| {
         status.update.as_ref().is_some_and(|update| update.state == "stopped")
             && status.nodes.iter().all(|node| node.state == "up")
     })
@@ -197,13 +205,13 @@ async fn a_version_that_does_not_work_on_one_stops_all_and_leaves_the_others_alo
     assert!(status.nodes.iter().all(|node| node.program == "1"), "{:#?}", status.nodes);
 
     // An operator stops a running update, after which another one can start.
-    nodes[0].ask(Method::POST, "/v1/update/start", json!({ "watch_s": 3600 })).await.unwrap();
-    nodes[0].ask(Method::POST, "/v1/update/stop", json!({})).await.unwrap();
+    nodes[0].call(Method::POST, "/v1/update/start", json!({ "watch_s": 3600 })).await.unwrap();
+    nodes[0].call(Method::POST, "/v1/update/stop", json!({})).await.unwrap();
     let status = nodes[0].status().await.unwrap();
     assert_eq!(status.update.unwrap().why.as_deref(), Some("somebody stopped it"));
-    let refused = nodes[0].ask(Method::POST, "/v1/update/stop", json!({})).await.unwrap_err();
-    assert!(refused.contains("no update goes on"), "{refused}");
+    let error = nodes[0].call(Method::POST, "/v1/update/stop", json!({})).await.unwrap_err();
+    assert!(error.contains("no update goes on"), "{error}");
     for node in nodes {
-        node.end().await;
+        node.shutdown().await;
     }
 }

@@ -16,12 +16,12 @@ mod report;
 mod time;
 mod tree;
 
-pub use agent_name::agent_name_in;
+pub use agent_name::extract_agent_name;
 pub use decode::decode;
 pub use packed::{PackedModule, PackedReport};
 pub use repair::read;
 pub use report::{AgentReport, ReportItem, ReportModule, parse};
-pub use time::Clock;
+pub use time::TimestampParser;
 
 /// Resource limits for parsing one report.
 #[derive(Clone, Copy, Debug)]

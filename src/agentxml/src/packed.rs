@@ -12,7 +12,7 @@ type Span = Range<usize>;
 pub struct PackedReport {
     text: String,
     attributes: Vec<(Span, Span)>,
-    modules: Vec<Places>,
+    modules: Vec<ModuleSpans>,
     /// Tags of all finished modules in order, followed by those of the module being parsed.
     tags: Vec<(Span, Span)>,
     /// Values with their optional timestamps, in the same order as `tags`.
@@ -20,14 +20,14 @@ pub struct PackedReport {
     /// Name and value of each field in `<custom_fields>`.
     pub custom_fields: Vec<(String, String)>,
     /// Element names of the report's sections that Elpis does not use.
-    pub unused: Vec<String>,
+    pub unused_sections: Vec<String>,
     /// The character or encoding error that was repaired while reading the report, if any.
-    pub mended: Option<XmlError>,
+    pub repaired: Option<XmlError>,
 }
 
 /// Locations of a module's parts in the report.
 #[derive(Clone, Debug)]
-struct Places {
+struct ModuleSpans {
     name: Span,
     module_type: Span,
     tags: Range<usize>,
@@ -38,7 +38,7 @@ struct Places {
 #[derive(Clone, Copy, Debug)]
 pub struct PackedModule<'r> {
     report: &'r PackedReport,
-    places: &'r Places,
+    spans: &'r ModuleSpans,
 }
 
 impl PackedReport {
@@ -63,7 +63,7 @@ impl PackedReport {
     }
 
     /// Returns whether the report or any of its values has a timestamp.
-    pub fn has_time(&self) -> bool {
+    pub fn has_timestamp(&self) -> bool {
         let header = self.attribute("timestamp").is_some_and(|text| !text.contains("AUTO"));
         header || self.items.iter().any(|(_, timestamp)| timestamp.is_some())
     }
@@ -71,28 +71,28 @@ impl PackedReport {
     /// Returns the modules in order. Modules without a name are omitted.
     #[inline]
     pub fn modules(&self) -> impl ExactSizeIterator<Item = PackedModule<'_>> {
-        self.modules.iter().map(|places| PackedModule { report: self, places })
+        self.modules.iter().map(|spans| PackedModule { report: self, spans })
     }
 
     /// Returns the total number of values in all modules.
-    pub fn values(&self) -> usize {
+    pub fn value_count(&self) -> usize {
         self.items.len()
     }
 
     #[inline]
-    fn at(&self, span: &Span) -> &str {
+    fn slice(&self, span: &Span) -> &str {
         &self.text[span.clone()]
     }
 
     #[inline]
     fn pairs<'r>(&'r self, pairs: &'r [(Span, Span)]) -> impl ExactSizeIterator<Item = (&'r str, &'r str)> {
-        pairs.iter().map(|(name, text)| (self.at(name), self.at(text)))
+        pairs.iter().map(|(name, text)| (self.slice(name), self.slice(text)))
     }
 
     #[inline]
     fn find(&self, pairs: &[(Span, Span)], name: &str) -> Option<&str> {
-        let found = pairs.iter().find(|(key, _)| key.len() == name.len() && self.at(key) == name);
-        found.map(|(_, text)| self.at(text))
+        let found = pairs.iter().find(|(key, _)| key.len() == name.len() && self.slice(key) == name);
+        found.map(|(_, text)| self.slice(text))
     }
 
     #[inline]
@@ -105,7 +105,7 @@ impl PackedReport {
 /// module.
 impl PackedReport {
     /// Creates an empty report with enough capacity for a typical file of `bytes` bytes.
-    pub(crate) fn for_file(bytes: usize) -> PackedReport {
+    pub(crate) fn with_capacity_for(bytes: usize) -> PackedReport {
         const MODULE_BYTES: usize = 200;
         let modules = bytes / MODULE_BYTES;
         PackedReport {
@@ -119,24 +119,24 @@ impl PackedReport {
     }
 
     pub(crate) fn add_attribute(&mut self, name: &str, value: &str) {
-        let pair = (self.add(name), self.add(value));
+        let pair = (self.push_text(name), self.push_text(value));
         self.attributes.push(pair);
     }
 
     pub(crate) fn add_tag(&mut self, name: &str, text: &str) {
-        let pair = (self.add(name), self.add(text));
+        let pair = (self.push_text(name), self.push_text(text));
         self.tags.push(pair);
     }
 
     pub(crate) fn add_item(&mut self, value: &str, timestamp: Option<&str>) {
-        let item = (self.add(value), timestamp.map(|timestamp| self.add(timestamp)));
+        let item = (self.push_text(value), timestamp.map(|timestamp| self.push_text(timestamp)));
         self.items.push(item);
     }
 
     /// Finishes a parsed module. `value` is used only if the module has no data list. A module without a name
     /// is discarded.
-    pub(crate) fn end_module(&mut self, name: &str, module_type: &str, value: Option<&str>) {
-        let (tags, items) = self.open();
+    pub(crate) fn finish_module(&mut self, name: &str, module_type: &str, value: Option<&str>) {
+        let (tags, items) = self.pending_ranges();
         if name.trim().is_empty() {
             self.tags.truncate(tags.start);
             return self.items.truncate(items.start);
@@ -157,18 +157,19 @@ impl PackedReport {
 
     /// Finishes a module without validating or normalizing it.
     pub(crate) fn add_module(&mut self, name: &str, module_type: &str) {
-        let (tags, items) = self.open();
-        let places = Places { name: self.add(name), module_type: self.add(module_type), tags, items };
-        self.modules.push(places);
+        let (tags, items) = self.pending_ranges();
+        let spans =
+            ModuleSpans { name: self.push_text(name), module_type: self.push_text(module_type), tags, items };
+        self.modules.push(spans);
     }
 
     /// Returns the ranges of the tags and items that do not belong to a finished module yet.
-    fn open(&self) -> (Range<usize>, Range<usize>) {
+    fn pending_ranges(&self) -> (Range<usize>, Range<usize>) {
         let (tags, items) = self.modules.last().map_or((0, 0), |last| (last.tags.end, last.items.end));
         (tags..self.tags.len(), items..self.items.len())
     }
 
-    fn add(&mut self, text: &str) -> Span {
+    fn push_text(&mut self, text: &str) -> Span {
         let start = self.text.len();
         self.text.push_str(text);
         start..self.text.len()
@@ -179,33 +180,33 @@ impl<'r> PackedModule<'r> {
     /// Returns the name, with line breaks removed.
     #[inline]
     pub fn name(self) -> &'r str {
-        self.report.at(&self.places.name)
+        self.report.slice(&self.spans.name)
     }
 
     /// Returns the type as written. An empty string means the default type.
     #[inline]
     pub fn module_type(self) -> &'r str {
-        self.report.at(&self.places.module_type)
+        self.report.slice(&self.spans.module_type)
     }
 
     /// Returns all tags with their text, in order, except for the name, the type and the values.
     #[inline]
     pub fn tags(self) -> impl Iterator<Item = (&'r str, &'r str)> {
-        self.report.pairs(&self.report.tags[self.places.tags.clone()])
+        self.report.pairs(&self.report.tags[self.spans.tags.clone()])
     }
 
     /// Returns the text of a tag, unless it is missing or blank.
     #[inline]
     pub fn tag(self, name: &str) -> Option<&'r str> {
-        self.report.tag(self.places.tags.clone(), name)
+        self.report.tag(self.spans.tags.clone(), name)
     }
 
     /// Returns the values in document order, each with its own timestamp if it has one.
     #[inline]
     pub fn items(self) -> impl ExactSizeIterator<Item = (&'r str, Option<&'r str>)> {
-        let at = |span| self.report.at(span);
-        let items = self.report.items[self.places.items.clone()].iter();
-        items.map(move |(value, timestamp)| (at(value), timestamp.as_ref().map(at)))
+        let slice = |span| self.report.slice(span);
+        let items = self.report.items[self.spans.items.clone()].iter();
+        items.map(move |(value, timestamp)| (slice(value), timestamp.as_ref().map(slice)))
     }
 }
 
@@ -214,7 +215,7 @@ mod tests {
     use crate::{AgentReport, Limits, PackedReport, read};
 
     #[test]
-    fn a_module_without_a_name_leaves_nothing_to_the_next() {
+    fn unnamed_module_does_not_leak_into_next_module() {
         let nameless = "<module><unit>%</unit><datalist><data><value>1</value><timestamp>5</timestamp></data>\
             </datalist></module>";
         let file = format!(
@@ -225,7 +226,7 @@ mod tests {
         let modules: Vec<_> =
             report.modules().map(|m| (m.name(), m.tag("unit"), m.items().collect())).collect();
         assert_eq!(modules, [("twolines", None, vec![("2", None)]), ("log", None, vec![("WARN", None)])]);
-        assert_eq!((report.values(), report.has_time()), (2, false));
+        assert_eq!((report.value_count(), report.has_timestamp()), (2, false));
         let owned = AgentReport::from(&report);
         assert_eq!(AgentReport::from(&PackedReport::from(&owned)), owned);
     }

@@ -4,16 +4,16 @@ use crate::tree::{self, Element};
 use crate::{Limits, PackedReport, XmlError, fast_path};
 
 /// Maximum number of unused section names to record. A report can contain 200,000 distinct ones.
-const MAX_UNUSED: usize = 16;
+const MAX_UNUSED_SECTIONS: usize = 16;
 
 /// Parses a decoded report.
 pub(crate) fn parse(text: &str, limits: &Limits) -> Result<PackedReport, XmlError> {
-    tree::characters(text)?;
-    fast_path::parse(text, limits).map_or_else(|| by_tree(text, limits), Ok)
+    tree::check_characters(text)?;
+    fast_path::parse(text, limits).map_or_else(|| parse_with_tree(text, limits), Ok)
 }
 
-pub(crate) fn by_tree(text: &str, limits: &Limits) -> Result<PackedReport, XmlError> {
-    let root = tree::read(text, limits)?;
+pub(crate) fn parse_with_tree(text: &str, limits: &Limits) -> Result<PackedReport, XmlError> {
+    let root = tree::parse(text, limits)?;
     let mut report = PackedReport::default();
     for (name, value) in &root.attributes {
         report.add_attribute(name, value);
@@ -30,8 +30,10 @@ pub(crate) fn by_tree(text: &str, limits: &Limits) -> Result<PackedReport, XmlEr
                 });
                 report.custom_fields.extend(fields);
             }
-            _ if report.unused.len() >= MAX_UNUSED => {}
-            other if !report.unused.iter().any(|name| name == other) => report.unused.push(other.to_owned()),
+            _ if report.unused_sections.len() >= MAX_UNUSED_SECTIONS => {}
+            other if !report.unused_sections.iter().any(|name| name == other) => {
+                report.unused_sections.push(other.to_owned())
+            }
             _ => {}
         }
     }
@@ -53,7 +55,7 @@ fn add_module(report: &mut PackedReport, element: &Element<'_>) {
         report.add_item(text(data, "value").unwrap_or(&data.text), text(data, "timestamp"));
     }
     let [name, module_type] = ["name", "type"].map(|name| text(element, name).unwrap_or_default());
-    report.end_module(name, module_type, text(element, "data"));
+    report.finish_module(name, module_type, text(element, "data"));
 }
 
 fn text<'e>(element: &'e Element<'_>, name: &'e str) -> Option<&'e str> {

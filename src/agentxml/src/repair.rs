@@ -1,9 +1,9 @@
 //! Repairs reports that are well-formed except for individual characters. Agent scripts print arbitrary
 //! output, and one invalid byte should not cause all other values of a report to be lost.
 
-use crate::decode::{encoding, text_of};
+use crate::decode::{decode_borrowed, detect_encoding};
 use crate::parser::parse;
-use crate::tree::allowed;
+use crate::tree::is_xml_char;
 use crate::{Limits, PackedReport, XmlError};
 use encoding_rs::{UTF_8, WINDOWS_1252};
 
@@ -13,33 +13,33 @@ use encoding_rs::{UTF_8, WINDOWS_1252};
 /// # Errors
 /// If [`decode`](crate::decode()) or [`parse`](crate::parse()) fails and the report cannot be repaired.
 pub fn read(bytes: &[u8], limits: &Limits) -> Result<PackedReport, XmlError> {
-    let strict = text_of(bytes, limits).and_then(|text| parse(&text, limits));
+    let strict = decode_borrowed(bytes, limits).and_then(|text| parse(&text, limits));
     let Err(error @ (XmlError::BadBytes(_) | XmlError::BadCharacter { .. })) = strict else { return strict };
     // If the repaired text has further errors, return only the original one.
-    let mended = mend(bytes).and_then(|text| parse(&text, limits).ok());
-    let mut report = mended.ok_or_else(|| error.clone())?;
-    report.mended = Some(error);
+    let repaired = repair_text(bytes).and_then(|text| parse(&text, limits).ok());
+    let mut report = repaired.ok_or_else(|| error.clone())?;
+    report.repaired = Some(error);
     Ok(report)
 }
 
-fn mend(bytes: &[u8]) -> Option<String> {
-    let (encoding, body) = encoding(bytes).ok()?;
+fn repair_text(bytes: &[u8]) -> Option<String> {
+    let (encoding, body) = detect_encoding(bytes).ok()?;
     let mut text = if encoding == UTF_8 {
         // Invalid bytes in a UTF-8 report usually come from a legacy Windows program.
         let parts = body.utf8_chunks().map(|part| {
-            let (odd, _) = WINDOWS_1252.decode_without_bom_handling(part.invalid());
-            part.valid().to_owned() + &odd
+            let (invalid, _) = WINDOWS_1252.decode_without_bom_handling(part.invalid());
+            part.valid().to_owned() + &invalid
         });
         parts.collect()
     } else {
         encoding.decode_without_bom_handling(body).0.into_owned()
     };
-    text.retain(allowed);
-    Some(without_references(&text))
+    text.retain(is_xml_char);
+    Some(strip_forbidden_references(&text))
 }
 
 /// Removes references to characters that XML forbids, such as `&#27;`.
-fn without_references(text: &str) -> String {
+fn strip_forbidden_references(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("&#") {
@@ -49,10 +49,10 @@ fn without_references(text: &str) -> String {
             Some(hex) => u32::from_str_radix(hex, 16).ok(),
             None => reference[2..end].parse().ok(),
         });
-        let stays = code.and_then(char::from_u32).is_none_or(allowed);
+        let is_allowed = code.and_then(char::from_u32).is_none_or(is_xml_char);
         let end = end.map_or(2, |end| end + 1);
         out.push_str(before);
-        out.push_str(if stays { &reference[..end] } else { "" });
+        out.push_str(if is_allowed { &reference[..end] } else { "" });
         rest = &reference[end..];
     }
     out + rest
@@ -63,14 +63,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn odd_bytes_and_characters_cost_no_value() {
+    fn repairs_invalid_bytes_and_characters() {
         let file = |value: &[u8]| {
             let mut file = b"<agent_data agent_name='a'><module><name>n</name><data>".to_vec();
             file.extend(value);
             file.extend(b"</data></module></agent_data>");
             read(&file, &Limits::default())
         };
-        for (value, text, odd) in [
+        for (value, text, invalid) in [
             (&b"all well"[..], "all well", false),
             ("Köln".as_bytes(), "Köln", false),
             (b"K\xf6ln", "Köln", true),
@@ -78,7 +78,10 @@ mod tests {
             (b"a&#27;b&#x0;c&#65;", "abcA", true),
         ] {
             let report = crate::AgentReport::from(&file(value).unwrap());
-            assert_eq!((report.modules[0].items[0].value.as_str(), report.mended.is_some()), (text, odd));
+            assert_eq!(
+                (report.modules[0].items[0].value.as_str(), report.repaired.is_some()),
+                (text, invalid)
+            );
         }
         assert!(matches!(file(b"a & b\x01"), Err(XmlError::BadCharacter { .. })));
         assert!(file(b"a & b").is_err());

@@ -13,9 +13,9 @@ pub struct AgentReport {
     /// Name and value of each field in `<custom_fields>`.
     pub custom_fields: Vec<(String, String)>,
     /// Element names of the report's sections that Elpis does not use.
-    pub unused: Vec<String>,
+    pub unused_sections: Vec<String>,
     /// The character or encoding error that was repaired while reading the report, if any.
-    pub mended: Option<XmlError>,
+    pub repaired: Option<XmlError>,
 }
 
 /// One module of a report.
@@ -96,8 +96,8 @@ impl From<&PackedReport> for AgentReport {
                 .collect(),
             modules: modules.collect(),
             custom_fields: report.custom_fields.clone(),
-            unused: report.unused.clone(),
-            mended: report.mended.clone(),
+            unused_sections: report.unused_sections.clone(),
+            repaired: report.repaired.clone(),
         }
     }
 }
@@ -112,8 +112,8 @@ impl From<&AgentReport> for PackedReport {
             packed.add_module(&module.name, &module.module_type);
         }
         packed.custom_fields.clone_from(&report.custom_fields);
-        packed.unused.clone_from(&report.unused);
-        packed.mended.clone_from(&report.mended);
+        packed.unused_sections.clone_from(&report.unused_sections);
+        packed.repaired.clone_from(&report.repaired);
         packed
     }
 }

@@ -5,7 +5,7 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 /// Timestamp parser, with the context needed to interpret timestamps that have no time zone.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock<'a> {
+pub struct TimestampParser<'a> {
     /// The server's time zone.
     pub zone: &'a TimeZone,
     /// The agent's configured offset, in hours, which is added to its local timestamps.
@@ -16,59 +16,59 @@ pub struct Clock<'a> {
 }
 
 /// Maximum length of a timestamp, in bytes.
-const LONGEST: usize = 100;
+const MAX_TIMESTAMP_BYTES: usize = 100;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 /// The components parsed from a timestamp.
 #[derive(Default)]
-struct Parts {
+struct Components {
     year: Option<i16>,
     month: Option<i8>,
     day: Option<i8>,
     time: Option<Time>,
-    after_noon: Option<bool>,
+    is_pm: Option<bool>,
     offset: Option<Offset>,
 }
 
-impl Clock<'_> {
+impl TimestampParser<'_> {
     /// Parses a timestamp into Unix seconds. Accepts Unix seconds or milliseconds, or a date with an optional
     /// time, fraction and UTC offset.
     ///
     /// # Errors
     /// Returns a message for the user if the timestamp is invalid, ambiguous or out of range.
-    pub fn read(&self, text: &str) -> Result<i64, String> {
-        let read = match number(text.trim()) {
-            _ if text.len() > LONGEST => Err(form()),
-            Some(read) => read,
-            None => self.date(text.trim()),
+    pub fn parse(&self, text: &str) -> Result<i64, String> {
+        let parsed = match number(text.trim()) {
+            _ if text.len() > MAX_TIMESTAMP_BYTES => Err(format_hint()),
+            Some(parsed) => parsed,
+            None => self.parse_date(text.trim()),
         };
-        let usual = read.and_then(|time| match (1..1 << 40).contains(&time) {
+        let in_range = parsed.and_then(|time| match (1..1 << 40).contains(&time) {
             true => Ok(time),
             false => Err("it is before 1970 or too far in the future".to_owned()),
         });
-        usual.map_err(|why| {
+        in_range.map_err(|why| {
             format!("invalid timestamp {:?}: {why}", text.chars().take(60).collect::<String>())
         })
     }
 
-    fn date(&self, text: &str) -> Result<i64, String> {
-        let parts = Parts::read(text)?;
+    fn parse_date(&self, text: &str) -> Result<i64, String> {
+        let parts = Components::parse(text)?;
         let (Some(year), Some(month), Some(day)) = (parts.year, parts.month, parts.day) else {
-            return Err(form());
+            return Err(format_hint());
         };
         let date = Date::new(year, month, day).map_err(|_| "the date does not exist".to_owned())?;
-        let local = date.to_datetime(parts.clock()?);
+        let local = date.to_datetime(parts.time_of_day()?);
         match parts.offset {
-            Some(offset) => second(offset, local).ok_or_else(form),
-            None => self.local(local),
+            Some(offset) => second(offset, local).ok_or_else(format_hint),
+            None => self.resolve_local(local),
         }
     }
 
     /// Converts a timestamp without a time zone: interprets it in the server's zone and adds the agent's
     /// offset.
-    fn local(&self, local: DateTime) -> Result<i64, String> {
+    fn resolve_local(&self, local: DateTime) -> Result<i64, String> {
         let [one, other] = match self.zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => [offset, offset],
             AmbiguousOffset::Gap { before, after } | AmbiguousOffset::Fold { before, after } => {
@@ -76,16 +76,16 @@ impl Clock<'_> {
             }
         };
         let shifted = |offset| second(offset, local).map(|at| at + i64::from(self.offset_h) * 3600);
-        let readings = [one, other].into_iter().filter_map(shifted);
-        readings.min_by_key(|at| (at - self.received).abs()).ok_or_else(form)
+        let candidates = [one, other].into_iter().filter_map(shifted);
+        candidates.min_by_key(|at| (at - self.received).abs()).ok_or_else(format_hint)
     }
 }
 
-fn second(offset: Offset, local: DateTime) -> Option<i64> {
-    offset.to_timestamp(local).ok().map(|time| time.as_second())
+fn second(utc_offset: Offset, local: DateTime) -> Option<i64> {
+    utc_offset.to_timestamp(local).ok().map(|time| time.as_second())
 }
 
-fn form() -> String {
+fn format_hint() -> String {
     "use the format 2026-12-05 01:50:00 or Unix seconds".to_owned()
 }
 
@@ -97,81 +97,87 @@ fn number(text: &str) -> Option<Result<i64, String>> {
     if whole.is_empty() || !digits(whole) || !digits(fraction) {
         return None;
     }
-    let part = match whole.len() {
+    let divisor = match whole.len() {
         ..=7 | 9..=12 => 1,
         13 => 1_000,
         16 => 1_000_000,
         19 => 1_000_000_000,
         // 20261205 and 20261205015000 are dates. Other numbers with 8 or 14 digits are invalid.
         8 | 14 if whole.starts_with("19") || whole.starts_with("20") => return None,
-        _ => return Some(Err(form())),
+        _ => return Some(Err(format_hint())),
     };
-    Some(whole.parse::<i64>().map(|number| number / part).map_err(|_| form()))
+    Some(whole.parse::<i64>().map(|number| number / divisor).map_err(|_| format_hint()))
 }
 
-impl Parts {
-    fn read(text: &str) -> Result<Parts, String> {
-        let mut parts = Parts::default();
+impl Components {
+    fn parse(text: &str) -> Result<Components, String> {
+        let mut parts = Components::default();
         // Treat the `T` of ISO 8601 as a separator only between two digits.
         let bytes = text.as_bytes();
         let digit = |at: Option<usize>| at.and_then(|at| bytes.get(at)).is_some_and(u8::is_ascii_digit);
-        let apart = |(at, c): (usize, char)| {
+        let normalize_separator = |(at, c): (usize, char)| {
             let between = matches!(c, 'T' | 't' | '_') && digit(at.checked_sub(1)) && digit(Some(at + 1));
             if between || c == '\u{a0}' { ' ' } else { c }
         };
-        let spaced: String = text.char_indices().map(apart).collect();
+        let spaced: String = text.char_indices().map(normalize_separator).collect();
         for word in spaced.split_whitespace() {
-            parts.take(word.trim_end_matches(','))?;
+            parts.parse_word(word.trim_end_matches(','))?;
         }
         Ok(parts)
     }
 
-    fn take(&mut self, word: &str) -> Result<(), String> {
+    fn parse_word(&mut self, word: &str) -> Result<(), String> {
         let first = word.chars().next().unwrap_or(' ');
         if first.is_alphabetic() {
-            return self.name(&word.to_lowercase());
+            return self.parse_name(&word.to_lowercase());
         }
         if matches!(first, '+' | '-') {
-            return self.zone(word);
+            return self.parse_offset(word);
         }
         if let Some(bare) = word.strip_suffix(['Z', 'z']) {
             self.offset = Some(Offset::UTC);
-            return self.take(bare);
+            return self.parse_word(bare);
         }
         if word.contains(':') {
             let end = word.find(['+', '-', 'a', 'p', 'A', 'P']).unwrap_or(word.len());
             let (time, rest) = word.split_at(end);
-            self.time = Some(time_of(time)?);
-            return if rest.is_empty() { Ok(()) } else { self.take(rest) };
+            self.time = Some(parse_time_of_day(time)?);
+            return if rest.is_empty() { Ok(()) } else { self.parse_word(rest) };
         }
         let numbers: Vec<&str> = word.split(['-', '/', '.']).collect();
-        let known = numbers.iter().all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()));
-        if !known {
-            return Err(form());
+        let is_numeric =
+            numbers.iter().all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()));
+        if !is_numeric {
+            return Err(format_hint());
         }
         match numbers[..] {
-            [year, month, day] if year.len() == 4 => self.day_of(year, month, day),
+            [year, month, day] if year.len() == 4 => self.set_date(year, month, day),
             [one, other, year] if year.len() == 4 => {
-                let above = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 12);
+                let exceeds_12 = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 12);
                 // A number above 12 must be the day. With dots as separators, the day comes first.
-                match (above(one) || word.contains('.') || one == other, above(other)) {
-                    (_, true) => self.day_of(year, one, other),
-                    (true, false) => self.day_of(year, other, one),
+                match (exceeds_12(one) || word.contains('.') || one == other, exceeds_12(other)) {
+                    (_, true) => self.set_date(year, one, other),
+                    (true, false) => self.set_date(year, other, one),
                     (false, false) => {
                         Err("the order of day and month is ambiguous; use the format 2026-12-05".to_owned())
                     }
                 }
             }
             [digits] if digits.len() == 8 && self.year.is_none() => {
-                self.day_of(&digits[..4], &digits[4..6], &digits[6..])
+                self.set_date(&digits[..4], &digits[4..6], &digits[6..])
             }
             [digits] if digits.len() == 14 => {
-                self.time =
-                    Some(time_of(&format!("{}:{}:{}", &digits[8..10], &digits[10..12], &digits[12..]))?);
-                self.day_of(&digits[..4], &digits[4..6], &digits[6..8])
+                self.time = Some(parse_time_of_day(&format!(
+                    "{}:{}:{}",
+                    &digits[8..10],
+                    &digits[10..12],
+                    &digits[12..]
+                ))?);
+                self.set_date(&digits[..4], &digits[4..6], &digits[6..8])
             }
             [digits] if digits.len() == 6 && self.day.is_some() && self.time.is_none() => {
-                self.time = Some(time_of(&format!("{}:{}:{}", &digits[..2], &digits[2..4], &digits[4..]))?);
+                self.time =
+                    Some(parse_time_of_day(&format!("{}:{}:{}", &digits[..2], &digits[2..4], &digits[4..]))?);
                 Ok(())
             }
             [year] if year.len() == 4 => {
@@ -182,58 +188,58 @@ impl Parts {
                 self.day = day.parse().ok();
                 Ok(())
             }
-            _ => Err(form()),
+            _ => Err(format_hint()),
         }
     }
 
-    fn day_of(&mut self, year: &str, month: &str, day: &str) -> Result<(), String> {
+    fn set_date(&mut self, year: &str, month: &str, day: &str) -> Result<(), String> {
         (self.year, self.month, self.day) = (year.parse().ok(), month.parse().ok(), day.parse().ok());
-        if self.month.is_none() || self.day.is_none() { Err(form()) } else { Ok(()) }
+        if self.month.is_none() || self.day.is_none() { Err(format_hint()) } else { Ok(()) }
     }
 
-    fn name(&mut self, word: &str) -> Result<(), String> {
+    fn parse_name(&mut self, word: &str) -> Result<(), String> {
         let short = word.get(..3).unwrap_or(word);
         if let Some(at) = MONTHS.iter().position(|month| *month == short) {
             self.month = i8::try_from(at + 1).ok();
         } else if matches!(word, "z" | "utc" | "gmt") {
             self.offset = Some(Offset::UTC);
         } else if matches!(word, "am" | "pm" | "a.m." | "p.m.") {
-            self.after_noon = Some(word.starts_with('p'));
+            self.is_pm = Some(word.starts_with('p'));
         } else if !DAYS.contains(&short) {
-            return Err(format!("unrecognized word {word:?}; {}", form()));
+            return Err(format!("unrecognized word {word:?}; {}", format_hint()));
         }
         Ok(())
     }
 
-    fn zone(&mut self, word: &str) -> Result<(), String> {
+    fn parse_offset(&mut self, word: &str) -> Result<(), String> {
         let digits: String = word[1..].chars().filter(|c| *c != ':').collect();
         let number =
             |from: usize| digits.get(from..from + 2).map_or(Some(0), |text| text.parse::<i32>().ok());
         let seconds = match (digits.len(), number(0), number(2)) {
             (2 | 4, Some(hours), Some(minutes)) if minutes < 60 => hours * 3600 + minutes * 60,
-            _ => return Err(form()),
+            _ => return Err(format_hint()),
         };
         let seconds = if word.starts_with('-') { -seconds } else { seconds };
-        self.offset = Some(Offset::from_seconds(seconds).map_err(|_| form())?);
+        self.offset = Some(Offset::from_seconds(seconds).map_err(|_| format_hint())?);
         Ok(())
     }
 
     /// Returns the time of day, or midnight if the timestamp has none.
-    fn clock(&self) -> Result<Time, String> {
+    fn time_of_day(&self) -> Result<Time, String> {
         let time = self.time.unwrap_or(Time::midnight());
-        let hour = match (self.after_noon, time.hour()) {
+        let hour = match (self.is_pm, time.hour()) {
             (None, hour) => hour,
-            (Some(_), 13..) => return Err(form()),
-            (Some(after_noon), hour) => hour % 12 + if after_noon { 12 } else { 0 },
+            (Some(_), 13..) => return Err(format_hint()),
+            (Some(is_pm), hour) => hour % 12 + if is_pm { 12 } else { 0 },
         };
-        Time::new(hour, time.minute(), time.second(), 0).map_err(|_| form())
+        Time::new(hour, time.minute(), time.second(), 0).map_err(|_| format_hint())
     }
 }
 
 /// Parses a time of day such as `1:50`, `01:50:00` or `01:50:00.123`.
-fn time_of(text: &str) -> Result<Time, String> {
+fn parse_time_of_day(text: &str) -> Result<Time, String> {
     let mut parts = text.split(':').map(|part| part.split(['.', ',']).next().unwrap_or("").parse::<i8>());
-    let mut next = || parts.next().unwrap_or(Ok(0)).map_err(|_| form());
+    let mut next = || parts.next().unwrap_or(Ok(0)).map_err(|_| format_hint());
     let (hour, minute, second) = (next()?, next()?, next()?);
     // Clamp a leap second to second 59 of its minute.
     Time::new(hour, minute, second.min(59), 0).map_err(|_| "the time of day does not exist".to_owned())
@@ -246,11 +252,11 @@ mod tests {
     const NOW: i64 = 1_700_000_000;
 
     fn utc(text: &str) -> Result<i64, String> {
-        Clock { zone: &TimeZone::UTC, offset_h: 0, received: NOW }.read(text)
+        TimestampParser { zone: &TimeZone::UTC, offset_h: 0, received: NOW }.parse(text)
     }
 
     #[test]
-    fn one_moment_as_people_and_programs_write_it() {
+    fn parses_common_timestamp_formats() {
         for text in [
             "2023-11-14 22:13:20",
             "2023/11/14 22:13:20",
@@ -281,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_single_meaning_is_refused_in_words() {
+    fn rejects_invalid_and_ambiguous_timestamps() {
         for (text, why) in [
             ("05/12/2026 01:50:00", "order of day and month is ambiguous"),
             ("05-12-2026", "order of day and month is ambiguous"),
@@ -295,21 +301,21 @@ mod tests {
             ("99999999999999999999", "use the format"),
             ("22:13:20", "use the format"),
         ] {
-            let said = utc(text).unwrap_err();
-            assert!(said.contains(why) && said.contains(text), "{text}: {said}");
+            let error = utc(text).unwrap_err();
+            assert!(error.contains(why) && error.contains(text), "{text}: {error}");
         }
     }
 
     #[test]
-    fn the_hour_that_comes_twice_is_the_one_nearest_to_the_receipt() {
+    fn resolves_ambiguous_local_time_by_receive_time() {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        let clock = |received| Clock { zone: &zone, offset_h: 0, received };
+        let parser = |received| TimestampParser { zone: &zone, offset_h: 0, received };
         // On 2023-10-29, 02:30 occurs twice: at 00:30 UTC and at 01:30 UTC.
         let (first, second) = (1_698_539_400, 1_698_543_000);
-        assert_eq!(clock(first + 5).read("2023-10-29 02:30:00"), Ok(first));
-        assert_eq!(clock(second + 5).read("2023-10-29 02:30:00"), Ok(second));
+        assert_eq!(parser(first + 5).parse("2023-10-29 02:30:00"), Ok(first));
+        assert_eq!(parser(second + 5).parse("2023-10-29 02:30:00"), Ok(second));
         // On 2023-03-26, 02:30 is skipped. The offset before or after the change is acceptable.
-        let missing = clock(1_679_794_200).read("2023-03-26 02:30:00").unwrap();
+        let missing = parser(1_679_794_200).parse("2023-03-26 02:30:00").unwrap();
         assert!([1_679_790_600, 1_679_794_200].contains(&missing), "{missing}");
     }
 }

@@ -7,14 +7,14 @@ use rstest::rstest;
 
 /// Name prefixes of the sample files that must be rejected. These include all files with a document type
 /// declaration.
-const REFUSED: &[&str] = &["17-", "19-", "25-", "26-", "27-", "28-", "29-", "30-", "37-", "42-"];
+const REJECTED_PREFIXES: &[&str] = &["17-", "19-", "25-", "26-", "27-", "28-", "29-", "30-", "37-", "42-"];
 
 fn read(bytes: &[u8]) -> Result<AgentReport, XmlError> {
     let limits = Limits::default();
     parse(&decode(bytes, &limits)?, &limits)
 }
 
-fn file(prefix: &str) -> Result<AgentReport, XmlError> {
+fn parse_sample(prefix: &str) -> Result<AgentReport, XmlError> {
     let (_, bytes) = files().into_iter().find(|(name, _)| name.starts_with(prefix)).unwrap();
     read(&bytes)
 }
@@ -29,46 +29,46 @@ fn files() -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn each_file_parses_or_is_refused() {
+fn parses_or_rejects_each_sample_file() {
     let files = files();
     assert!(files.len() > 40);
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (name, bytes) in &files {
         let result = read(bytes);
-        let refused = REFUSED.iter().any(|prefix| name.starts_with(prefix));
-        if result.is_err() != refused {
-            wrong.push(format!("{name}: {result:?}"));
+        let expect_error = REJECTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if result.is_err() != expect_error {
+            mismatches.push(format!("{name}: {result:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }
 
 #[rstest]
 #[case("29-")]
 #[case("30-")]
-fn a_document_type_is_refused_at_once(#[case] prefix: &str) {
-    assert!(matches!(file(prefix), Err(XmlError::Doctype { .. })));
+fn rejects_doctype(#[case] prefix: &str) {
+    assert!(matches!(parse_sample(prefix), Err(XmlError::Doctype { .. })));
 }
 
 #[rstest]
 #[case("17-", "nbsp")]
 #[case("25-", "KLINGON")]
 #[case("26-", "line")]
-fn an_error_names_the_cause(#[case] prefix: &str, #[case] word: &str) {
-    let error = file(prefix).unwrap_err().to_string();
+fn error_message_names_cause(#[case] prefix: &str, #[case] word: &str) {
+    let error = parse_sample(prefix).unwrap_err().to_string();
     assert!(error.contains(word), "{error}");
 }
 
 #[test]
-fn modules_written_as_attributes_are_understood() {
-    let report = file("40-").unwrap();
+fn parses_modules_written_as_attributes() {
+    let report = parse_sample("40-").unwrap();
     let names: Vec<_> = report.modules.iter().map(|m| (m.name.as_str(), m.items[0].value.as_str())).collect();
     assert_eq!(names, [("viaattr", "1"), ("second", "2")]);
 }
 
 #[test]
-fn lists_keep_order_and_times() {
-    let report = file("05-").unwrap();
+fn data_lists_preserve_order_and_timestamps() {
+    let report = parse_sample("05-").unwrap();
     assert_eq!(report.agent_name(), Ok("s05"));
     let items: Vec<_> =
         report.modules[0].items.iter().map(|i| (i.value.as_str(), i.timestamp.as_deref())).collect();
@@ -76,14 +76,14 @@ fn lists_keep_order_and_times() {
 }
 
 #[test]
-fn text_around_a_comment_is_one_value_and_entities_are_resolved() {
-    assert_eq!(file("61-").unwrap().modules[0].items[0].value, "12");
-    let report = file("16-").unwrap();
+fn joins_text_around_comments_and_resolves_entities() {
+    assert_eq!(parse_sample("61-").unwrap().modules[0].items[0].value, "12");
+    let report = parse_sample("16-").unwrap();
     assert!(report.modules[0].name.contains("& b <c>"), "{report:?}");
 }
 
 #[test]
-fn depth_and_size_are_limited() {
+fn enforces_depth_and_size_limits() {
     let deep = format!("{}{}", "<a>".repeat(20), "</a>".repeat(20));
     assert!(matches!(read(deep.as_bytes()), Err(XmlError::Limit { what: "nested elements", .. })));
     assert!(matches!(read(&vec![b' '; (2 << 20) + 1]), Err(XmlError::TooLarge { .. })));
@@ -98,11 +98,11 @@ proptest! {
     }
 
     #[test]
-    fn broken_files_never_panic(which in 0usize..40, cut in 0usize..2000, put in any::<u8>()) {
-        let (_, mut bytes) = files().swap_remove(which);
+    fn corrupted_files_never_panic(index in 0usize..40, cut in 0usize..2000, replacement in any::<u8>()) {
+        let (_, mut bytes) = files().swap_remove(index);
         if !bytes.is_empty() {
             let at = cut % bytes.len();
-            bytes[at] = put;
+            bytes[at] = replacement;
             let _ = read(&bytes);
             bytes.truncate(at);
             let _ = read(&bytes);

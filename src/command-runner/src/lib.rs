@@ -17,18 +17,18 @@ mod allowlist;
 mod client;
 mod server;
 
-pub use allowlist::{Installed, installed};
-pub use client::{Ran, Runner, look, run};
-pub use server::{Rules, serve};
+pub use allowlist::{InstalledCommand, installed};
+pub use client::{RunOutcome, Runner, check, run};
+pub use server::{RunPolicy, serve};
 
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of a request or response, in bytes.
-const LONGEST: u64 = 1 << 20;
+const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 
 /// A request to run a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
+pub struct RunRequest {
     /// File name of the program.
     pub program: String,
     /// Command-line arguments.
@@ -47,7 +47,7 @@ const GO: &str = "go\n";
 /// A response from the runner, sent as one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Answer {
+enum Response {
     /// The program was not run, for this reason.
     Refused(String),
     /// The program can start, and will be killed after this many seconds.

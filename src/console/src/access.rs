@@ -12,24 +12,26 @@ pub(crate) mod secrets;
 pub(crate) mod sessions;
 pub(crate) mod sign_in;
 
-pub(crate) use agents_password::keep_agents_password;
-pub(crate) use audit_sync::copy_cluster_audit;
-pub(crate) use certificates::keep_certificate;
+pub(crate) use agents_password::sync_agents_password;
+pub(crate) use audit_sync::sync_cluster_audit;
+pub(crate) use certificates::sync_certificate;
 pub(crate) use db::Db;
-pub(crate) use guard::guarded;
-pub(crate) use sessions::Person;
-pub(crate) use sign_in::Filled;
+pub(crate) use guard::require_permission;
+pub(crate) use sessions::SessionUser;
+pub(crate) use sign_in::CsrfForm;
 
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use aws_lc_rs::rand;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use elpis_monitor::channel::public_part;
-use elpis_monitor::{Right, Role};
-use elpis_node_api::{LinkError, Method};
-use elpis_store::{Applied, By, Command, Delivery, Ordered, Store, Way};
+use elpis_monitor::channel::redact_target;
+use elpis_monitor::{Permission, Role};
+use elpis_node_api::{Method, NodeApiError};
+use elpis_store::{
+    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, Store,
+};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -37,13 +39,13 @@ use std::time::Duration;
 
 /// Timeout for a request to the node daemon. It is long because the daemon itself waits for a master to be
 /// elected.
-const PATIENCE: Duration = Duration::from_secs(20);
+const NODE_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An authenticated user and the authentication method.
 #[derive(Clone, Debug)]
-pub(crate) struct Who {
+pub(crate) struct Principal {
     pub(crate) name: String,
-    pub(crate) means: &'static str,
+    pub(crate) auth_method: &'static str,
     /// The client's IP address; empty for the local socket.
     pub(crate) address: String,
     pub(crate) role: Role,
@@ -52,19 +54,19 @@ pub(crate) struct Who {
 /// A principal who is authorized to perform the requested operation.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    who: Who,
+    principal: Principal,
     /// The operation's name in the audit log.
     operation: &'static str,
-    needs: Right,
+    permission: Permission,
 }
 
 impl FromRequestParts<Arc<App>> for Caller {
-    type Rejection = Refused;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Caller, Refused> {
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Caller, ApiError> {
         let caller = parts.extensions.get::<Caller>().cloned();
         caller.ok_or_else(|| {
-            Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
+            ApiError::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
         })
     }
 }
@@ -72,27 +74,27 @@ impl FromRequestParts<Arc<App>> for Caller {
 impl Caller {
     /// Creates the caller for the acknowledgement link in a notification. The link authorizes acknowledging
     /// that notification's problems and nothing else.
-    pub(crate) fn by_link(name: &str, address: Option<IpAddr>) -> Caller {
+    pub(crate) fn from_ack_link(name: &str, address: Option<IpAddr>) -> Caller {
         let address = address.map_or_else(String::new, |ip| ip.to_string());
-        let who = Who { name: name.to_owned(), means: "link", address, role: Role::Reader };
-        Caller { who, operation: "problem ack", needs: Right::Change }
+        let principal = Principal { name: name.to_owned(), auth_method: "link", address, role: Role::Viewer };
+        Caller { principal, operation: "problem ack", permission: Permission::Change }
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.who.name
+        &self.principal.name
     }
 
     /// Returns whether the caller has write permission, and therefore whether pages show controls that make
     /// changes.
-    pub(crate) fn may_change(&self) -> bool {
-        self.who.role.may(Right::Change)
+    pub(crate) fn can_change(&self) -> bool {
+        self.principal.role.has_permission(Permission::Change)
     }
 
     /// Returns the store for reading on behalf of this caller.
-    pub(crate) fn store(&self, app: &App) -> Result<Store, Refused> {
+    pub(crate) fn store(&self, app: &App) -> Result<Store, ApiError> {
         // After a recovery, the health status lags by its read timeout but the lease does not, so check the
         // lease first.
-        if app.link.gate().session_if_valid().is_none() {
+        if app.link.lease_guard().session_if_valid().is_none() {
             app.health.check_readable()?;
         }
         app.db.store()
@@ -100,134 +102,146 @@ impl Caller {
 
     /// Returns the notification channels. For viewers, URLs are reduced to their host, because they often
     /// contain a secret.
-    pub(crate) async fn ways(&self, app: &App) -> Result<Vec<Way>, Refused> {
-        let mut ways = self.store(app)?.ways().await?;
-        if !self.may_change() {
-            ways.iter_mut().for_each(|way| way.to = public_part(&way.to));
+    pub(crate) async fn channels(&self, app: &App) -> Result<Vec<NotificationChannel>, ApiError> {
+        let mut channels = self.store(app)?.channels().await?;
+        if !self.can_change() {
+            channels.iter_mut().for_each(|channel| channel.target = redact_target(&channel.target));
         }
-        Ok(ways)
+        Ok(channels)
     }
 
     /// Returns the delivery settings. For viewers, the heartbeat URL is reduced to its host.
-    pub(crate) async fn delivery(&self, app: &App) -> Result<Delivery, Refused> {
-        let mut delivery = self.store(app)?.delivery().await?;
-        if !self.may_change() {
-            delivery.heartbeat = public_part(&delivery.heartbeat);
+    pub(crate) async fn delivery(&self, app: &App) -> Result<DeliverySettings, ApiError> {
+        let mut delivery = self.store(app)?.delivery_settings().await?;
+        if !self.can_change() {
+            delivery.heartbeat = redact_target(&delivery.heartbeat);
         }
         Ok(delivery)
     }
 
-    fn by(&self) -> Result<By, Refused> {
-        if self.needs == Right::Read {
-            return Err(Refused::internal(format!(
+    fn audit_context(&self) -> Result<AuditContext, ApiError> {
+        if self.permission == Permission::Read {
+            return Err(ApiError::internal(format!(
                 "{} is a read-only operation and cannot make changes",
                 self.operation
             )));
         }
         let mut key = [0; 16];
         rand::fill(&mut key).map_err(|_| {
-            Refused::internal("the system's random number generator failed; restart this machine")
+            ApiError::internal("the system's random number generator failed; restart this machine")
         })?;
-        let Who { name, means, address, .. } = self.who.clone();
-        Ok(By { user: name, means, address, operation: self.operation.to_owned(), key })
+        let Principal { name, auth_method, address, .. } = self.principal.clone();
+        Ok(AuditContext {
+            user: name,
+            source: auth_method,
+            address,
+            operation: self.operation.to_owned(),
+            key,
+        })
     }
 
     /// Executes a command and writes its audit log entry.
-    pub(crate) async fn order<C: Command>(
+    pub(crate) async fn execute<C: Command>(
         &self,
         app: &App,
         command: &C,
-    ) -> Result<Ordered<C::Done>, Refused> {
-        let (by, now) = (&self.by()?, app.now());
-        let done =
-            app.db.write(|store, writer| async move { store.order(&writer, by, command, now).await }).await;
-        self.log(done.is_ok());
-        done
+    ) -> Result<CommandResult<C::Output>, ApiError> {
+        let (audit, now) = (&self.audit_context()?, app.now());
+        let result = app
+            .db
+            .write(|store, writer| async move { store.execute(&writer, audit, command, now).await })
+            .await;
+        self.log_command(result.is_ok());
+        result
     }
 
     /// Executes a delete command. "Not found" on a retry counts as success, because the first attempt deleted
     /// the object.
-    pub(crate) async fn remove<C: Command<Done = ()>>(&self, app: &App, command: &C) -> Result<(), Refused> {
-        let (by, now) = (&self.by()?, app.now());
-        let removes = app
-            .db
-            .remove(|store, writer| async move { store.order(&writer, by, command, now).await.map(|_| ()) });
-        let done = removes.await;
-        self.log(done.is_ok());
-        done
-    }
-
-    /// Returns the objects that a command would change, without changing them.
-    pub(crate) async fn try_out<C: Command>(
+    pub(crate) async fn execute_delete<C: Command<Output = ()>>(
         &self,
         app: &App,
         command: &C,
-    ) -> Result<Applied<C::Done>, Refused> {
-        self.by()?;
+    ) -> Result<(), ApiError> {
+        let (audit, now) = (&self.audit_context()?, app.now());
+        let deletion = app.db.delete(|store, writer| async move {
+            store.execute(&writer, audit, command, now).await.map(|_| ())
+        });
+        let result = deletion.await;
+        self.log_command(result.is_ok());
+        result
+    }
+
+    /// Returns the objects that a command would change, without changing them.
+    pub(crate) async fn dry_run<C: Command>(
+        &self,
+        app: &App,
+        command: &C,
+    ) -> Result<Applied<C::Output>, ApiError> {
+        self.audit_context()?;
         let now = app.now();
-        app.db.write(|store, writer| async move { store.try_out(&writer, command, now).await }).await
+        app.db.write(|store, writer| async move { store.dry_run(&writer, command, now).await }).await
     }
 
     /// Writes an audit log entry for a change that was made on this node, outside the database.
-    pub(crate) async fn note(&self, app: &App, what: &str) -> Result<(), Refused> {
-        let (by, now) = (&self.by()?, app.now());
-        self.log(true);
-        let noted =
-            app.db.write(|store, writer| async move { store.note_order(&writer, by, what, now).await });
+    pub(crate) async fn audit_local_change(&self, app: &App, description: &str) -> Result<(), ApiError> {
+        let (audit, now) = (&self.audit_context()?, app.now());
+        self.log_command(true);
+        let write = app.db.write(|store, writer| async move {
+            store.record_operation(&writer, audit, description, now).await
+        });
         // The change has already been made and logged to the journal, so do not fail the request.
-        if let Err(refused) = noted.await {
-            tracing::warn!(operation = self.operation, why = %refused.text, "cannot write the change to the audit log");
+        if let Err(error) = write.await {
+            tracing::warn!(operation = self.operation, why = %error.message, "cannot write the change to the audit log");
         }
         Ok(())
     }
 
     /// Sends a command to the node daemon; works without the database. `description` is recorded in the
     /// cluster's audit log.
-    pub(crate) async fn cluster(
+    pub(crate) async fn cluster_command(
         &self,
         app: &App,
         path: &str,
         body: &Value,
-        what: &str,
-    ) -> Result<Value, Refused> {
-        self.by()?;
-        let done = ask(app, path, body).await;
-        self.log(done.is_ok());
-        if done.is_ok() {
-            self.note_to_cluster(app, what).await;
+        description: &str,
+    ) -> Result<Value, ApiError> {
+        self.audit_context()?;
+        let result = node_request(app, path, body).await;
+        self.log_command(result.is_ok());
+        if result.is_ok() {
+            self.audit_in_cluster(app, description).await;
         }
-        done
+        result
     }
 
-    async fn note_to_cluster(&self, app: &App, what: &str) {
-        let from = if self.who.address.is_empty() { "this machine" } else { &self.who.address };
-        let line =
-            json!({ "who": format!("{} ({} from {from})", self.who.name, self.who.means), "what": what });
-        if let Err(refused) = ask(app, "/v1/audit", &line).await {
-            tracing::warn!(what, why = %refused.text, "cannot write the command to the cluster's audit log");
+    async fn audit_in_cluster(&self, app: &App, what: &str) {
+        let from = if self.principal.address.is_empty() { "this machine" } else { &self.principal.address };
+        let entry = json!({ "who": format!("{} ({} from {from})", self.principal.name, self.principal.auth_method), "what": what });
+        if let Err(error) = node_request(app, "/v1/audit", &entry).await {
+            tracing::warn!(what, why = %error.message, "cannot write the command to the cluster's audit log");
         }
     }
 
-    fn log(&self, done: bool) {
-        let Who { name, means, address, .. } = &self.who;
+    fn log_command(&self, done: bool) {
+        let Principal { name, auth_method: means, address, .. } = &self.principal;
         tracing::info!(user = %name, means, %address, operation = self.operation, done, "command executed");
     }
 }
 
 /// Sends a POST request to the node daemon and returns its response.
-pub(crate) async fn ask(app: &App, path: &str, body: &Value) -> Result<Value, Refused> {
-    let asked = elpis_node_api::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
-    let done = tokio::time::timeout(PATIENCE, asked).await;
-    let done =
-        done.map_err(|_| Refused::unavailable("The node daemon did not respond. Check the Cluster page."))?;
-    done.map_err(refusal)
+pub(crate) async fn node_request(app: &App, path: &str, body: &Value) -> Result<Value, ApiError> {
+    let request = elpis_node_api::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
+    let result = tokio::time::timeout(NODE_REQUEST_TIMEOUT, request).await;
+    let result = result
+        .map_err(|_| ApiError::unavailable("The node daemon did not respond. Check the Cluster page."))?;
+    result.map_err(node_error)
 }
 
 /// Converts a node daemon error, preserving its message and HTTP status.
-pub(crate) fn refusal(error: LinkError) -> Refused {
+pub(crate) fn node_error(error: NodeApiError) -> ApiError {
     match error {
-        LinkError::Refused { status, error } => {
-            Refused::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), error)
+        NodeApiError::Refused { status, error } => {
+            ApiError::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), error)
         }
         other => other.into(),
     }

@@ -25,15 +25,15 @@ pub(crate) mod users;
 
 use crate::access::Caller;
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::query::Query;
 use axum::Json;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use elpis_monitor::{ModuleId, Wanted};
-use elpis_store::{Ordered, Touched};
+use elpis_monitor::{ModuleId, SettingValues};
+use elpis_store::{AuditChange, CommandResult};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -41,96 +41,104 @@ use std::sync::Arc;
 use time_input::{ClusterClock, TimeInput};
 
 /// Maximum size of a request body, in bytes.
-pub(crate) const BODY: usize = 4 << 20;
+pub(crate) const MAX_BODY_BYTES: usize = 4 << 20;
 /// Maximum number of events or samples in one response.
-const MOST: u32 = 10_000;
+const MAX_ROWS: u32 = 10_000;
 /// Runs scheduled within this many seconds may not have reached the run history yet.
-const ON_THE_WAY_S: i64 = 30;
+const RUN_HISTORY_LAG_S: i64 = 30;
 /// Retention of the run history, in seconds. Older runs have been deleted and would count as missed.
-const LEDGER_RETENTION_S: i64 = 7 * 86_400;
+const RUN_HISTORY_RETENTION_S: i64 = 7 * 86_400;
 /// Maximum number of changed objects listed in the response to a command.
-const NAMED: usize = 100;
+const MAX_LISTED_OBJECTS: usize = 100;
 
-pub(crate) type Answer = Result<Response, Refused>;
+pub(crate) type ApiResult = Result<Response, ApiError>;
 
 /// Fallback handler for unknown API paths.
-pub(crate) async fn unknown() -> Refused {
-    Refused::missing("unknown API path; the client and the server may run different versions")
+pub(crate) async fn not_found() -> ApiError {
+    ApiError::not_found("unknown API path; the client and the server may run different versions")
 }
 
-fn json_text(value: &Value) -> Response {
+fn json_response(value: &Value) -> Response {
     ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
 /// Parses a JSON request body, and reports failures in the API's error format.
-pub(crate) fn read<T: DeserializeOwned>(body: &Bytes) -> Result<T, Refused> {
-    serde_json::from_slice(body).map_err(|e| Refused::bad(format!("invalid request body: {e}")))
+pub(crate) fn parse_body<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|e| ApiError::bad_request(format!("invalid request body: {e}")))
 }
 
 /// Converts a JSON object to setting values in text form. API clients may also send numbers, booleans and
 /// `null`.
-pub(crate) fn wanted(settings: &Value) -> Result<Wanted, Refused> {
+pub(crate) fn parse_settings(settings: &Value) -> Result<SettingValues, ApiError> {
     let Some(settings) = settings.as_object() else {
-        return Err(Refused::bad("settings must be an object, such as {\"interval\": 60}"));
+        return Err(ApiError::bad_request("settings must be an object, such as {\"interval\": 60}"));
     };
-    let typed = |(name, value): (&String, &Value)| {
+    let to_text = |(name, value): (&String, &Value)| {
         let value = match value {
             Value::String(text) => text.clone(),
-            Value::Bool(is) => if *is { "yes" } else { "no" }.to_owned(),
+            Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
             Value::Number(number) => number.to_string(),
             Value::Null => String::new(),
-            _ => return Err(Refused::bad(format!("{name}: the value must not be a list or an object"))),
+            _ => {
+                return Err(ApiError::bad_request(format!(
+                    "{name}: the value must not be a list or an object"
+                )));
+            }
         };
         Ok((name.clone(), value))
     };
-    settings.iter().map(typed).collect()
+    settings.iter().map(to_text).collect()
 }
 
 /// Returns the objects that a command changed, and the audit entry with which to undo it.
-fn touched<T>(done: &Ordered<T>) -> Value {
-    let mut answer = objects(&done.touched);
-    answer["undo"] = json!(done.undo());
-    answer
+fn command_json<T>(result: &CommandResult<T>) -> Value {
+    let mut response = changes_json(&result.affected);
+    response["undo"] = json!(result.undo_id());
+    response
 }
 
-fn objects(touched: &[Touched]) -> Value {
-    json!({ "changed": touched.len(), "objects": touched.iter().take(NAMED).collect::<Vec<_>>() })
+fn changes_json(changes: &[AuditChange]) -> Value {
+    json!({ "changed": changes.len(), "objects": changes.iter().take(MAX_LISTED_OBJECTS).collect::<Vec<_>>() })
 }
 
-fn module_id(text: &str) -> Result<ModuleId, Refused> {
+fn parse_module_id(text: &str) -> Result<ModuleId, ApiError> {
     text.parse().map(ModuleId).map_err(|_| {
-        Refused::bad(format!("{text:?} is not a valid module ID; `elpis module list` shows the IDs"))
+        ApiError::bad_request(format!("{text:?} is not a valid module ID; `elpis module list` shows the IDs"))
     })
 }
 
 #[derive(Deserialize)]
-pub(crate) struct OfAgent {
+pub(crate) struct AgentQuery {
     agent: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Span {
+pub(crate) struct TimeRangeQuery {
     from: TimeInput,
     to: TimeInput,
 }
 
-pub(crate) async fn ledger(caller: Caller, State(app): State<Arc<App>>, Query(span): Query<Span>) -> Answer {
+pub(crate) async fn check_run_history(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(range): Query<TimeRangeQuery>,
+) -> ApiResult {
     let store = caller.store(&app)?;
-    let (from, to) = ClusterClock::read(&store, app.now()).await?.parse_range(&span.from, &span.to)?;
+    let (from, to) = ClusterClock::read(&store, app.now()).await?.parse_range(&range.from, &range.to)?;
     // Future runs must not count as missed.
-    let to = to.unwrap_or(app.now() - ON_THE_WAY_S).min(app.now());
+    let to = to.unwrap_or(app.now() - RUN_HISTORY_LAG_S).min(app.now());
     let from = match from {
         Some(from) => from,
-        None => store.first_scheduled().await?.unwrap_or(to).max(app.now() - LEDGER_RETENTION_S).min(to),
+        None => store.first_scheduled().await?.unwrap_or(to).max(app.now() - RUN_HISTORY_RETENTION_S).min(to),
     };
     if from > to {
-        return Err(Refused::bad(format!("the time range ends ({to}) before it begins ({from})")));
+        return Err(ApiError::bad_request(format!("the time range ends ({to}) before it begins ({from})")));
     }
-    let report = store.ledger_check(from, to).await?;
+    let report = store.check_run_history(from, to).await?;
     Ok(Json(report).into_response())
 }
 
 pub(crate) async fn openapi(_: Caller) -> Response {
-    json_text(&crate::operations::document())
+    json_response(&crate::operations::document())
 }

@@ -2,69 +2,69 @@
 
 use crate::ConsoleConfig;
 use crate::access::Db;
-use crate::access::rate_limit::Limiter;
-use crate::access::sessions::Sessions;
+use crate::access::rate_limit::RateLimiter;
+use crate::access::sessions::SessionCache;
 use crate::health::Health;
 use crate::metrics::Metrics;
-use crate::node_status::NodeStatus;
-use elpis_node_api::Link;
-use elpis_tls::Shown;
+use crate::node_status::StatusClient;
+use elpis_node_api::NodeClient;
+use elpis_tls::CertResolver;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent password hash computations; each needs 19 MiB of memory.
-const HASHING: usize = 2;
+const MAX_CONCURRENT_HASHES: usize = 2;
 /// Maximum number of concurrent live page streams.
-pub(crate) const LIVE: usize = 64;
+pub(crate) const MAX_LIVE_STREAMS: usize = 64;
 
 pub(crate) struct App {
-    pub(crate) link: Link,
+    pub(crate) link: NodeClient,
     pub(crate) db: Db,
-    pub(crate) node: NodeStatus,
+    pub(crate) node: StatusClient,
     pub(crate) health: Health,
-    pub(crate) sessions: Sessions,
-    pub(crate) limiter: Limiter,
-    pub(crate) hashing: Semaphore,
-    pub(crate) live: Arc<Semaphore>,
+    pub(crate) sessions: SessionCache,
+    pub(crate) limiter: RateLimiter,
+    pub(crate) hash_permits: Semaphore,
+    pub(crate) stream_permits: Arc<Semaphore>,
     pub(crate) metrics: Metrics,
     /// The bearer token that `GET /metrics` requires over TLS.
     pub(crate) metrics_token: String,
     /// The resolver for the TLS port's certificate.
-    pub(crate) shown: Arc<Shown>,
+    pub(crate) cert_resolver: Arc<CertResolver>,
     /// The default URL from which update images are downloaded.
-    pub(crate) updates: Option<String>,
+    pub(crate) update_url: Option<String>,
     /// The directory of the emergency login code; `None` if this node has no status screen.
-    pub(crate) emergency: Option<PathBuf>,
+    pub(crate) emergency_dir: Option<PathBuf>,
     /// The directory of alert commands.
-    pub(crate) commands: PathBuf,
+    pub(crate) commands_dir: PathBuf,
     /// Cancels long-running tasks at shutdown.
     pub(crate) stop: CancellationToken,
 }
 
 impl App {
     pub(crate) fn new(
-        link: Link,
+        link: NodeClient,
         config: &ConsoleConfig,
         metrics_token: String,
-        shown: Arc<Shown>,
+        cert_resolver: Arc<CertResolver>,
         stop: CancellationToken,
     ) -> App {
         App {
-            db: Db::new(link.gate()),
-            node: NodeStatus::new(config.socket.clone()),
+            db: Db::new(link.lease_guard()),
+            node: StatusClient::new(config.socket.clone()),
             health: Health::default(),
-            sessions: Sessions::default(),
-            limiter: Limiter::default(),
-            hashing: Semaphore::new(HASHING),
-            live: Arc::new(Semaphore::new(LIVE)),
+            sessions: SessionCache::default(),
+            limiter: RateLimiter::default(),
+            hash_permits: Semaphore::new(MAX_CONCURRENT_HASHES),
+            stream_permits: Arc::new(Semaphore::new(MAX_LIVE_STREAMS)),
             metrics: Metrics::default(),
             metrics_token,
-            shown,
-            commands: config.commands.clone(),
-            updates: config.updates.clone(),
-            emergency: config.has_screen.then(|| config.data.clone()),
+            cert_resolver,
+            commands_dir: config.commands.clone(),
+            update_url: config.update_url.clone(),
+            emergency_dir: config.has_screen.then(|| config.data.clone()),
             stop,
             link,
         }
@@ -82,6 +82,6 @@ impl App {
 
     /// Returns the number of open live page streams.
     pub(crate) fn live_streams(&self) -> usize {
-        LIVE.saturating_sub(self.live.available_permits())
+        MAX_LIVE_STREAMS.saturating_sub(self.stream_permits.available_permits())
     }
 }

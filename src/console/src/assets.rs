@@ -12,13 +12,13 @@ use std::sync::LazyLock;
 struct Asset {
     /// File name with the content hash, such as `style.0123456789abcdef.css`.
     name: String,
-    kind: &'static str,
+    content_type: &'static str,
     text: &'static str,
 }
 
-fn asset(stem: &str, end: &str, kind: &'static str, text: &'static str) -> Asset {
+fn asset(stem: &str, extension: &str, content_type: &'static str, text: &'static str) -> Asset {
     let hash = digest::digest(&digest::SHA256, text.as_bytes());
-    Asset { name: format!("{stem}.{}.{end}", hex(&hash.as_ref()[..8])), kind, text }
+    Asset { name: format!("{stem}.{}.{extension}", hex(&hash.as_ref()[..8])), content_type, text }
 }
 
 static STYLE: LazyLock<Asset> =
@@ -45,8 +45,8 @@ pub(crate) async fn serve(Path(name): Path<String>) -> Response {
     let assets: [&Asset; 3] = [&STYLE, &SCRIPT, &ICON];
     match assets.into_iter().find(|asset| asset.name == name) {
         Some(asset) => {
-            let keep = "public, max-age=31536000, immutable";
-            ([(CONTENT_TYPE, asset.kind), (CACHE_CONTROL, keep)], asset.text).into_response()
+            let cache_control = "public, max-age=31536000, immutable";
+            ([(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, cache_control)], asset.text).into_response()
         }
         None => StatusCode::NOT_FOUND.into_response(),
     }

@@ -2,12 +2,12 @@
 //! code for this machine. Only the code's hash is stored, in the console's data directory, where the status
 //! screen verifies and consumes it. This works without the cluster and the database.
 
-use crate::access::sign_in::{Origin, hash, is_right};
-use crate::access::{Caller, Filled, secrets};
-use crate::api::Answer;
+use crate::access::sign_in::{PasswordOrigin, hash, password_matches};
+use crate::access::{Caller, CsrfForm, secrets};
+use crate::api::ApiResult;
 use crate::app::App;
-use crate::error::Refused;
-use crate::pages::{Oops, View};
+use crate::error::ApiError;
+use crate::pages::{ErrorPage, View};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -21,63 +21,67 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const FILE: &str = "emergency.json";
-const VERSION: u32 = 1;
-const LONGEST: u64 = 4096;
+const CODE_FILE: &str = "emergency.json";
+const FORMAT_VERSION: u32 = 1;
+const MAX_FILE_BYTES: u64 = 4096;
 /// Number of failed attempts that invalidate a code.
-const TRIES: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 /// Number of hexadecimal digits in a code (80 random bits), and in each displayed group.
-const DIGITS: usize = 20;
-const TOGETHER: usize = 4;
+const CODE_DIGITS: usize = 20;
+const GROUP_DIGITS: usize = 4;
 
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct StoredCode {
     version: u32,
     hash: String,
     /// The number of attempts left.
     tries: u32,
     /// Creation time, in Unix seconds.
-    made: i64,
+    #[serde(rename = "made")]
+    created_at: i64,
 }
 
 /// Creates a code, which invalidates any earlier one.
-fn make(folder: &Path, made: i64) -> Result<String> {
-    let random = secrets::random()?;
-    let digits: Vec<char> = random.chars().take(DIGITS).collect();
-    let groups = digits.chunks(TOGETHER).map(|group| group.iter().collect::<String>());
+fn create_code(dir: &Path, created_at: i64) -> Result<String> {
+    let random = secrets::random_hex()?;
+    let digits: Vec<char> = random.chars().take(CODE_DIGITS).collect();
+    let groups = digits.chunks(GROUP_DIGITS).map(|group| group.iter().collect::<String>());
     let code = groups.collect::<Vec<_>>().join("-");
-    let hash = hash(&plain(&code), Origin::Made).ok_or_else(|| Error::other("cannot hash the code"))?;
-    let kept = serde_json::to_vec(&Kept { version: VERSION, hash, tries: TRIES, made })?;
-    atomic_file::write_whole(&folder.join(FILE), &kept, 0o600)?;
+    let hash = hash(&normalize(&code), PasswordOrigin::Generated)
+        .ok_or_else(|| Error::other("cannot hash the code"))?;
+    let stored =
+        serde_json::to_vec(&StoredCode { version: FORMAT_VERSION, hash, tries: MAX_ATTEMPTS, created_at })?;
+    atomic_file::write_atomic(&dir.join(CODE_FILE), &stored, 0o600)?;
     Ok(code)
 }
 
 /// Normalizes a code for hashing, so that case and separators do not matter.
-fn plain(code: &str) -> String {
+fn normalize(code: &str) -> String {
     code.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 
 /// Opens and parses the code file; returns `None` if there is no code. Symbolic links are not followed,
 /// because root also opens this file in a directory that the console's user owns.
-fn kept(folder: &Path) -> Result<Option<(File, Kept)>> {
+fn open_code_file(dir: &Path) -> Result<Option<(File, StoredCode)>> {
     let mut options = File::options();
     let opened =
-        options.read(true).write(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(folder.join(FILE));
+        options.read(true).write(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(dir.join(CODE_FILE));
     let mut file = match opened {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };
     if !file.metadata()?.is_file() {
-        return Err(Error::other(format!("{FILE} is not a regular file")));
+        return Err(Error::other(format!("{CODE_FILE} is not a regular file")));
     }
     let mut bytes = Vec::new();
-    (&mut file).take(LONGEST).read_to_end(&mut bytes)?;
-    let kept = serde_json::from_slice(&bytes).ok().filter(|kept: &Kept| kept.version == VERSION);
-    Ok(kept.map(|kept| (file, kept)))
+    (&mut file).take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    let stored =
+        serde_json::from_slice(&bytes).ok().filter(|stored: &StoredCode| stored.version == FORMAT_VERSION);
+    Ok(stored.map(|stored| (file, stored)))
 }
 
-fn take_back(folder: &Path) -> Result<()> {
-    atomic_file::remove(&folder.join(FILE))
+fn remove_code(dir: &Path) -> Result<()> {
+    atomic_file::remove(&dir.join(CODE_FILE))
 }
 
 /// Verifies and consumes this machine's code, which permits one login. `dir` is the console's data directory.
@@ -85,22 +89,22 @@ fn take_back(folder: &Path) -> Result<()> {
 /// # Errors
 /// If there is no code, the code is wrong, or the file cannot be accessed. The message is meant for the
 /// person at the screen.
-pub fn spend(folder: &Path, typed: &str) -> std::result::Result<(), String> {
-    let cannot = |error: Error| format!("login failed: {error}");
-    let none = "there is no code for this machine: an administrator can create one in its console under Cluster > \
+pub fn redeem(dir: &Path, input: &str) -> std::result::Result<(), String> {
+    let io_error = |error: Error| format!("login failed: {error}");
+    let missing_message = "there is no code for this machine: an administrator can create one in its console under Cluster > \
      Actions > Emergency login";
-    let (mut file, mut kept) = kept(folder).map_err(cannot)?.ok_or(none)?;
+    let (mut file, mut stored) = open_code_file(dir).map_err(io_error)?.ok_or(missing_message)?;
     // Count the attempt before verifying it, so that cutting the power does not yield a free attempt.
-    kept.tries = kept.tries.saturating_sub(1);
-    let text = serde_json::to_vec(&kept).map_err(|error| cannot(error.into()))?;
+    stored.tries = stored.tries.saturating_sub(1);
+    let text = serde_json::to_vec(&stored).map_err(|error| io_error(error.into()))?;
     // Rewrite the file in place, so that the console's user remains its owner.
     let written = file.set_len(0).and_then(|()| file.rewind()).and_then(|()| file.write_all(&text));
-    written.and_then(|()| file.sync_all()).map_err(cannot)?;
-    let right = is_right(&plain(typed), &kept.hash);
-    if right || kept.tries == 0 {
-        take_back(folder).map_err(cannot)?;
+    written.and_then(|()| file.sync_all()).map_err(io_error)?;
+    let is_valid = password_matches(&normalize(input), &stored.hash);
+    if is_valid || stored.tries == 0 {
+        remove_code(dir).map_err(io_error)?;
     }
-    match (right, kept.tries) {
+    match (is_valid, stored.tries) {
         (true, _) => Ok(()),
         (false, 0) => {
             Err("incorrect code; after five failed attempts, the code is no longer valid".to_owned())
@@ -111,9 +115,9 @@ pub fn spend(folder: &Path, typed: &str) -> std::result::Result<(), String> {
 
 /// Returns the directory of the code file. Fails unless this node is an appliance, because only appliances
 /// have a status screen.
-fn folder(app: &App) -> std::result::Result<PathBuf, Refused> {
-    app.emergency.clone().ok_or_else(|| {
-        Refused::missing(
+fn code_dir(app: &App) -> std::result::Result<PathBuf, ApiError> {
+    app.emergency_dir.clone().ok_or_else(|| {
+        ApiError::not_found(
             "Emergency login is available only on appliances. On this node, use the operating system's \
              own login.",
         )
@@ -121,81 +125,85 @@ fn folder(app: &App) -> std::result::Result<PathBuf, Refused> {
 }
 
 /// Runs `work` on a blocking thread, because it accesses files and hashes the code.
-async fn worked<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     app: &App,
     work: impl FnOnce(&Path) -> Result<T> + Send + 'static,
-) -> std::result::Result<T, Refused> {
-    let folder = folder(app)?;
-    let done = tokio::task::spawn_blocking(move || work(&folder)).await;
-    done.unwrap_or_else(|error| Err(Error::other(error))).map_err(|error| {
-        Refused::internal(format!(
+) -> std::result::Result<T, ApiError> {
+    let dir = code_dir(app)?;
+    let result = tokio::task::spawn_blocking(move || work(&dir)).await;
+    result.unwrap_or_else(|error| Err(Error::other(error))).map_err(|error| {
+        ApiError::internal(format!(
             "cannot access the emergency login code: {error}; check whether the disk is full"
         ))
     })
 }
 
 /// Returns the creation time of the current code in Unix seconds, or `None` if there is no code.
-async fn made(app: &App) -> std::result::Result<Option<i64>, Refused> {
-    worked(app, |folder| Ok(kept(folder)?.map(|(_, kept)| kept.made))).await
+async fn code_created_at(app: &App) -> std::result::Result<Option<i64>, ApiError> {
+    run_blocking(app, |dir| Ok(open_code_file(dir)?.map(|(_, stored)| stored.created_at))).await
 }
 
-async fn new_code(caller: &Caller, app: &App) -> std::result::Result<String, Refused> {
+async fn issue_code(caller: &Caller, app: &App) -> std::result::Result<String, ApiError> {
     let now = app.now();
-    let code = worked(app, move |folder| make(folder, now)).await?;
-    caller.note(app, "created an emergency login code for this machine's screen").await?;
+    let code = run_blocking(app, move |dir| create_code(dir, now)).await?;
+    caller.audit_local_change(app, "created an emergency login code for this machine's screen").await?;
     Ok(code)
 }
 
-async fn no_code(caller: &Caller, app: &App) -> std::result::Result<(), Refused> {
-    worked(app, take_back).await?;
-    caller.note(app, "revoked the emergency login code").await
+async fn revoke_code(caller: &Caller, app: &App) -> std::result::Result<(), ApiError> {
+    run_blocking(app, remove_code).await?;
+    caller.audit_local_change(app, "revoked the emergency login code").await
 }
 
-fn told(app: &App, made: Option<i64>) -> Value {
-    json!({ "node": app.link.welcome().name, "made": made })
+fn status_json(app: &App, created_at: Option<i64>) -> Value {
+    json!({ "node": app.link.welcome().name, "made": created_at })
 }
 
-pub(crate) async fn by_api(_: Caller, State(app): State<Arc<App>>) -> Answer {
-    Ok(Json(told(&app, made(&app).await?)).into_response())
+pub(crate) async fn api_show(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(Json(status_json(&app, code_created_at(&app).await?)).into_response())
 }
 
 /// `POST /api/v1/emergency-login`: creates a code. The response is the only place where the code appears.
-pub(crate) async fn make_by_api(caller: Caller, State(app): State<Arc<App>>) -> Answer {
-    let code = new_code(&caller, &app).await?;
-    let mut told = told(&app, made(&app).await?);
-    told["code"] = code.into();
-    Ok(Json(told).into_response())
+pub(crate) async fn api_create(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    let code = issue_code(&caller, &app).await?;
+    let mut response = status_json(&app, code_created_at(&app).await?);
+    response["code"] = code.into();
+    Ok(Json(response).into_response())
 }
 
-pub(crate) async fn take_back_by_api(caller: Caller, State(app): State<Arc<App>>) -> Answer {
-    no_code(&caller, &app).await?;
-    Ok(Json(told(&app, None)).into_response())
+pub(crate) async fn api_revoke(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    revoke_code(&caller, &app).await?;
+    Ok(Json(status_json(&app, None)).into_response())
 }
 
-pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> std::result::Result<Response, Oops> {
-    Ok(view.emergency(&app.link.welcome().name, made(&app).await?, None))
+pub(crate) async fn page(
+    view: View,
+    State(app): State<Arc<App>>,
+) -> std::result::Result<Response, ErrorPage> {
+    Ok(view.emergency_page(&app.link.welcome().name, code_created_at(&app).await?, None))
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Submitted {
+pub(crate) struct EmergencyForm {
     /// `make` or `take-back`.
-    order: String,
+    #[serde(rename = "order")]
+    action: String,
 }
 
 pub(crate) async fn submit(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<Submitted>,
-) -> std::result::Result<Response, Oops> {
-    let code = match form.order.as_str() {
-        "make" => Some(new_code(&view.caller, &app).await?),
+    CsrfForm(form): CsrfForm<EmergencyForm>,
+) -> std::result::Result<Response, ErrorPage> {
+    let code = match form.action.as_str() {
+        "make" => Some(issue_code(&view.caller, &app).await?),
         "take-back" => {
-            no_code(&view.caller, &app).await?;
+            revoke_code(&view.caller, &app).await?;
             None
         }
-        _ => return Err(Refused::bad("Unknown action; use make or take-back.").into()),
+        _ => return Err(ApiError::bad_request("Unknown action; use make or take-back.").into()),
     };
-    Ok(view.emergency(&app.link.welcome().name, made(&app).await?, code.as_deref()))
+    Ok(view.emergency_page(&app.link.welcome().name, code_created_at(&app).await?, code.as_deref()))
 }
 
 #[cfg(test)]
@@ -203,42 +211,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_opens_one_login_however_it_is_typed() {
-        let folder = tempfile::tempdir().unwrap();
-        let none = spend(folder.path(), "x").unwrap_err();
-        assert!(none.contains("no code for this machine"), "{none}");
-        let first = make(folder.path(), 7).unwrap();
-        let code = make(folder.path(), 8).unwrap();
+    fn code_is_single_use_and_ignores_case_and_separators() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing_message = redeem(dir.path(), "x").unwrap_err();
+        assert!(missing_message.contains("no code for this machine"), "{missing_message}");
+        let first = create_code(dir.path(), 7).unwrap();
+        let code = create_code(dir.path(), 8).unwrap();
         assert_eq!((code.len(), code.matches('-').count()), (24, 4), "{code}");
         assert!(
-            spend(folder.path(), &first).unwrap_err().contains("attempts left: 4"),
+            redeem(dir.path(), &first).unwrap_err().contains("attempts left: 4"),
             "a new code must invalidate the previous one"
         );
-        assert_eq!(kept(folder.path()).unwrap().map(|(_, kept)| kept.made), Some(8));
-        let file = std::fs::read_to_string(folder.path().join(FILE)).unwrap();
-        assert!(!file.contains(&code) && !file.contains(&plain(&code)), "{file}");
-        assert_eq!(spend(folder.path(), &code.to_uppercase().replace('-', " ")), Ok(()));
-        assert!(spend(folder.path(), &code).is_err(), "a code must be single-use");
+        assert_eq!(open_code_file(dir.path()).unwrap().map(|(_, stored)| stored.created_at), Some(8));
+        let file = std::fs::read_to_string(dir.path().join(CODE_FILE)).unwrap();
+        assert!(!file.contains(&code) && !file.contains(&normalize(&code)), "{file}");
+        assert_eq!(redeem(dir.path(), &code.to_uppercase().replace('-', " ")), Ok(()));
+        assert!(redeem(dir.path(), &code).is_err(), "a code must be single-use");
     }
 
     #[test]
-    fn five_wrong_tries_end_it_and_a_damaged_file_opens_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let code = make(folder.path(), 8).unwrap();
-        for _ in 0..TRIES {
-            assert!(spend(folder.path(), "guess").is_err());
+    fn rejects_exhausted_code_corrupt_file_and_symlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let code = create_code(dir.path(), 8).unwrap();
+        for _ in 0..MAX_ATTEMPTS {
+            assert!(redeem(dir.path(), "guess").is_err());
         }
-        assert!(spend(folder.path(), &code).unwrap_err().contains("no code"));
-        make(folder.path(), 8).unwrap();
-        std::fs::write(folder.path().join(FILE), "{").unwrap();
-        assert!(spend(folder.path(), "").unwrap_err().contains("no code"));
-        take_back(folder.path()).unwrap();
-        take_back(folder.path()).unwrap();
+        assert!(redeem(dir.path(), &code).unwrap_err().contains("no code"));
+        create_code(dir.path(), 8).unwrap();
+        std::fs::write(dir.path().join(CODE_FILE), "{").unwrap();
+        assert!(redeem(dir.path(), "").unwrap_err().contains("no code"));
+        remove_code(dir.path()).unwrap();
+        remove_code(dir.path()).unwrap();
         // A compromised console must not be able to redirect root to another file with a symbolic link.
-        let other = folder.path().join("other");
+        let other = dir.path().join("other");
         std::fs::write(&other, "kept").unwrap();
-        std::os::unix::fs::symlink(&other, folder.path().join(FILE)).unwrap();
-        assert!(spend(folder.path(), "").unwrap_err().contains("login failed"));
+        std::os::unix::fs::symlink(&other, dir.path().join(CODE_FILE)).unwrap();
+        assert!(redeem(dir.path(), "").unwrap_err().contains("login failed"));
         assert_eq!(std::fs::read(&other).unwrap(), b"kept");
     }
 }

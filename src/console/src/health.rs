@@ -2,7 +2,7 @@
 //! consult it, so that a cluster that has stopped monitoring never looks healthy.
 
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::node_status::Status;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -11,15 +11,15 @@ use elpis_store::SelfMonitoringState;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum age of the last self-monitoring report, in seconds. Reports are sent every 5 s, so a longer gap
 /// means that results are not being stored.
 const MAX_REPORT_AGE_S: i64 = 15;
 /// How long a fault must last before it is reported, in milliseconds. An ordinary failover is shorter.
-const DELAY_MS: i64 = 4_000;
+const FAULT_DELAY_MS: i64 = 4_000;
 /// Grace period for the first self-monitoring report after startup, in milliseconds.
-const FIRST_REPORT_MS: i64 = 30_000;
+const FIRST_REPORT_GRACE_MS: i64 = 30_000;
 
 const NO_REPORT: &str = "self-monitoring cannot confirm that results are being stored, so the database may be \
     refusing writes; see `elpis cluster status` and `elpis job list`";
@@ -36,23 +36,23 @@ impl Health {
 
     /// Fails immediately, with the cause, while the node has neither quorum nor a database. A read would only
     /// time out.
-    pub(crate) fn check_readable(&self) -> Result<(), Refused> {
+    pub(crate) fn check_readable(&self) -> Result<(), ApiError> {
         let tracker = self.lock();
         match tracker.confirmed.as_ref().filter(|_| tracker.is_cut_off) {
-            Some(fault) => Err(Refused { passing: true, ..Refused::unavailable(fault) }),
+            Some(fault) => Err(ApiError { is_transient: true, ..ApiError::unavailable(fault) }),
             None => Ok(()),
         }
     }
 
     /// Fails unless monitoring works, so that "no problems" is reported only when it is known to be true.
-    pub(crate) fn confirm_no_problems(&self) -> Result<(), Refused> {
+    pub(crate) fn confirm_no_problems(&self) -> Result<(), ApiError> {
         match self.fault() {
             Some(fault) => {
                 // Mark the error as transient so that it is retried: the health status lags a recovery by up
                 // to a second.
-                Err(Refused {
-                    passing: true,
-                    ..Refused::unavailable(format!("it is not known whether there are problems: {fault}"))
+                Err(ApiError {
+                    is_transient: true,
+                    ..ApiError::unavailable(format!("it is not known whether there are problems: {fault}"))
                 })
             }
             None => Ok(()),
@@ -66,20 +66,20 @@ impl Health {
 
 /// `GET /healthz`.
 pub(crate) async fn healthz(State(app): State<Arc<App>>) -> Response {
-    let fault = app.health.fault().map(Refused::unavailable).or_else(|| app.db.is_there().err());
+    let fault = app.health.fault().map(ApiError::unavailable).or_else(|| app.db.check_connected().err());
     match fault {
         None => "ok\n".into_response(),
-        Some(refused) => (refused.status, format!("{}\n", refused.text)).into_response(),
+        Some(error) => (error.status, format!("{}\n", error.message)).into_response(),
     }
 }
 
 /// Updates the health status until shutdown.
-pub(crate) async fn follow(app: &App) {
+pub(crate) async fn monitor(app: &App) {
     let work = async {
         loop {
             let (status, state) =
                 tokio::join!(app.node.get(), tokio::time::timeout(READ_TIMEOUT, app.db.self_monitoring()));
-            let gate = app.link.gate();
+            let gate = app.link.lease_guard();
             let has_lease = gate.session_if_valid().is_some();
             let observation = Observation {
                 has_lease,
@@ -92,7 +92,7 @@ pub(crate) async fn follow(app: &App) {
             };
             app.health.lock().is_cut_off = !has_lease && observation.state.is_err();
             app.health.lock().record(observation.fault(), boottime_ms());
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     app.stop.run_until_cancelled(Box::pin(work)).await;
@@ -166,11 +166,11 @@ impl Tracker {
             Some(fault) if fault == NO_REPORT && !self.has_worked => {
                 self.faulty_since_ms = None;
                 let waited_ms = now_ms - *self.awaiting_report_since_ms.get_or_insert(now_ms);
-                (waited_ms >= FIRST_REPORT_MS).then_some(fault)
+                (waited_ms >= FIRST_REPORT_GRACE_MS).then_some(fault)
             }
             Some(fault) => {
                 let lasted_ms = now_ms - *self.faulty_since_ms.get_or_insert(now_ms);
-                (lasted_ms >= DELAY_MS || self.confirmed.is_some()).then_some(fault)
+                (lasted_ms >= FAULT_DELAY_MS || self.confirmed.is_some()).then_some(fault)
             }
         };
         match &confirmed {
@@ -188,7 +188,7 @@ mod tests {
     use crate::node_status::Node;
 
     #[test]
-    fn each_reason_for_not_knowing_is_a_fault() {
+    fn reports_each_fault_cause() {
         let status = Status::default();
         let stored =
             |stored_at| Ok(Some(SelfMonitoringState { stored_at, ..SelfMonitoringState::default() }));
@@ -199,11 +199,11 @@ mod tests {
             expects_reports: true,
             now: 1000,
         };
-        let unfit = |shards| {
+        let unhealthy = |shards| {
             let node = Node { name: "n2".into(), shards, unfit: "read-only".into(), ..Node::default() };
             Status { nodes: vec![node], ..Status::default() }
         };
-        let (owning, relieved) = (unfit(5), unfit(0));
+        let (owning, relieved) = (unhealthy(5), unhealthy(0));
         for (observation, expected) in [
             (healthy(), None),
             (Observation { status: Some(&relieved), ..healthy() }, None),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_counts_once_it_has_outlasted_a_failover_or_a_start() {
+    fn confirms_fault_after_failover_or_startup_delay() {
         let mut tracker = Tracker::default();
         for (now_s, fault, is_confirmed) in [
             (0, Some("no database"), false),

@@ -41,7 +41,7 @@ mod serve;
 mod sse;
 mod update;
 
-pub use download::{Ending, Fetched, fetch};
+pub use download::{Download, DownloadOutcome, download};
 
 /// Returns the path and the audit operation name of each console form that makes a change.
 pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -51,8 +51,8 @@ pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
 use access::{secrets, sign_in};
 use app::App;
 use elpis_monitor::Role as Rights;
-use elpis_node_api::LinkError;
-use elpis_tls::{Shown, custom_cert};
+use elpis_node_api::NodeApiError;
+use elpis_tls::{CertResolver, custom_cert};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -75,17 +75,17 @@ pub struct ConsoleConfig {
     pub admin_password: PathBuf,
     /// Whether the initial password counts as chosen by a user. Otherwise it must be changed at the first
     /// sign-in.
-    pub admin_password_stands: bool,
+    pub admin_password_is_chosen: bool,
     /// Certificate chain and key files (PEM) to use instead of the self-signed certificate, which is
     /// generated once.
     pub certificate: Option<(PathBuf, PathBuf)>,
     /// Directory of the custom certificate that an operator installs through the console or the API.
-    pub given: PathBuf,
+    pub custom_cert_dir: PathBuf,
     /// The default URL from which update images are downloaded.
-    pub updates: Option<String>,
+    pub update_url: Option<String>,
     /// Path of the read-only socket for local viewers, in a directory that they can access; `None` disables
     /// it.
-    pub readers: Option<PathBuf>,
+    pub viewer_socket: Option<PathBuf>,
     /// Whether this node has a status screen, at which an emergency login is possible.
     pub has_screen: bool,
     /// The directory of alert commands, which the console lists.
@@ -99,11 +99,11 @@ impl ConsoleConfig {
             socket,
             listen: SocketAddr::from(([0, 0, 0, 0], 443)),
             admin_password: data.join("admin.password"),
-            admin_password_stands: false,
+            admin_password_is_chosen: false,
             certificate: None,
-            given: data.join("certificate"),
-            updates: None,
-            readers: None,
+            custom_cert_dir: data.join("certificate"),
+            update_url: None,
+            viewer_socket: None,
             has_screen: false,
             commands: PathBuf::from("/etc/elpis/commands"),
             data,
@@ -116,7 +116,7 @@ impl ConsoleConfig {
 pub enum ConsoleError {
     /// The link to the node daemon failed.
     #[error(transparent)]
-    Link(#[from] LinkError),
+    Link(#[from] NodeApiError),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}; raise the thread limit or free memory")]
     Thread(#[source] std::io::Error),
@@ -141,7 +141,7 @@ pub enum ConsoleError {
     },
 }
 
-fn file(path: &Path) -> impl FnOnce(std::io::Error) -> ConsoleError {
+fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> ConsoleError {
     let what = path.display().to_string();
     move |source| ConsoleError::File { what, source }
 }
@@ -149,61 +149,81 @@ fn file(path: &Path) -> impl FnOnce(std::io::Error) -> ConsoleError {
 /// Registers with the node daemon and serves requests until `stop` is cancelled.
 ///
 /// # Errors
-/// If startup fails, or with [`LinkError::Superseded`] if another process registers as this node's console.
+/// If startup fails, or with [`NodeApiError::Superseded`] if another process registers as this node's console.
 pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), ConsoleError> {
     let Some(connected) = stop.run_until_cancelled(link_thread::connect(config.socket.clone())).await else {
         return Ok(());
     };
     let (link, _link_thread) = connected?;
-    let end = stop.child_token();
+    let shutdown = stop.child_token();
     let (certificate, key) = match &config.certificate {
-        Some(given) => given.clone(),
+        Some(paths) => paths.clone(),
         None => {
-            let own = (config.data.join("console.crt"), config.data.join("console.key"));
-            elpis_tls::make(&own.0, &own.1, &link.welcome().name, config.listen.ip())
-                .map_err(file(&own.0))?;
-            own
+            let self_signed = (config.data.join("console.crt"), config.data.join("console.key"));
+            elpis_tls::ensure_self_signed(
+                &self_signed.0,
+                &self_signed.1,
+                &link.welcome().name,
+                config.listen.ip(),
+            )
+            .map_err(file_error(&self_signed.0))?;
+            self_signed
         }
     };
-    let odd = |error: elpis_tls::TlsError| file(&certificate)(std::io::Error::other(error));
-    let shown = Shown::open(&certificate, &key, Some(config.given.join(custom_cert::FILE))).map_err(odd)?;
-    let acceptor = TlsAcceptor::from(Arc::new(shown.server(None, &[b"http/1.1"]).map_err(odd)?));
+    let tls_error = |error: elpis_tls::TlsError| file_error(&certificate)(std::io::Error::other(error));
+    let cert_resolver =
+        CertResolver::open(&certificate, &key, Some(config.custom_cert_dir.join(custom_cert::FILE_NAME)))
+            .map_err(tls_error)?;
+    let acceptor =
+        TlsAcceptor::from(Arc::new(cert_resolver.server_config(None, &[b"http/1.1"]).map_err(tls_error)?));
     let token = config.data.join("metrics.token");
-    let (token, _) = secrets::read_or_make(&token, secrets::random).map_err(file(&token))?;
-    let app = Arc::new(App::new(link.clone(), &config, token, shown.clone(), end.clone()));
-    let origin = if config.admin_password_stands { sign_in::Origin::Chosen } else { sign_in::Origin::Made };
-    let refused = |what: String| move |source| ConsoleError::Listen { what, source };
-    let closed = !serve::has_role(&link, &link.map().borrow());
+    let (token, _) = secrets::read_or_create(&token, secrets::random_hex).map_err(file_error(&token))?;
+    let app = Arc::new(App::new(link.clone(), &config, token, cert_resolver.clone(), shutdown.clone()));
+    let origin = if config.admin_password_is_chosen {
+        sign_in::PasswordOrigin::Chosen
+    } else {
+        sign_in::PasswordOrigin::Generated
+    };
+    let listen_error = |what: String| move |source| ConsoleError::Listen { what, source };
+    let closed = !serve::has_console_role(&link, &link.map().borrow());
     let port = match closed {
         true => None,
-        false => Some(TcpListener::bind(config.listen).await.map_err(refused(config.listen.to_string()))?),
+        false => {
+            Some(TcpListener::bind(config.listen).await.map_err(listen_error(config.listen.to_string()))?)
+        }
     };
     let path = config.data.join("run/api.sock");
-    let local = serve::bind_socket(&path).map_err(refused(path.display().to_string()))?;
-    let readers = match &config.readers {
-        Some(path) => Some(serve::bind_socket(path).map_err(refused(path.display().to_string()))?),
+    let local = serve::bind_socket(&path).map_err(listen_error(path.display().to_string()))?;
+    let viewer_socket = match &config.viewer_socket {
+        Some(path) => Some(serve::bind_socket(path).map_err(listen_error(path.display().to_string()))?),
         None => None,
     };
-    tracing::info!(socket = %path.display(), listen = %config.listen, certificate = shown.facts().0.sha256, "console is ready");
+    tracing::info!(socket = %path.display(), listen = %config.listen, certificate = cert_resolver.info().0.sha256, "console is ready");
     let work = Box::pin(async {
         tokio::join!(
-            app.db.clone().follow(link.clone(), end.clone()),
-            shown.follow(end.clone()),
-            sign_in::first_user(app.clone(), config.admin_password.clone(), origin),
-            serve::local(Some(local), Rights::Admin, routes::local(app.clone()), end.clone()),
-            serve::local(readers, Rights::Reader, routes::local(app.clone()), end.clone()),
-            health::follow(&app),
-            access::copy_cluster_audit(&app),
-            access::keep_agents_password(&app, &config.given),
-            access::keep_certificate(&app, &config.given),
-            serve::tls_by_role(&link, (port, config.listen), acceptor, routes::web(app.clone()), end.clone()),
+            app.db.clone().follow(link.clone(), shutdown.clone()),
+            cert_resolver.watch(shutdown.clone()),
+            sign_in::bootstrap_admin(app.clone(), config.admin_password.clone(), origin),
+            serve::local(Some(local), Rights::Admin, routes::local(app.clone()), shutdown.clone()),
+            serve::local(viewer_socket, Rights::Viewer, routes::local(app.clone()), shutdown.clone()),
+            health::monitor(&app),
+            access::sync_cluster_audit(&app),
+            access::sync_agents_password(&app, &config.custom_cert_dir),
+            access::sync_certificate(&app, &config.custom_cert_dir),
+            serve::tls_by_role(
+                &link,
+                (port, config.listen),
+                acceptor,
+                routes::web(app.clone()),
+                shutdown.clone()
+            ),
         );
     });
     tokio::select! {
         () = work => Ok(()),
         () = link.superseded() => {
-            end.cancel();
-            Err(LinkError::Superseded("another process registered as this node's console".into()).into())
+            shutdown.cancel();
+            Err(NodeApiError::Superseded("another process registered as this node's console".into()).into())
         }
     }
 }

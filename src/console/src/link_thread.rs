@@ -2,18 +2,18 @@
 //! heartbeat. The heartbeat still stops when the console's main loop stops reporting progress.
 
 use crate::ConsoleError;
-use elpis_node_api::{Link, Role};
+use elpis_node_api::{NodeClient, Role};
 use std::path::PathBuf;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Registers the console. The thread ends when the guard is dropped.
-pub(crate) async fn connect(socket: PathBuf) -> Result<(Link, DropGuard), ConsoleError> {
+pub(crate) async fn connect(socket: PathBuf) -> Result<(NodeClient, DropGuard), ConsoleError> {
     let (sender, connected) = oneshot::channel();
     let stop = CancellationToken::new();
     let guard = stop.clone().drop_guard();
     let serve = stop.run_until_cancelled_owned(async move {
-        if sender.send(Link::connect(&socket, Role::Console).await).is_ok() {
+        if sender.send(NodeClient::connect(&socket, Role::Console).await).is_ok() {
             std::future::pending::<()>().await;
         }
     });

@@ -18,16 +18,16 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn answered(&self, status: u16, took: Duration) {
+    pub(crate) fn record_response(&self, status: u16, elapsed: Duration) {
         let class = usize::from(status / 100).min(self.classes.len() - 1);
         self.classes[class].fetch_add(1, Ordering::Relaxed);
-        let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        for (bucket, end) in self.buckets.iter().zip(BUCKETS_MS) {
-            if ms < end {
+        let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+        for (bucket, upper_bound) in self.buckets.iter().zip(BUCKETS_MS) {
+            if ms < upper_bound {
                 bucket.fetch_add(1, Ordering::Relaxed);
             }
         }
-        self.sum_us.fetch_add(u64::try_from(took.as_micros()).unwrap_or(0), Ordering::Relaxed);
+        self.sum_us.fetch_add(u64::try_from(elapsed.as_micros()).unwrap_or(0), Ordering::Relaxed);
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -36,16 +36,16 @@ impl Metrics {
     }
 
     /// Renders the metrics, including the given process gauges.
-    pub(crate) fn text(&self, writable: bool, live_streams: usize, certificate_ends: i64) -> String {
+    pub(crate) fn render(&self, writable: bool, live_streams: usize, certificate_expiry: i64) -> String {
         let get = |n: &AtomicU64| n.load(Ordering::Relaxed);
         let mut text = String::from("# TYPE elpis_console_requests_total counter\n");
         for (class, n) in self.classes.iter().enumerate().skip(1) {
             let _ = writeln!(text, "elpis_console_requests_total{{class=\"{class}xx\"}} {}", get(n));
         }
         text.push_str("# TYPE elpis_console_request_seconds histogram\n");
-        for (n, end) in self.buckets.iter().zip(BUCKETS_MS) {
-            let end = Duration::from_millis(end).as_secs_f64();
-            let _ = writeln!(text, "elpis_console_request_seconds_bucket{{le=\"{end}\"}} {}", get(n));
+        for (n, upper_bound) in self.buckets.iter().zip(BUCKETS_MS) {
+            let upper_bound = Duration::from_millis(upper_bound).as_secs_f64();
+            let _ = writeln!(text, "elpis_console_request_seconds_bucket{{le=\"{upper_bound}\"}} {}", get(n));
         }
         let count = get(&self.count);
         let sum = Duration::from_micros(get(&self.sum_us)).as_secs_f64();
@@ -59,7 +59,7 @@ impl Metrics {
         let _ = writeln!(text, "# TYPE elpis_console_live_streams gauge");
         let _ = writeln!(text, "elpis_console_live_streams {live_streams}");
         let _ = writeln!(text, "# TYPE elpis_console_certificate_ends_seconds gauge");
-        let _ = writeln!(text, "elpis_console_certificate_ends_seconds {certificate_ends}");
+        let _ = writeln!(text, "elpis_console_certificate_ends_seconds {certificate_expiry}");
         text
     }
 }
@@ -71,9 +71,9 @@ mod tests {
     #[test]
     fn buckets_are_cumulative() {
         let metrics = Metrics::default();
-        metrics.answered(200, Duration::from_millis(7));
-        metrics.answered(503, Duration::from_millis(70));
-        let text = metrics.text(true, 0, 0);
+        metrics.record_response(200, Duration::from_millis(7));
+        metrics.record_response(503, Duration::from_millis(70));
+        let text = metrics.render(true, 0, 0);
         for line in [
             "requests_total{class=\"2xx\"} 1",
             "requests_total{class=\"5xx\"} 1",

@@ -1,6 +1,6 @@
 //! The cluster status as reported by the node daemon. It is available without the database.
 
-use elpis_node_api::{LinkError, Method};
+use elpis_node_api::{Method, NodeApiError};
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,9 +10,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 /// How long a status is cached, so that many page views share one request.
-const FRESH: Duration = Duration::from_millis(300);
+const CACHE_TTL: Duration = Duration::from_millis(300);
 /// Maximum time that a page waits for the node daemon.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of `GET /v1/status` that pages show. Missing fields get their default values.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -32,7 +32,7 @@ pub(crate) struct Status {
     pub(crate) can_lose: u64,
     #[serde(deserialize_with = "or_default")]
     pub(crate) reason: String,
-    pub(crate) majority: Option<Majority>,
+    pub(crate) majority: Option<QuorumLoss>,
     pub(crate) profile: Option<Profile>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) shards: Shards,
@@ -45,8 +45,8 @@ pub(crate) struct Status {
     pub(crate) moves: u64,
     pub(crate) update: Option<Update>,
     /// The machines that announce that they are waiting to join.
-    pub(crate) waiting: Vec<Waiting>,
-    pub(crate) accept: Option<Accept>,
+    pub(crate) waiting: Vec<WaitingMachine>,
+    pub(crate) accept: Option<JoinProgress>,
     pub(crate) failovers: Vec<Failover>,
     pub(crate) warnings: Vec<String>,
     pub(crate) events: Vec<Event>,
@@ -72,7 +72,8 @@ pub(crate) struct History {
     pub(crate) primary: String,
     pub(crate) copies: Vec<String>,
     /// Whether the database has stopped accepting samples because its disk is nearly full.
-    pub(crate) short_of_room: bool,
+    #[serde(rename = "short_of_room")]
+    pub(crate) is_low_on_space: bool,
 }
 
 impl History {
@@ -85,7 +86,7 @@ impl History {
 /// A machine that is waiting to join; `address` is the address of its cluster port.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitingMachine {
     pub(crate) name: String,
     pub(crate) address: String,
     /// Whether it runs from its install media, so that a restart loses its state.
@@ -96,7 +97,7 @@ pub(crate) struct Waiting {
 /// finished.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Accept {
+pub(crate) struct JoinProgress {
     pub(crate) address: String,
     pub(crate) name: String,
     pub(crate) step: String,
@@ -111,7 +112,8 @@ pub(crate) struct Accept {
 pub(crate) struct Profile {
     pub(crate) wanted: String,
     /// The profile that currently determines lease validity.
-    pub(crate) claim: String,
+    #[serde(rename = "claim")]
+    pub(crate) lease_profile: String,
     pub(crate) settled: bool,
     /// The condition that a profile change in progress is waiting for.
     pub(crate) waits: String,
@@ -122,7 +124,7 @@ pub(crate) struct Profile {
 /// Details of a quorum loss; `since` is in Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Majority {
+pub(crate) struct QuorumLoss {
     pub(crate) text: String,
     pub(crate) since: i64,
     pub(crate) on: String,
@@ -148,9 +150,10 @@ pub(crate) struct Node {
     pub(crate) probes: u64,
     pub(crate) cannot_probe: String,
     /// The version that the node runs, and the version of its stored update image.
-    pub(crate) program: String,
+    #[serde(rename = "program")]
+    pub(crate) version: String,
     pub(crate) image: String,
-    pub(crate) database: Option<Copy>,
+    pub(crate) database: Option<ReplicaStatus>,
     pub(crate) disk: Option<Disk>,
 }
 
@@ -201,15 +204,15 @@ pub(crate) struct Database {
     pub(crate) primary: Option<String>,
     pub(crate) ack_set: Vec<String>,
     pub(crate) failing_over: bool,
-    pub(crate) waits: Option<Waits>,
-    pub(crate) moved: Vec<Moved>,
+    pub(crate) waits: Option<PrimaryWait>,
+    pub(crate) moved: Vec<PrimaryChange>,
 }
 
 /// Details of a database that has no primary and is waiting for a node; `since` and `heard` are in Unix
 /// milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Waits {
+pub(crate) struct PrimaryWait {
     pub(crate) text: String,
     pub(crate) since: i64,
     pub(crate) positions: Vec<Position>,
@@ -220,7 +223,8 @@ pub(crate) struct Waits {
 #[serde(default)]
 pub(crate) struct Position {
     pub(crate) node: String,
-    pub(crate) lives: bool,
+    #[serde(rename = "lives")]
+    pub(crate) is_online: bool,
     pub(crate) position: Option<u64>,
     pub(crate) heard: i64,
 }
@@ -229,7 +233,7 @@ pub(crate) struct Position {
 /// Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Moved {
+pub(crate) struct PrimaryChange {
     pub(crate) epoch: u64,
     pub(crate) from: String,
     pub(crate) to: String,
@@ -242,11 +246,13 @@ pub(crate) struct Moved {
 /// The status of a node's database replica.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Copy {
+pub(crate) struct ReplicaStatus {
     pub(crate) main: String,
     pub(crate) lag_ms: Option<u64>,
-    pub(crate) in_s: bool,
-    pub(crate) works: bool,
+    #[serde(rename = "in_s")]
+    pub(crate) in_ack_set: bool,
+    #[serde(rename = "works")]
+    pub(crate) is_working: bool,
 }
 
 /// A node failover. Durations are milliseconds since the node's last heartbeat; `at` is in Unix milliseconds.
@@ -280,31 +286,31 @@ fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(d: D) ->
 }
 
 /// A caching client for the node daemon's status, which sends at most a few requests per second.
-pub(crate) struct NodeStatus {
+pub(crate) struct StatusClient {
     /// Path of the node daemon's socket.
     pub(crate) socket: PathBuf,
-    last: Mutex<Option<(Instant, Arc<Status>)>>,
+    cache: Mutex<Option<(Instant, Arc<Status>)>>,
 }
 
-impl NodeStatus {
-    pub(crate) fn new(socket: PathBuf) -> NodeStatus {
-        NodeStatus { socket, last: Mutex::new(None) }
+impl StatusClient {
+    pub(crate) fn new(socket: PathBuf) -> StatusClient {
+        StatusClient { socket, cache: Mutex::new(None) }
     }
 
     /// Returns the cluster status, at most 300 ms old.
-    pub(crate) async fn get(&self) -> Result<Arc<Status>, LinkError> {
-        let mut last = self.last.lock().await;
-        if let Some((at, status)) = last.as_ref()
-            && at.elapsed() < FRESH
+    pub(crate) async fn get(&self) -> Result<Arc<Status>, NodeApiError> {
+        let mut cache = self.cache.lock().await;
+        if let Some((at, status)) = cache.as_ref()
+            && at.elapsed() < CACHE_TTL
         {
             return Ok(status.clone());
         }
-        let asked = elpis_node_api::request(&self.socket, Method::GET, "/v1/status", None::<&()>);
-        let status = tokio::time::timeout(PATIENCE, asked)
-            .await
-            .map_err(|_| LinkError::Timeout { what: "GET /v1/status".into(), seconds: PATIENCE.as_secs() })?;
+        let request = elpis_node_api::request(&self.socket, Method::GET, "/v1/status", None::<&()>);
+        let status = tokio::time::timeout(REQUEST_TIMEOUT, request).await.map_err(|_| {
+            NodeApiError::Timeout { what: "GET /v1/status".into(), seconds: REQUEST_TIMEOUT.as_secs() }
+        })?;
         let status: Arc<Status> = Arc::new(status?);
-        *last = Some((Instant::now(), status.clone()));
+        *cache = Some((Instant::now(), status.clone()));
         Ok(status)
     }
 }

@@ -35,5 +35,5 @@ pub(crate) mod settings;
 pub(crate) mod storage;
 mod update;
 
-pub(crate) use format::{encoded, mark, mark_as, short, time_as, when};
-pub(crate) use layout::{Oops, View, set_theme, sign_in};
+pub(crate) use format::{badge, ellipsize, format_utc, labelled_badge, relative_time, url_encode};
+pub(crate) use layout::{ErrorPage, View, set_theme, sign_in};

@@ -18,9 +18,9 @@ use elpis_monitor::{AgentId, Check, Module, ModuleType};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Maximum length of a check definition, in bytes.
-pub const LONGEST: usize = 2_000;
+pub const MAX_CHECK_BYTES: usize = 2_000;
 /// Maximum interval, in seconds: one week.
-pub(crate) const LONGEST_INTERVAL: u32 = 7 * 86_400;
+pub(crate) const MAX_INTERVAL_S: u32 = 7 * 86_400;
 
 /// Default ports of the URL schemes that users commonly paste.
 const DEFAULT_PORTS: [(&str, u16); 5] =
@@ -31,7 +31,7 @@ const DEFAULT_PORTS: [(&str, u16); 5] =
 #[error("{0}")]
 pub struct CheckError(String);
 
-fn no<T>(text: impl Into<String>) -> Result<T, CheckError> {
+fn invalid<T>(text: impl Into<String>) -> Result<T, CheckError> {
     Err(CheckError(text.into()))
 }
 
@@ -41,13 +41,13 @@ fn no<T>(text: impl Into<String>) -> Result<T, CheckError> {
 /// # Errors
 /// If the definition, the name or the interval is invalid.
 pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, CheckError> {
-    if text.len() > LONGEST {
-        return no(format!("the check is longer than {LONGEST} bytes"));
+    if text.len() > MAX_CHECK_BYTES {
+        return invalid(format!("the check is longer than {MAX_CHECK_BYTES} bytes"));
     }
-    if interval_s > LONGEST_INTERVAL {
-        return no(format!("the interval {interval_s} is longer than a week; specify it in seconds"));
+    if interval_s > MAX_INTERVAL_S {
+        return invalid(format!("the interval {interval_s} is longer than a week; specify it in seconds"));
     }
-    let mut words = words(text)?;
+    let mut words = split_words(text)?;
     normalize(&mut words)?;
     let mut rest = words.iter().map(String::as_str);
     let kind = rest.next().unwrap_or("");
@@ -67,30 +67,32 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
         ("snmp", "text") => "remote_snmp_string",
         ("snmp", "bool") => "remote_snmp_proc",
         _ => {
-            return no(format!(
+            return invalid(format!(
                 "unknown check type {kind:?}; write ping HOST, latency HOST, tcp HOST:PORT, udp \
                  HOST:PORT send TEXT or snmp HOST OID"
             ));
         }
     };
-    let Some(target) = rest.next() else { return no(format!("{kind} needs a target; write {kind} HOST…")) };
+    let Some(target) = rest.next() else {
+        return invalid(format!("{kind} needs a target; write {kind} HOST…"));
+    };
     let mut rest: Vec<&str> = rest.collect();
     let is_icmp = matches!(family, "ping" | "latency");
-    let tries = tries(&mut rest, is_icmp)?;
+    let attempts = parse_attempts(&mut rest, is_icmp)?;
     let mut check = match family {
-        "ping" | "latency" => icmp(kind, target, &rest)?,
-        "snmp" => snmp(target, &rest)?,
-        _ => exchange(family, kind, target, &rest)?,
+        "ping" | "latency" => parse_icmp(kind, target, &rest)?,
+        "snmp" => parse_snmp(target, &rest)?,
+        _ => parse_tcp_udp(family, kind, target, &rest)?,
     };
-    check.retries = tries;
-    let given = match family {
+    check.retries = attempts;
+    let default_name = match family {
         // The community is a credential, so keep it out of the name.
         "snmp" => format!("{kind} {target} {}", check.oid),
         _ => words.join(" "),
     };
-    let name = name.map_or(given.as_str(), str::trim);
+    let name = name.map_or(default_name.as_str(), str::trim);
     if name.is_empty() || name.chars().count() > 600 || name.chars().any(char::is_control) {
-        return no("a check name must have 1 to 600 characters and no line breaks");
+        return invalid("a check name must have 1 to 600 characters and no line breaks");
     }
     let module_type = ModuleType::from_name(type_name).unwrap_or(ModuleType::GENERIC_DATA);
     let mut module = Module::with_defaults(AgentId(0), name, module_type);
@@ -106,7 +108,7 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
 fn normalize(words: &mut [String]) -> Result<(), CheckError> {
     let [kind, rest @ ..] = words else { return Ok(()) };
     if kind.contains("://") {
-        return no(
+        return invalid(
             "a check starts with its type, and its target is HOST:PORT rather than a URL; write tcp HOST:PORT",
         );
     }
@@ -115,9 +117,11 @@ fn normalize(words: &mut [String]) -> Result<(), CheckError> {
     let Some((scheme, address)) = target.split_once("://") else { return Ok(()) };
     let (authority, path) = address.split_at(address.find(['/', '?', '#']).unwrap_or(address.len()));
     if authority.contains('@') {
-        return no(format!("a check does not sign in; write {kind} HOST:PORT without user and password"));
+        return invalid(format!(
+            "a check does not sign in; write {kind} HOST:PORT without user and password"
+        ));
     }
-    let (host, port) = host_port(authority)?;
+    let (host, port) = parse_host_port(authority)?;
     let default_port =
         DEFAULT_PORTS.iter().find(|(name, _)| name.eq_ignore_ascii_case(scheme)).map(|(_, port)| *port);
     let plain = match port
@@ -130,7 +134,7 @@ fn normalize(words: &mut [String]) -> Result<(), CheckError> {
         None => host,
     };
     if !matches!(path, "" | "/") {
-        return no(format!(
+        return invalid(format!(
             "a {kind} check does not request a page, so it would not check the URL's path; write {kind} {plain}"
         ));
     }
@@ -140,52 +144,55 @@ fn normalize(words: &mut [String]) -> Result<(), CheckError> {
 
 /// Removes a trailing `packets N` or `retries N` and returns the total number of attempts; 0 means the
 /// default.
-fn tries(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
+fn parse_attempts(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
     let word = if is_icmp { "packets" } else { "retries" };
     let [.., name, number] = rest[..] else { return Ok(0) };
     if !name.eq_ignore_ascii_case(word) {
         return Ok(0);
     }
-    let most = if is_icmp { 1..=20 } else { 0..=10 };
-    let Some(number) = number.parse::<u32>().ok().filter(|number| most.contains(number)) else {
-        return no(format!(
+    let valid_range = if is_icmp { 1..=20 } else { 0..=10 };
+    let Some(number) = number.parse::<u32>().ok().filter(|number| valid_range.contains(number)) else {
+        return invalid(format!(
             "invalid value in {word} {number}; write a number from {} to {}",
-            most.start(),
-            most.end()
+            valid_range.start(),
+            valid_range.end()
         ));
     };
     rest.truncate(rest.len() - 2);
     Ok(if is_icmp { number } else { number + 1 })
 }
 
-fn icmp(kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
-    if let Some(more) = rest.first() {
-        return no(format!("unexpected argument {more:?}; {kind} takes only a host"));
+fn parse_icmp(kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
+    if let Some(extra) = rest.first() {
+        return invalid(format!("unexpected argument {extra:?}; {kind} takes only a host"));
     }
-    Ok(Check { target: host(target.trim_start_matches('[').trim_end_matches(']'))?, ..Check::default() })
+    Ok(Check {
+        target: parse_host(target.trim_start_matches('[').trim_end_matches(']'))?,
+        ..Check::default()
+    })
 }
 
-fn exchange(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
-    let (target, port) = host_port(target)?;
-    let Some(port) = port else { return no(format!("{kind} needs a port: {kind} {target}:PORT")) };
+fn parse_tcp_udp(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
+    let (target, port) = parse_host_port(target)?;
+    let Some(port) = port else { return invalid(format!("{kind} needs a port: {kind} {target}:PORT")) };
     let mut check = Check { target, port, ..Check::default() };
     let mut rest = rest.iter();
     while let Some(word) = rest.next() {
         let field = match word.to_lowercase().as_str() {
             "send" => &mut check.send,
             "expect" => &mut check.expect,
-            other => return no(format!("unknown keyword {other:?}; write send TEXT or expect REGEX")),
+            other => return invalid(format!("unknown keyword {other:?}; write send TEXT or expect REGEX")),
         };
         let Some(text) = rest.next() else {
-            return no(format!("{word} needs a value; write {word} \"TEXT\""));
+            return invalid(format!("{word} needs a value; write {word} \"TEXT\""));
         };
         if !field.is_empty() {
-            return no(format!("{word} appears twice; separate exchanges with | inside one text"));
+            return invalid(format!("{word} appears twice; separate exchanges with | inside one text"));
         }
         (*text).clone_into(field);
     }
     if family == "udp" && check.send.is_empty() {
-        return no(format!(
+        return invalid(format!(
             "{kind} needs something to send in order to get a response: {kind} {}:{port} send TEXT",
             check.target
         ));
@@ -193,15 +200,15 @@ fn exchange(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Che
     Ok(check)
 }
 
-fn snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
-    let (target, port) = host_port(target)?;
+fn parse_snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
+    let (target, port) = parse_host_port(target)?;
     let Some((oid, rest)) = rest.split_first() else {
-        return no(format!("snmp needs an OID; write snmp {target} 1.3.6.1…"));
+        return invalid(format!("snmp needs an OID; write snmp {target} 1.3.6.1…"));
     };
     let digits = oid.trim_start_matches('.');
     let number = |part: &str| !part.is_empty() && part.parse::<u32>().is_ok();
     if digits.split('.').count() < 2 || digits.len() > 250 || !digits.split('.').all(number) {
-        return no(format!("{oid:?} is not a numeric OID; write it as 1.3.6.1…"));
+        return invalid(format!("{oid:?} is not a numeric OID; write it as 1.3.6.1…"));
     }
     let mut check = Check {
         target,
@@ -211,18 +218,20 @@ fn snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
         community: "public".to_owned(),
         ..Check::default()
     };
-    let mut named = false;
+    let mut has_community = false;
     for word in rest {
         match word.to_lowercase().as_str() {
             "v1" | "1" => "1".clone_into(&mut check.send),
             "v2c" | "2c" => "2c".clone_into(&mut check.send),
-            "v3" | "3" => return no("SNMP version 3 is not supported yet; write v1 or v2c"),
-            _ if !named && word.len() <= 255 => {
-                named = true;
+            "v3" | "3" => return invalid("SNMP version 3 is not supported yet; write v1 or v2c"),
+            _ if !has_community && word.len() <= 255 => {
+                has_community = true;
                 (*word).clone_into(&mut check.community);
             }
             _ => {
-                return no(format!("unexpected argument {word:?}; write snmp HOST OID [COMMUNITY] [v1|v2c]"));
+                return invalid(format!(
+                    "unexpected argument {word:?}; write snmp HOST OID [COMMUNITY] [v1|v2c]"
+                ));
             }
         }
     }
@@ -230,18 +239,18 @@ fn snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
 }
 
 /// Validates a host name or an IP address.
-fn host(text: &str) -> Result<String, CheckError> {
+fn parse_host(text: &str) -> Result<String, CheckError> {
     let name = text.len() <= 253
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
         && text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
     if name || text.parse::<IpAddr>().is_ok() {
         return Ok(text.to_owned());
     }
-    no(format!("{text:?} is not a valid host name or IP address"))
+    invalid(format!("{text:?} is not a valid host name or IP address"))
 }
 
 /// Parses `host`, `host:port`, `[IPv6]:port` or a bare IPv6 address.
-fn host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
+fn parse_host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
     if text.parse::<Ipv6Addr>().is_ok() {
         return Ok((text.to_owned(), None));
     }
@@ -253,10 +262,10 @@ fn host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
         None => None,
         Some(port) => match port.parse::<u16>() {
             Ok(number) if number > 0 => Some(number),
-            _ => return no(format!("{port:?} is not a valid port; use 1 to 65535")),
+            _ => return invalid(format!("{port:?} is not a valid port; use 1 to 65535")),
         },
     };
-    Ok((host(name)?, port))
+    Ok((parse_host(name)?, port))
 }
 
 /// If `text` starts with a word in single or typographic quotes, returns that word and the remaining text.
@@ -273,33 +282,35 @@ fn quoted_word(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Splits a check definition into words. Quoted text, including its spaces, is one word.
-fn words(text: &str) -> Result<Vec<String>, CheckError> {
+fn split_words(text: &str) -> Result<Vec<String>, CheckError> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quoted = false;
-    let mut letters = text.chars();
+    let mut chars = text.chars();
     loop {
-        if let Some((inner, rest)) = word.is_none().then(|| quoted_word(letters.as_str())).flatten() {
-            (word, letters) = (Some(inner.to_owned()), rest.chars());
+        if let Some((inner, rest)) = word.is_none().then(|| quoted_word(chars.as_str())).flatten() {
+            (word, chars) = (Some(inner.to_owned()), rest.chars());
         }
-        let Some(c) = letters.next() else { break };
+        let Some(c) = chars.next() else { break };
         match c {
             '"' => {
                 quoted = !quoted;
                 word.get_or_insert_default();
             }
-            '\\' if quoted => match letters.next() {
+            '\\' if quoted => match chars.next() {
                 Some('"') => word.get_or_insert_default().push('"'),
                 Some(other) => word.get_or_insert_default().extend(['\\', other]),
                 None => word.get_or_insert_default().push('\\'),
             },
             c if c.is_whitespace() && !quoted => words.extend(word.take()),
-            c if c.is_control() => return no("a check must be a single line; write ^M for a line ending"),
+            c if c.is_control() => {
+                return invalid("a check must be a single line; write ^M for a line ending");
+            }
             c => word.get_or_insert_default().push(c),
         }
     }
     if quoted {
-        return no("a quote is not closed");
+        return invalid("a quote is not closed");
     }
     words.extend(word);
     Ok(words)
@@ -309,7 +320,7 @@ fn words(text: &str) -> Result<Vec<String>, CheckError> {
 mod tests {
     use super::*;
 
-    fn shown(text: &str) -> String {
+    fn describe(text: &str) -> String {
         match parse(text, None, 0) {
             Ok(m) => {
                 let c = m.check.clone().unwrap();
@@ -329,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_as_people_write_them() {
+    fn parses_valid_checks() {
         for (text, expected) in [
             ("ping 10.0.0.1", r#"remote_icmp_proc 10.0.0.1 0 "" ""  "#),
             ("  ping   ::1 ", r#"remote_icmp_proc ::1 0 "" ""  "#),
@@ -354,12 +365,12 @@ mod tests {
             ),
             ("snmp-text sw:1161 1.3.6 s3cret v1", r#"remote_snmp_string sw 1161 "1" "" 1.3.6 s3cret"#),
         ] {
-            assert_eq!(shown(text), expected, "{text}");
+            assert_eq!(describe(text), expected, "{text}");
         }
     }
 
     #[test]
-    fn what_is_no_check_is_refused_with_the_fix() {
+    fn rejects_invalid_checks_with_advice() {
         for (text, part) in [
             ("", "unknown check type"),
             ("pong a", "unknown check type"),
@@ -384,22 +395,26 @@ mod tests {
             ("tcp a:1 retries many", "from 0 to 10"),
             ("ping a\nping b", "takes only a host"),
         ] {
-            let said = shown(text);
-            assert!(said.starts_with("error: ") && said.contains(part), "{text:?}: {said}");
+            let actual = describe(text);
+            assert!(actual.starts_with("error: ") && actual.contains(part), "{text:?}: {actual}");
         }
     }
 
     #[test]
-    fn names_are_the_tidy_text_without_the_community() {
+    fn default_name_is_normalized_and_omits_community() {
         assert_eq!(parse(" tcp  mail:25", None, 60).unwrap().name, "tcp mail:25");
         assert_eq!(parse("snmp sw 1.3.6 s3cret", None, 0).unwrap().name, "snmp sw 1.3.6");
         assert_eq!(parse("ping a", Some("Alive"), 10).unwrap().name, "Alive");
-        let tries = |text| parse(text, None, 0).unwrap().check.unwrap().retries;
+        let attempts = |text| parse(text, None, 0).unwrap().check.unwrap().retries;
         assert_eq!(
-            (tries("ping a packets 5"), tries("tcp a:1 send x retries 0"), tries("snmp a 1.3 retries 3")),
+            (
+                attempts("ping a packets 5"),
+                attempts("tcp a:1 send x retries 0"),
+                attempts("snmp a 1.3 retries 3")
+            ),
             (5, 1, 4)
         );
-        assert_eq!(tries("tcp a:1 expect retries"), 0);
+        assert_eq!(attempts("tcp a:1 expect retries"), 0);
         assert!(parse("ping a", Some(" "), 10).is_err());
         assert!(parse("ping a", None, u32::MAX).is_err());
     }

@@ -1,7 +1,7 @@
 //! Query-string extractor that reports invalid input in the console's own error format, as a page or as JSON.
 
-use crate::error::Refused;
-use crate::pages::Oops;
+use crate::error::ApiError;
+use crate::pages::ErrorPage;
 use axum::extract::{FromRequestParts, Query as Plain};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
@@ -16,21 +16,21 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Query<T>, Response> {
         match Plain::<T>::from_request_parts(parts, state).await {
-            Ok(Plain(asked)) => Ok(Query(asked)),
+            Ok(Plain(query)) => Ok(Query(query)),
             Err(error) => {
                 let why = error.body_text();
                 let why = why.strip_prefix("Failed to deserialize query string: ").unwrap_or(&why);
                 let text = format!("invalid query string: {why}; correct it or remove it from the URL");
-                Err(answer(parts.uri.path(), Refused::bad(text)))
+                Err(error_response(parts.uri.path(), ApiError::bad_request(text)))
             }
         }
     }
 }
 
 /// Renders an error as JSON for API paths and as an HTML page otherwise.
-pub(crate) fn answer(path: &str, refused: Refused) -> Response {
+pub(crate) fn error_response(path: &str, error: ApiError) -> Response {
     match path.starts_with("/api/") || path.starts_with("/v1/") {
-        true => refused.into_response(),
-        false => Oops(refused).into_response(),
+        true => error.into_response(),
+        false => ErrorPage(error).into_response(),
     }
 }

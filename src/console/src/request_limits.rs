@@ -4,9 +4,9 @@
 //! When a client disconnects, hyper drops the handler's future, which also cancels the database query of a
 //! read.
 
-use crate::error::Refused;
-use crate::operations::{Operation, Place};
-use crate::query::answer;
+use crate::error::ApiError;
+use crate::operations::{Operation, ParamLocation};
+use crate::query::error_response;
 use axum::extract::{Query, Request};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
@@ -20,9 +20,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Browser libraries append this parameter to bypass caches.
 const CACHE_BUSTER: &str = "_";
 /// The operation whose query parameters are module settings, which its handler validates.
-const TAKES_SETTINGS: &str = "module try";
+const OPERATION_WITH_SETTINGS: &str = "module try";
 /// Paging parameter names that other APIs use.
-const PAGING: [&str; 12] = [
+const PAGING_PARAMETERS: [&str; 12] = [
     "offset",
     "page",
     "skip",
@@ -40,8 +40,8 @@ const PAGING: [&str; 12] = [
 /// Runs an operation's handler within these limits.
 pub(crate) async fn run(operation: &'static str, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
-    if let Err(refused) = check_parameters(operation, &uri) {
-        return answer(uri.path(), refused);
+    if let Err(error) = check_parameters(operation, &uri) {
+        return error_response(uri.path(), error);
     }
     let is_read = request.method() == Method::GET;
     let handler = without_blocking(next.run(request));
@@ -52,7 +52,7 @@ pub(crate) async fn run(operation: &'static str, request: Request, next: Next) -
         let seconds = READ_TIMEOUT.as_secs();
         let text =
             format!("the request was stopped after {seconds} s; request a shorter time range or fewer rows");
-        answer(uri.path(), Refused::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        error_response(uri.path(), ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text))
     })
 }
 
@@ -68,24 +68,31 @@ async fn without_blocking<F: Future>(handler: F) -> F::Output {
 
 /// Rejects unknown API query parameters. If they were ignored, a script would mistake the result for filtered
 /// or paged.
-fn check_parameters(operation: &str, uri: &Uri) -> Result<(), Refused> {
-    if uri.query().is_none() || !uri.path().starts_with("/api/") || operation == TAKES_SETTINGS {
+fn check_parameters(operation: &str, uri: &Uri) -> Result<(), ApiError> {
+    if uri.query().is_none() || !uri.path().starts_with("/api/") || operation == OPERATION_WITH_SETTINGS {
         return Ok(());
     }
-    let Some(operation) = Operation::named(operation) else { return Ok(()) };
-    let fields = operation.takes();
-    let known: Vec<&str> =
-        fields.iter().filter(|field| field.place == Place::Query).map(|field| field.name).collect();
-    let Query(given) =
-        Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(|error| Refused::bad(error.body_text()))?;
+    let Some(operation) = Operation::by_name(operation) else { return Ok(()) };
+    let fields = operation.fields();
+    let known: Vec<&str> = fields
+        .iter()
+        .filter(|field| field.location == ParamLocation::Query)
+        .map(|field| field.name)
+        .collect();
+    let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri)
+        .map_err(|error| ApiError::bad_request(error.body_text()))?;
     let Some((unknown, _)) =
         given.iter().find(|(name, _)| name != CACHE_BUSTER && !known.contains(&name.as_str()))
     else {
         return Ok(());
     };
-    let paging = match PAGING.contains(&unknown.to_lowercase().as_str()) && operation.method == "GET" {
+    let paging = match PAGING_PARAMETERS.contains(&unknown.to_lowercase().as_str())
+        && operation.method == "GET"
+    {
         true => paging_advice(&known),
-        false if fields.iter().any(|field| field.name == unknown && field.place != Place::Path) => {
+        false
+            if fields.iter().any(|field| field.name == unknown && field.location != ParamLocation::Path) =>
+        {
             " Send it in the request body."
         }
         false => "",
@@ -95,7 +102,7 @@ fn check_parameters(operation: &str, uri: &Uri) -> Result<(), Refused> {
         false => format!("Supported: {}", known.join(", ")),
     };
     let unknown: String = unknown.chars().take(60).collect();
-    Err(Refused::bad(format!("unknown query parameter {unknown:?}.{paging} {supported}")))
+    Err(ApiError::bad_request(format!("unknown query parameter {unknown:?}.{paging} {supported}")))
 }
 
 fn paging_advice(known: &[&str]) -> &'static str {

@@ -1,17 +1,17 @@
 //! The page and the API for retention and downsampling settings.
 
-use crate::access::{Caller, Filled};
+use crate::access::{Caller, CsrfForm};
 use crate::api::time_input::TimeInput;
-use crate::api::{Answer, read};
+use crate::api::{ApiResult, parse_body};
 use crate::app::App;
-use crate::error::Refused;
-use crate::pages::{Oops, View};
+use crate::error::ApiError;
+use crate::pages::{ErrorPage, View};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use elpis_monitor::time::Unit;
-use elpis_store::{Command, Compaction, KeepDays, SetCompaction, SetKeepDays, Store, StoreError};
+use elpis_store::{Command, CompactionSettings, Retention, SetCompaction, SetRetention, Store, StoreError};
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) const MAX_DAYS: u32 = 36_500;
 /// values are left unchanged.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Choice {
+struct RetentionRequest {
     samples: TimeInput,
     texts: TimeInput,
     events: TimeInput,
@@ -33,31 +33,32 @@ struct Choice {
 
 /// The current retention settings, and the context that the page shows with them.
 #[derive(Debug)]
-pub(crate) struct Kept {
-    pub(crate) days: KeepDays,
-    pub(crate) compaction: Compaction,
+pub(crate) struct RetentionOverview {
+    pub(crate) days: Retention,
+    pub(crate) compaction: CompactionSettings,
     /// Whether numeric samples are archived to the history database.
-    pub(crate) moves: bool,
+    pub(crate) archives_samples: bool,
     /// Whether events are archived to the history database.
-    pub(crate) moves_events: bool,
+    pub(crate) archives_events: bool,
     /// A notice about the data that the retention hold exempts from these settings.
     pub(crate) hold_notice: Option<String>,
     pub(crate) groups: Vec<String>,
     pub(crate) modules: i64,
 }
 
-impl Kept {
-    pub(crate) async fn read(store: &Store, now: i64) -> Result<Kept, StoreError> {
-        let (days, compaction) = (store.keep_days().await?, store.compaction().await?);
+impl RetentionOverview {
+    pub(crate) async fn read(store: &Store, now: i64) -> Result<RetentionOverview, StoreError> {
+        let (days, compaction) = (store.retention().await?, store.compaction().await?);
         let groups = store.groups().await?.into_iter().map(|group| group.name).collect();
         let modules = store.overview(now).await?.groups.iter().map(|group| group.counts.total()).sum();
         let history = store.history_settings().await?;
-        let (moves, moves_events) = (history.enabled, history.enabled && history.event_days > 0);
-        Ok(Kept {
+        let (archives_samples, archives_events) =
+            (history.enabled, history.enabled && history.event_days > 0);
+        Ok(RetentionOverview {
             days,
             compaction,
-            moves,
-            moves_events,
+            archives_samples,
+            archives_events,
             hold_notice: history.hold_notice(),
             groups,
             modules,
@@ -65,38 +66,38 @@ impl Kept {
     }
 }
 
-async fn choose(caller: &Caller, app: &App, choice: &Choice) -> Result<(), Refused> {
+async fn save(caller: &Caller, app: &App, request: &RetentionRequest) -> Result<(), ApiError> {
     let store = caller.store(app)?;
-    let (now, compaction) = (store.keep_days().await?, store.compaction().await?);
+    let (current, compaction) = (store.retention().await?, store.compaction().await?);
     let in_days = |field, input: &TimeInput| {
         let days = input.duration(field, Unit::Days, 0..=MAX_DAYS);
-        days.map_err(|refused| Refused::bad(format!("{}; use 0 to keep data forever", refused.text)))
+        days.map_err(|error| ApiError::bad_request(format!("{}; use 0 to keep data forever", error.message)))
     };
-    let days = SetKeepDays(KeepDays {
-        samples: in_days("samples", &choice.samples)?.unwrap_or(now.samples),
-        texts: in_days("texts", &choice.texts)?.unwrap_or(now.texts),
-        events: in_days("events", &choice.events)?.unwrap_or(now.events),
+    let days = SetRetention(Retention {
+        samples: in_days("samples", &request.samples)?.unwrap_or(current.samples),
+        texts: in_days("texts", &request.texts)?.unwrap_or(current.texts),
+        events: in_days("events", &request.events)?.unwrap_or(current.events),
     });
-    let after = in_days("compact_after", &choice.compact_after)?;
-    let step_h = choice.compact_step.duration("compact_step", Unit::Hours, 1..=24)?;
-    let thin = SetCompaction {
+    let after = in_days("compact_after", &request.compact_after)?;
+    let step_h = request.compact_step.duration("compact_step", Unit::Hours, 1..=24)?;
+    let downsampling = SetCompaction {
         days: after.unwrap_or(compaction.days),
         step_h: step_h.unwrap_or(compaction.step_h.max(1)),
     };
     // Validate both commands first, so that invalid input changes nothing.
     days.check()?;
-    thin.check()?;
-    caller.order(app, &days).await?;
+    downsampling.check()?;
+    caller.execute(app, &days).await?;
     if after.is_some() || step_h.is_some() {
-        caller.order(app, &thin).await?;
+        caller.execute(app, &downsampling).await?;
     }
     Ok(())
 }
 
-async fn said(store: &Store) -> Answer {
-    let (keep, compaction) = (store.keep_days().await?, store.compaction().await?);
+async fn retention_response(store: &Store) -> ApiResult {
+    let (retention, compaction) = (store.retention().await?, store.compaction().await?);
     let mut response = json!({
-        "samples": keep.samples, "texts": keep.texts, "events": keep.events,
+        "samples": retention.samples, "texts": retention.texts, "events": retention.events,
         "compact_after": compaction.days, "compact_step": compaction.step_h,
     });
     if let Some(notice) = store.history_settings().await?.hold_notice() {
@@ -106,22 +107,22 @@ async fn said(store: &Store) -> Answer {
 }
 
 /// `GET /api/v1/keep`: returns the retention in days; 0 means forever.
-pub(crate) async fn shown(caller: Caller, State(app): State<Arc<App>>) -> Answer {
-    said(&caller.store(&app)?).await
+pub(crate) async fn api_show(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    retention_response(&caller.store(&app)?).await
 }
 
 /// `POST /api/v1/keep {"texts": 3}`.
-pub(crate) async fn by_api(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    choose(&caller, &app, &read(&body)?).await?;
-    said(&caller.store(&app)?).await
+pub(crate) async fn api_set(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    save(&caller, &app, &parse_body(&body)?).await?;
+    retention_response(&caller.store(&app)?).await
 }
 
-pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
-    Ok(view.keep(&Kept::read(&view.caller.store(&app)?, view.now).await?, false, ""))
+pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    Ok(view.retention_page(&RetentionOverview::read(&view.caller.store(&app)?, view.now).await?, false, ""))
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Submitted {
+pub(crate) struct RetentionForm {
     samples: String,
     texts: String,
     events: String,
@@ -132,25 +133,27 @@ pub(crate) struct Submitted {
 pub(crate) async fn submit(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<Submitted>,
-) -> Result<Response, Oops> {
-    let choice = Choice {
+    CsrfForm(form): CsrfForm<RetentionForm>,
+) -> Result<Response, ErrorPage> {
+    let request = RetentionRequest {
         samples: TimeInput(form.samples),
         texts: TimeInput(form.texts),
         events: TimeInput(form.events),
         compact_after: TimeInput(form.compact_after.unwrap_or_default()),
         compact_step: TimeInput(form.compact_step.unwrap_or_default()),
     };
-    let done =
-        match [&choice.samples, &choice.texts, &choice.events].iter().all(|input| input.given().is_some()) {
-            true => choose(&view.caller, &app, &choice).await,
-            false => Err(Refused::bad(
-                "retention must not be empty; enter a number of days, or 0 to keep data forever",
-            )),
-        };
-    let stands = Kept::read(&view.caller.store(&app)?, view.now).await?;
-    Ok(match done {
-        Ok(()) => view.keep(&stands, true, ""),
-        Err(refused) => (refused.status, view.keep(&stands, false, &refused.text)).into_response(),
+    let result = match [&request.samples, &request.texts, &request.events]
+        .iter()
+        .all(|input| input.non_empty().is_some())
+    {
+        true => save(&view.caller, &app, &request).await,
+        false => Err(ApiError::bad_request(
+            "retention must not be empty; enter a number of days, or 0 to keep data forever",
+        )),
+    };
+    let overview = RetentionOverview::read(&view.caller.store(&app)?, view.now).await?;
+    Ok(match result {
+        Ok(()) => view.retention_page(&overview, true, ""),
+        Err(error) => (error.status, view.retention_page(&overview, false, &error.message)).into_response(),
     })
 }

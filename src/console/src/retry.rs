@@ -11,41 +11,41 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Time after which retries stop. It is below the CLI's response timeout of three seconds.
-const LIMIT: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A response extension that marks a transient failure and holds its reason.
 #[derive(Clone, Debug)]
-pub(crate) struct Passing(pub(crate) String);
+pub(crate) struct TransientFailure(pub(crate) String);
 
-pub(crate) async fn ask(request: Request, next: Next) -> Response {
+pub(crate) async fn retry_reads(request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
-        return said(next.run(request).await);
+        return log_failure(next.run(request).await);
     }
     // A GET request has no body, so it can be rebuilt from its parts.
     let (parts, _) = request.into_parts();
-    let until = Instant::now() + LIMIT;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     let run = || next.clone().run(Request::from_parts(parts.clone(), Body::empty()));
     let mut response = run().await;
-    while passing(&response) {
-        let again = async {
-            tokio::time::sleep(PAUSE).await;
+    while is_transient(&response) {
+        let attempt = async {
+            tokio::time::sleep(RETRY_INTERVAL).await;
             run().await
         };
         // At the deadline, return the last error instead of letting the client time out.
-        let Ok(answer) = tokio::time::timeout_at(until, again).await else { break };
-        response = answer;
+        let Ok(retried) = tokio::time::timeout_at(deadline, attempt).await else { break };
+        response = retried;
     }
-    said(response)
+    log_failure(response)
 }
 
-fn passing(response: &Response) -> bool {
-    response.extensions().get::<Passing>().is_some()
+fn is_transient(response: &Response) -> bool {
+    response.extensions().get::<TransientFailure>().is_some()
 }
 
 /// Logs a transient failure once per request, not once per attempt.
-fn said(response: Response) -> Response {
-    if let Some(Passing(why)) = response.extensions().get() {
+fn log_failure(response: Response) -> Response {
+    if let Some(TransientFailure(why)) = response.extensions().get() {
         tracing::warn!(%why, "database request failed");
     }
     response

@@ -1,11 +1,11 @@
 //! Listeners and connections, with limits on the number of connections, the TLS handshake time and the time
 //! to read request headers.
 
-use crate::access::Who;
+use crate::access::Principal;
 use axum::body::Body;
 use axum::{Extension, Router};
 use elpis_monitor::Role;
-use elpis_node_api::{Link, Map};
+use elpis_node_api::{ClusterMap, NodeClient};
 use elpis_regex::Budget;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -25,13 +25,13 @@ use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 /// Maximum number of concurrent connections per listener.
-const CONNECTIONS: usize = 512;
-const HANDSHAKE: Duration = Duration::from_secs(10);
-const HEAD: Duration = Duration::from_secs(15);
+const MAX_CONNECTIONS: usize = 512;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay after a failed `accept`, for example when file descriptors run out.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long requests in flight may take to finish at shutdown.
-const FAREWELL: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The client's IP address, stored in every request's extensions; `None` for the local socket.
 #[derive(Clone, Copy, Debug)]
@@ -39,8 +39,8 @@ pub(crate) struct Peer(pub(crate) Option<IpAddr>);
 
 /// Binds the local socket, accessible only to root and the socket's group.
 pub(crate) fn bind_socket(path: &Path) -> std::io::Result<UnixListener> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir)?;
     }
     // Remove a socket left by a killed process. If that process is still running, this one supersedes it.
     match std::fs::remove_file(path) {
@@ -60,23 +60,28 @@ pub(crate) async fn local(
     stop: CancellationToken,
 ) {
     let Some(listener) = listener else { return };
-    let (open, tracker) = (Arc::new(Semaphore::new(CONNECTIONS)), TaskTracker::new());
-    while let Some(permit) = next(&open, &stop).await {
+    let (permits, tracker) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
+    while let Some(permit) = acquire_permit(&permits, &stop).await {
         let Some(accepted) = stop.run_until_cancelled(listener.accept()).await else { break };
         match accepted {
             Ok((stream, _)) => {
-                let who = Who { name: user_of(&stream), means: "command", address: String::new(), role };
-                let routes = routes.clone().layer(Extension(who));
-                tracker.spawn(connection(stream, Peer(None), routes, permit, stop.clone()));
+                let principal = Principal {
+                    name: peer_user_name(&stream),
+                    auth_method: "command",
+                    address: String::new(),
+                    role,
+                };
+                let routes = routes.clone().layer(Extension(principal));
+                tracker.spawn(serve_connection(stream, Peer(None), routes, permit, stop.clone()));
             }
-            Err(error) => refused(&error).await,
+            Err(error) => handle_accept_error(&error).await,
         }
     }
-    farewell(tracker).await;
+    drain_connections(tracker).await;
 }
 
 /// Returns the name of the system user at the other end of the socket.
-fn user_of(stream: &UnixStream) -> String {
+fn peer_user_name(stream: &UnixStream) -> String {
     let Ok(peer) = stream.peer_cred() else { return "somebody".to_owned() };
     let user = User::from_uid(Uid::from_raw(peer.uid())).ok().flatten();
     user.map_or_else(|| format!("user {}", peer.uid()), |user| user.name)
@@ -85,7 +90,7 @@ fn user_of(stream: &UnixStream) -> String {
 /// Serves TLS until shutdown while this node has the console role, and closes the port while it does not.
 /// `port` is the listener, if it is already bound.
 pub(crate) async fn tls_by_role(
-    link: &Link,
+    link: &NodeClient,
     (mut port, address): (Option<TcpListener>, SocketAddr),
     acceptor: TlsAcceptor,
     routes: Router,
@@ -94,8 +99,8 @@ pub(crate) async fn tls_by_role(
     let mut map = link.map();
     while !stop.is_cancelled() {
         if port.is_none() {
-            let on = map.wait_for(|map| has_role(link, map));
-            if !matches!(stop.run_until_cancelled(on).await, Some(Ok(_))) {
+            let role_enabled = map.wait_for(|map| has_console_role(link, map));
+            if !matches!(stop.run_until_cancelled(role_enabled).await, Some(Ok(_))) {
                 return;
             }
             match TcpListener::bind(address).await {
@@ -106,21 +111,21 @@ pub(crate) async fn tls_by_role(
             }
         }
         let Some(port) = port.take() else {
-            tokio::time::sleep(PAUSE * 10).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY * 10).await;
             continue;
         };
         let end = stop.child_token();
-        let _cut = end.clone().drop_guard();
+        let _stop_guard = end.clone().drop_guard();
         tokio::select! {
             () = tls(port, acceptor.clone(), routes.clone(), end) => return,
-            Ok(_) = map.wait_for(|map| !has_role(link, map)) => {}
+            Ok(_) = map.wait_for(|map| !has_console_role(link, map)) => {}
         }
         tracing::info!(%address, "the console role was disabled on this node; closed its port");
     }
 }
 
 /// Returns whether this node has the console role.
-pub(crate) fn has_role(link: &Link, map: &Map) -> bool {
+pub(crate) fn has_console_role(link: &NodeClient, map: &ClusterMap) -> bool {
     map.has_role(link.welcome().node, elpis_node_api::Role::Console)
 }
 
@@ -131,46 +136,47 @@ pub(crate) async fn tls(
     routes: Router,
     stop: CancellationToken,
 ) {
-    let (open, tracker) = (Arc::new(Semaphore::new(CONNECTIONS)), TaskTracker::new());
-    while let Some(permit) = next(&open, &stop).await {
+    let (permits, tracker) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
+    while let Some(permit) = acquire_permit(&permits, &stop).await {
         let Some(accepted) = stop.run_until_cancelled(listener.accept()).await else { break };
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                refused(&error).await;
+                handle_accept_error(&error).await;
                 continue;
             }
         };
         let _ = stream.set_nodelay(true);
         let (acceptor, routes, stop) = (acceptor.clone(), routes.clone(), stop.clone());
         tracker.spawn(async move {
-            match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
+            match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
                 Ok(Ok(stream)) => {
-                    connection(stream, Peer(Some(from.ip().to_canonical())), routes, permit, stop).await;
+                    serve_connection(stream, Peer(Some(from.ip().to_canonical())), routes, permit, stop)
+                        .await;
                 }
                 Ok(Err(error)) => tracing::debug!(%error, %from, "TLS handshake failed"),
                 Err(_) => tracing::debug!(%from, "TLS handshake timed out"),
             }
         });
     }
-    farewell(tracker).await;
+    drain_connections(tracker).await;
 }
 
-async fn next(open: &Arc<Semaphore>, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
-    stop.run_until_cancelled(open.clone().acquire_owned()).await?.ok()
+async fn acquire_permit(permits: &Arc<Semaphore>, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
+    stop.run_until_cancelled(permits.clone().acquire_owned()).await?.ok()
 }
 
-async fn refused(error: &std::io::Error) {
+async fn handle_accept_error(error: &std::io::Error) {
     tracing::warn!(%error, "cannot accept a connection");
-    tokio::time::sleep(PAUSE).await;
+    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
 }
 
-async fn farewell(tracker: TaskTracker) {
+async fn drain_connections(tracker: TaskTracker) {
     tracker.close();
-    let _ = tokio::time::timeout(FAREWELL, tracker.wait()).await;
+    let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, tracker.wait()).await;
 }
 
-async fn connection(
+async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     peer: Peer,
     routes: Router,
@@ -184,7 +190,7 @@ async fn connection(
     let service = service.map_future(Budget::per_poll);
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD)
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_headers(64)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service));
     let mut served = std::pin::pin!(served);
@@ -193,7 +199,7 @@ async fn connection(
         () = stop.cancelled() => {
             served.as_mut().graceful_shutdown();
             // A live page's event stream would otherwise keep the connection open forever.
-            match tokio::time::timeout(FAREWELL, served).await {
+            match tokio::time::timeout(SHUTDOWN_TIMEOUT, served).await {
                 Ok(ended) => ended,
                 Err(_) => return,
             }

@@ -1,19 +1,19 @@
 //! Cluster updates. Streams an update image to the node daemon, which verifies and stores it, and starts and
 //! stops the rollout.
 
-use crate::access::sign_in::is_own_form;
-use crate::access::{Caller, Filled, ask, refusal};
-use crate::api::Answer;
+use crate::access::sign_in::check_csrf;
+use crate::access::{Caller, CsrfForm, node_error, node_request};
+use crate::api::ApiResult;
 use crate::app::App;
-use crate::error::Refused;
-use crate::pages::{Oops, View};
+use crate::error::ApiError;
+use crate::pages::{ErrorPage, View};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Multipart, Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
-use elpis_store::Delivery;
+use elpis_store::DeliverySettings;
 use elpis_tls::outbound::OutboundSettings;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,31 +23,35 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Timeout for transferring a whole image, which allows for slow connections.
-const UPLOAD: Duration = Duration::from_secs(3600);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Maximum number of bytes drained from a rejected form. No image is larger.
-const REST: usize = 1 << 30;
+const MAX_DRAIN_BYTES: usize = 1 << 30;
 /// Number of image chunks buffered between the client and the node daemon.
-const PARTS: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 
 /// The node daemon's plan for an update that could be started.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Plan {
+pub(crate) struct UpdatePlan {
     pub(crate) version: String,
     pub(crate) nodes: Vec<String>,
     pub(crate) seconds: u64,
-    pub(crate) against: Vec<String>,
+    #[serde(rename = "against")]
+    pub(crate) blockers: Vec<String>,
 }
 
-async fn send(caller: &Caller, app: &App, body: Body) -> Result<Value, Refused> {
-    let done = elpis_node_api::upload::<Value, _>(&app.node.socket, "/v1/update/image", body, UPLOAD).await;
-    let done = done.map_err(refusal)?;
-    caller.note(app, &format!("image of version {}", done["version"].as_str().unwrap_or("?"))).await?;
-    Ok(done)
+async fn upload_image(caller: &Caller, app: &App, body: Body) -> Result<Value, ApiError> {
+    let result =
+        elpis_node_api::upload::<Value, _>(&app.node.socket, "/v1/update/image", body, UPLOAD_TIMEOUT).await;
+    let result = result.map_err(node_error)?;
+    caller
+        .audit_local_change(app, &format!("image of version {}", result["version"].as_str().unwrap_or("?")))
+        .await?;
+    Ok(result)
 }
 
-fn outbound_settings(delivery: Delivery) -> OutboundSettings {
-    let Delivery { ca_certificates, proxy, proxy_user, proxy_password, no_proxy, .. } = delivery;
+fn outbound_settings(delivery: DeliverySettings) -> OutboundSettings {
+    let DeliverySettings { ca_certificates, proxy, proxy_user, proxy_password, no_proxy, .. } = delivery;
     OutboundSettings {
         ca_certificates,
         proxy,
@@ -58,7 +62,7 @@ fn outbound_settings(delivery: Delivery) -> OutboundSettings {
 }
 
 /// Downloads an image from a URL and passes it to the node daemon.
-async fn fetch(caller: &Caller, app: &App, address: &str) -> Result<Value, Refused> {
+async fn download_image(caller: &Caller, app: &App, address: &str) -> Result<Value, ApiError> {
     // An update must also work while the database is down.
     let (settings, hint) = match caller.delivery(app).await {
         Ok(delivery) => (outbound_settings(delivery), ""),
@@ -66,147 +70,154 @@ async fn fetch(caller: &Caller, app: &App, address: &str) -> Result<Value, Refus
             (OutboundSettings::default(), "; the database is unavailable, so no proxy or private CA was used")
         }
     };
-    let fetched = crate::download::fetch(address.trim(), &settings).await;
-    let fetched = fetched.map_err(|why| {
-        Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot download the image: {why}{hint}"))
+    let download = crate::download::download(address.trim(), &settings).await;
+    let download = download.map_err(|why| {
+        ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot download the image: {why}{hint}"))
     })?;
-    let ending = fetched.ending();
-    send(caller, app, Body::new(fetched.body)).await.map_err(|refused| match ending.broke() {
-        Some(why) => Refused::new(StatusCode::BAD_GATEWAY, why),
-        None => refused,
+    let outcome = download.outcome();
+    upload_image(caller, app, Body::new(download.body)).await.map_err(|refused| {
+        match outcome.interruption() {
+            Some(why) => ApiError::new(StatusCode::BAD_GATEWAY, why),
+            None => refused,
+        }
     })
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Address {
+struct DownloadRequest {
     url: Option<String>,
 }
 
 /// `POST /api/v1/update/fetch {"url": "https://…/elpis-VERSION.iso"}`. Without a body, uses this machine's
 /// configured update URL.
-pub(crate) async fn fetch_by_api(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    let Address { url } = if body.is_empty() { Address::default() } else { crate::api::read(&body)? };
-    let url = url.or_else(|| app.updates.clone()).ok_or_else(|| {
-        Refused::bad(
+pub(crate) async fn api_download(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let DownloadRequest { url } =
+        if body.is_empty() { DownloadRequest::default() } else { crate::api::parse_body(&body)? };
+    let url = url.or_else(|| app.update_url.clone()).ok_or_else(|| {
+        ApiError::bad_request(
             "no URL was given and this machine has no default (elpis.updates=); send {\"url\": \
              \"https://…\"}"
                 .to_owned(),
         )
     })?;
-    Ok(Json(fetch(&caller, &app, &url).await?).into_response())
+    Ok(Json(download_image(&caller, &app, &url).await?).into_response())
 }
 
-async fn plan(app: &App) -> Result<Value, Refused> {
-    ask(app, "/v1/update/start", &json!({ "dry": true })).await
+async fn request_plan(app: &App) -> Result<Value, ApiError> {
+    node_request(app, "/v1/update/start", &json!({ "dry": true })).await
 }
 
-pub(crate) async fn plan_by_api(_: Caller, State(app): State<Arc<App>>) -> Answer {
-    Ok(Json(plan(&app).await?).into_response())
+pub(crate) async fn api_plan(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(Json(request_plan(&app).await?).into_response())
 }
 
-pub(crate) async fn image_by_api(caller: Caller, State(app): State<Arc<App>>, body: Body) -> Answer {
-    Ok(Json(send(&caller, &app, body).await?).into_response())
+pub(crate) async fn api_upload(caller: Caller, State(app): State<Arc<App>>, body: Body) -> ApiResult {
+    Ok(Json(upload_image(&caller, &app, body).await?).into_response())
 }
 
 /// `POST /api/v1/update/start|stop`.
-pub(crate) async fn order_by_api(
+pub(crate) async fn api_action(
     caller: Caller,
     State(app): State<Arc<App>>,
-    Path(order): Path<String>,
+    Path(action): Path<String>,
     body: Bytes,
-) -> Answer {
-    let body: Value = if body.is_empty() { json!({}) } else { crate::api::read(&body)? };
-    let path = match order.as_str() {
+) -> ApiResult {
+    let body: Value = if body.is_empty() { json!({}) } else { crate::api::parse_body(&body)? };
+    let path = match action.as_str() {
         "start" => "/v1/update/start",
         "stop" => "/v1/update/stop",
-        other => return Err(unknown(other)),
+        other => return Err(unknown_action(other)),
     };
-    Ok(Json(caller.cluster(&app, path, &body, &format!("update {order}")).await?).into_response())
+    Ok(Json(caller.cluster_command(&app, path, &body, &format!("update {action}")).await?).into_response())
 }
 
-fn unknown(order: &str) -> Refused {
-    Refused::missing(format!("unknown action {order:?}; use fetch, start or stop"))
+fn unknown_action(action: &str) -> ApiError {
+    ApiError::not_found(format!("unknown action {action:?}; use fetch, start or stop"))
 }
 
 pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> Response {
-    shown(&view, &app, "").await
+    render(&view, &app, "").await
 }
 
-async fn shown(view: &View, app: &App, error: &str) -> Response {
-    let plan = match plan(app).await {
+async fn render(view: &View, app: &App, error: &str) -> Response {
+    let plan = match request_plan(app).await {
         Ok(plan) => serde_json::from_value(plan).map_err(|error| error.to_string()),
-        Err(refused) => Err(refused.text),
+        Err(refused) => Err(refused.message),
     };
-    view.update(plan.as_ref().map_err(String::as_str), app.updates.as_deref().unwrap_or_default(), error)
+    view.update_page(
+        plan.as_ref().map_err(String::as_str),
+        app.update_url.as_deref().unwrap_or_default(),
+        error,
+    )
 }
 
 /// Handles the image upload form. The CSRF token must precede the file.
-pub(crate) async fn image(
+pub(crate) async fn submit_image(
     view: View,
     State(app): State<Arc<App>>,
     mut form: Multipart,
-) -> Result<Response, Oops> {
-    let odd = |error: axum::extract::multipart::MultipartError| Refused::bad(error.body_text());
-    let token = match form.next_field().await.map_err(odd)? {
-        Some(field) if field.name() == Some("csrf") => field.text().await.map_err(odd)?,
+) -> Result<Response, ErrorPage> {
+    let invalid = |error: axum::extract::multipart::MultipartError| ApiError::bad_request(error.body_text());
+    let token = match form.next_field().await.map_err(invalid)? {
+        Some(field) if field.name() == Some("csrf") => field.text().await.map_err(invalid)?,
         _ => String::new(),
     };
-    if let Err(refused) = is_own_form(&view.person, &token) {
-        rest(form).await;
+    if let Err(refused) = check_csrf(&view.person, &token) {
+        drain_form(form).await;
         return Err(refused.into());
     }
-    let field = form.next_field().await.map_err(odd)?;
+    let field = form.next_field().await.map_err(invalid)?;
     let Some(mut field) = field.filter(|field| field.name() == Some("image")) else {
-        return Ok(shown(&view, &app, "Choose an image file first.").await);
+        return Ok(render(&view, &app, "Choose an image file first.").await);
     };
-    let (parts, mut coming) = mpsc::channel::<Result<Bytes, Error>>(PARTS);
-    let body = futures_util::stream::poll_fn(move |context| coming.poll_recv(context));
+    let (sender, mut receiver) = mpsc::channel::<Result<Bytes, Error>>(BUFFERED_CHUNKS);
+    let body = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
     let reading = async {
         loop {
-            let part = match field.chunk().await {
+            let chunk = match field.chunk().await {
                 Ok(Some(bytes)) => Ok(bytes),
                 Ok(None) => break,
                 Err(error) => Err(Error::other(error.body_text())),
             };
-            let over = part.is_err();
-            if parts.send(part).await.is_err() || over {
+            let failed = chunk.is_err();
+            if sender.send(chunk).await.is_err() || failed {
                 break;
             }
         }
-        drop(parts);
+        drop(sender);
     };
-    let (done, ()) = tokio::join!(send(&view.caller, &app, Body::from_stream(body)), reading);
-    Ok(match done {
+    let (result, ()) = tokio::join!(upload_image(&view.caller, &app, Body::from_stream(body)), reading);
+    Ok(match result {
         Ok(_) => Redirect::to("/cluster/update").into_response(),
-        Err(refused) => (refused.status, shown(&view, &app, &refused.text).await).into_response(),
+        Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
     })
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Fetched {
+pub(crate) struct DownloadForm {
     url: String,
 }
 
-pub(crate) async fn fetch_by_form(
+pub(crate) async fn submit_download(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<Fetched>,
-) -> Result<Response, Oops> {
-    Ok(match fetch(&view.caller, &app, &form.url).await {
+    CsrfForm(form): CsrfForm<DownloadForm>,
+) -> Result<Response, ErrorPage> {
+    Ok(match download_image(&view.caller, &app, &form.url).await {
         Ok(_) => Redirect::to("/cluster/update").into_response(),
-        Err(refused) => (refused.status, shown(&view, &app, &refused.text).await).into_response(),
+        Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
     })
 }
 
 /// Reads and discards the rest of a form. Otherwise a browser that is still uploading would show a broken
 /// connection instead of the error.
-async fn rest(mut form: Multipart) {
+async fn drain_form(mut form: Multipart) {
     let mut bytes = 0;
     while let Ok(Some(mut field)) = form.next_field().await {
         while let Ok(Some(chunk)) = field.chunk().await {
             bytes += chunk.len();
-            if bytes > REST {
+            if bytes > MAX_DRAIN_BYTES {
                 return;
             }
         }
@@ -214,26 +225,27 @@ async fn rest(mut form: Multipart) {
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Ordered {
-    order: String,
+pub(crate) struct ActionForm {
+    #[serde(rename = "order")]
+    action: String,
     with_pause: Option<String>,
 }
 
-pub(crate) async fn order(
+pub(crate) async fn submit_action(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<Ordered>,
-) -> Result<Response, Oops> {
-    let (path, body) = match form.order.as_str() {
+    CsrfForm(form): CsrfForm<ActionForm>,
+) -> Result<Response, ErrorPage> {
+    let (path, body) = match form.action.as_str() {
         "start" => ("/v1/update/start", json!({ "with_pause": form.with_pause.is_some() })),
         "stop" => ("/v1/update/stop", json!({})),
         other => {
-            let refused = unknown(other);
-            return Ok((refused.status, shown(&view, &app, &refused.text).await).into_response());
+            let refused = unknown_action(other);
+            return Ok((refused.status, render(&view, &app, &refused.message).await).into_response());
         }
     };
-    Ok(match view.caller.cluster(&app, path, &body, &format!("update {}", form.order)).await {
+    Ok(match view.caller.cluster_command(&app, path, &body, &format!("update {}", form.action)).await {
         Ok(_) => Redirect::to("/cluster/update").into_response(),
-        Err(refused) => (refused.status, shown(&view, &app, &refused.text).await).into_response(),
+        Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
     })
 }

@@ -4,17 +4,18 @@
 use crate::interner::Interner;
 use elpis_monitor::alert::AgentAlerts;
 use elpis_monitor::{
-    Agent, AgentId, AgentInfo, AgentMode, AgentOwn, Context, Curve, Event, FileTime, Module, ModuleId,
-    ModuleState, Outcome, Past, Silence, Status, heard_agent, interval_of, plain_name,
+    Agent, AgentId, AgentInfo, AgentMode, AgentOverrides, ClockSkewTracker, Context, DataGap, Event, Module,
+    ModuleId, ModuleState, Outcome, RecentSeries, ReportTime, Status, agent_resumed_event,
+    effective_interval, normalize_name,
 };
-use elpis_store::{LoadedAgent, Seen};
+use elpis_store::{LastSamples, LoadedAgent};
 use foldhash::{HashMap, HashMapExt as _};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
 /// A module and its state.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
+pub(crate) struct CachedModule {
     pub(crate) id: ModuleId,
     agent: AgentId,
     position: u16,
@@ -23,194 +24,220 @@ pub(crate) struct Held {
     pub(crate) settings: Arc<Module>,
     pub(crate) state: ModuleState,
     /// State that only report-fed modules need.
-    pub(crate) fed: Fed,
-    pub(crate) covered: Covered,
+    pub(crate) report_state: ReportState,
+    pub(crate) applicable_rules: ApplicableRules,
 }
 
-impl Held {
-    fn new(mut module: Module, state: ModuleState, interner: &mut Interner) -> Held {
+impl CachedModule {
+    fn new(mut module: Module, state: ModuleState, interner: &mut Interner) -> CachedModule {
         if module.is_check() {
-            forget_texts(&mut module);
+            clear_display_texts(&mut module);
         }
         let Module { id, agent, position, .. } = module;
         let settings = interner.intern(module);
-        Held { id, agent, position, settings, state, fed: Fed::default(), covered: Covered::default() }
+        CachedModule {
+            id,
+            agent,
+            position,
+            settings,
+            state,
+            report_state: ReportState::default(),
+            applicable_rules: ApplicableRules::default(),
+        }
     }
 
     /// Returns the complete module, for code that identifies it in a row or an event. This is a copy, so make
     /// only one per value.
-    pub(crate) fn module(&self) -> Module {
+    pub(crate) fn to_module(&self) -> Module {
         Module { id: self.id, agent: self.agent, position: self.position, ..Module::clone(&self.settings) }
     }
 }
 
 /// The indexes of the alert rules that apply to a module, and the rule generation for which they are valid.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Covered {
+pub(crate) struct ApplicableRules {
     pub(crate) generation: Option<NonZeroU64>,
     pub(crate) rules: Box<[u32]>,
 }
 
 /// The state of a module that receives its values from reports.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Fed {
+pub(crate) struct ReportState {
     /// Hash of the module's settings in the last report.
-    pub(crate) settings: u64,
+    pub(crate) settings_hash: u64,
     /// Time of the last event about a rejected value, in Unix seconds.
-    pub(crate) refusal_told: i64,
-    pub(crate) silence: Option<Box<Silence>>,
+    pub(crate) last_rejection_event: i64,
+    pub(crate) gap: Option<Box<DataGap>>,
     /// The stored series, cached while late samples keep arriving.
-    pub(crate) curve: Option<Box<LateCurve>>,
+    pub(crate) late_series: Option<Box<CachedSeries>>,
 }
 
 /// How long a series stays cached after the last late sample, in seconds.
-pub(crate) const HELD_S: i64 = 600;
+pub(crate) const SERIES_TTL_S: i64 = 600;
 
 /// A cached series, and the time at which the last late sample was merged into it (cluster time, Unix
 /// seconds).
 #[derive(Clone, Debug)]
-pub(crate) struct LateCurve {
-    pub(crate) curve: Curve,
-    pub(crate) joined: i64,
+pub(crate) struct CachedSeries {
+    pub(crate) series: RecentSeries,
+    pub(crate) last_merged: i64,
 }
 
 /// An agent and its modules.
 #[derive(Clone, Debug)]
-pub(crate) struct HeldAgent {
+pub(crate) struct CachedAgent {
     pub(crate) agent: Agent,
     pub(crate) shard: u16,
     /// The modules, sorted by id.
-    pub(crate) modules: Vec<Held>,
-    pub(crate) seen: Seen,
+    pub(crate) modules: Vec<CachedModule>,
+    pub(crate) last_samples: LastSamples,
     pub(crate) next_position: u16,
     /// The time since which this process has been monitoring the agent (cluster time, Unix seconds).
-    pub(crate) since: i64,
+    pub(crate) monitored_since: i64,
     /// Additional information from the agent's reports.
     pub(crate) info: AgentInfo,
     /// The settings that operators have overridden.
-    pub(crate) own: AgentOwn,
+    pub(crate) overrides: AgentOverrides,
     /// The time of the event for each remark, in Unix seconds, by a hash of the remark's subject.
-    pub(crate) told: HashMap<u64, i64>,
+    pub(crate) remark_events: HashMap<u64, i64>,
     /// The timestamps of the agent's last reports, for detecting clock skew.
-    pub(crate) past: Past,
+    pub(crate) clock_skew: ClockSkewTracker,
     /// The parent name from the last report, once that parent has been found.
-    pub(crate) parent: String,
+    pub(crate) parent_name: String,
     /// Time of the last report (cluster time, Unix seconds).
-    pub(crate) heard: i64,
+    pub(crate) last_report: i64,
     /// Time of the single "no data" event that covers all of the agent's modules, in Unix seconds. 0 if there
     /// is none for the current gap.
-    pub(crate) silence_told: i64,
+    pub(crate) no_data_event_at: i64,
     /// The time of the "no data" event for the previous gap, and the time at which that gap ended.
-    pub(crate) last_silence: (i64, i64),
+    pub(crate) last_gap: (i64, i64),
     /// The state of the agent's alerts.
     pub(crate) alerts: AgentAlerts,
     /// The safe-mode module. While it is critical, the agent's other modules are not evaluated.
-    pub(crate) safe: Option<ModuleId>,
+    pub(crate) safe_mode_module: Option<ModuleId>,
 }
 
-impl HeldAgent {
-    fn new(loaded: LoadedAgent, since: i64, interner: &mut Interner) -> HeldAgent {
-        let LoadedAgent { agent, modules: read, seen, next_position, info, own, alerts } = loaded;
+impl CachedAgent {
+    fn new(loaded: LoadedAgent, since: i64, interner: &mut Interner) -> CachedAgent {
+        let LoadedAgent {
+            agent,
+            modules: loaded_modules,
+            last_samples,
+            next_position,
+            info,
+            overrides,
+            alerts,
+        } = loaded;
         // Avoid `collect`, which would reuse the larger allocation of the loaded modules.
-        let mut modules = Vec::with_capacity(read.len());
-        modules.extend(read.into_iter().map(|(module, state)| Held::new(module, state, interner)));
-        modules.sort_unstable_by_key(|held| held.id);
-        let last = FileTime { said: agent.last_remote_contact, received: agent.last_contact };
-        let last = Some(last).filter(|last| last.said > 0);
+        let mut modules = Vec::with_capacity(loaded_modules.len());
+        modules.extend(
+            loaded_modules.into_iter().map(|(module, state)| CachedModule::new(module, state, interner)),
+        );
+        modules.sort_unstable_by_key(|cached| cached.id);
+        let last = ReportTime { reported: agent.last_remote_contact, received: agent.last_contact };
+        let last = Some(last).filter(|last| last.reported > 0);
         // If modules have gone unknown since the agent stopped reporting, the previous owner has already
         // raised the "no data" event.
-        let silent_from = agent.last_contact + 2 * i64::from(agent.interval_s);
-        let was_told = |held: &Held| {
-            held.state.status == Status::Unknown && held.state.last_status_change >= silent_from
+        let gap_start = agent.last_contact + 2 * i64::from(agent.interval_s);
+        let went_unknown_in_gap = |cached: &CachedModule| {
+            cached.state.status == Status::Unknown && cached.state.last_status_change >= gap_start
         };
-        let silence_told = if silent_from < since && modules.iter().any(was_told) { silent_from } else { 0 };
-        let mut held = HeldAgent {
-            heard: agent.last_contact,
+        let no_data_event_at =
+            if gap_start < since && modules.iter().any(went_unknown_in_gap) { gap_start } else { 0 };
+        let mut cached = CachedAgent {
+            last_report: agent.last_contact,
             shard: agent.shard().number(),
             agent,
             modules,
-            seen,
+            last_samples,
             next_position,
-            since,
+            monitored_since: since,
             info,
-            own,
-            told: HashMap::new(),
-            past: Past { last, current: last },
-            parent: String::new(),
-            silence_told,
-            last_silence: (0, 0),
+            overrides,
+            remark_events: HashMap::new(),
+            clock_skew: ClockSkewTracker { last, current: last },
+            parent_name: String::new(),
+            no_data_event_at,
+            last_gap: (0, 0),
             alerts: AgentAlerts::new(alerts, since),
-            safe: None,
+            safe_mode_module: None,
         };
-        held.find_safe();
-        held
+        cached.resolve_safe_mode_module();
+        cached
     }
 
-    pub(crate) fn position(&self, module: ModuleId) -> Option<usize> {
-        self.modules.binary_search_by_key(&module, |held| held.id).ok()
+    pub(crate) fn module_index(&self, module: ModuleId) -> Option<usize> {
+        self.modules.binary_search_by_key(&module, |cached| cached.id).ok()
     }
 
     /// Returns whether the agent's reports may create modules and change settings.
-    pub(crate) fn learns(&self) -> bool {
+    pub(crate) fn is_learning(&self) -> bool {
         self.agent.mode != AgentMode::Normal
             && (!self.agent.disabled || self.agent.mode == AgentMode::AutoDisable)
     }
 
     /// Resolves the configured name of the safe-mode module to its id.
-    fn find_safe(&mut self) {
-        let name = Some(plain_name(&self.own.safe_mode)).filter(|name| !name.is_empty());
-        let is_it = |held: &&Held| {
-            name.as_ref()
-                .is_some_and(|name| !held.settings.disabled && plain_name(&held.settings.name) == *name)
+    fn resolve_safe_mode_module(&mut self) {
+        let name = Some(normalize_name(&self.overrides.safe_mode)).filter(|name| !name.is_empty());
+        let is_match = |cached: &&CachedModule| {
+            name.as_ref().is_some_and(|name| {
+                !cached.settings.disabled && normalize_name(&cached.settings.name) == *name
+            })
         };
-        self.safe = self.modules.iter().find(is_it).map(|held| held.id);
+        self.safe_mode_module = self.modules.iter().find(is_match).map(|cached| cached.id);
     }
 
     /// Returns the safe-mode module if it is critical, in which case no other module is evaluated.
-    pub(crate) fn stopped_but(&self) -> Option<ModuleId> {
-        let safe = self.safe?;
-        let held = self.modules.get(self.position(safe)?)?;
-        (held.state.status == Status::Critical).then_some(safe)
+    pub(crate) fn safe_mode_trigger(&self) -> Option<ModuleId> {
+        let safe = self.safe_mode_module?;
+        let cached = self.modules.get(self.module_index(safe)?)?;
+        (cached.state.status == Status::Critical).then_some(safe)
     }
 
     /// Returns whether the agent has sent no report for more than twice its interval.
-    pub(crate) fn is_silent(&self, now: i64) -> bool {
-        self.heard + 2 * i64::from(self.agent.interval_s) < now
+    pub(crate) fn is_overdue(&self, now: i64) -> bool {
+        self.last_report + 2 * i64::from(self.agent.interval_s) < now
     }
 
     /// Records the arrival of a report. After a gap that raised a "no data" event, returns one recovery event
     /// for all modules.
-    pub(crate) fn is_heard(&mut self, ctx: &Context<'_>) -> Option<Event> {
-        self.heard = ctx.now;
-        let told = std::mem::take(&mut self.silence_told);
-        if told == 0 {
+    pub(crate) fn record_report(&mut self, ctx: &Context<'_>) -> Option<Event> {
+        self.last_report = ctx.now;
+        let event_time = std::mem::take(&mut self.no_data_event_at);
+        if event_time == 0 {
             return None;
         }
-        self.last_silence = (told, ctx.now);
-        (!self.agent.quiet && ctx.settings.unknown_events).then(|| heard_agent(&self.agent, ctx))
+        self.last_gap = (event_time, ctx.now);
+        (!self.agent.quiet && ctx.settings.unknown_events).then(|| agent_resumed_event(&self.agent, ctx))
     }
 
     /// Returns whether a module merely returns to normal after a gap in the agent's data. It then raises no
     /// event of its own, just as it raised none when the gap began.
-    pub(crate) fn says_nothing_new(&self, before: &ModuleState, outcome: &Outcome, now: i64) -> bool {
-        let (from, to) = self.last_silence;
-        let is_back = now - to <= 2 * i64::from(self.agent.interval_s) && before.last_status_change >= from;
-        is_back
+    pub(crate) fn is_covered_by_recovery_event(
+        &self,
+        before: &ModuleState,
+        outcome: &Outcome,
+        now: i64,
+    ) -> bool {
+        let (from, to) = self.last_gap;
+        let is_recent_recovery =
+            now - to <= 2 * i64::from(self.agent.interval_s) && before.last_status_change >= from;
+        is_recent_recovery
             && before.known_status == Status::Normal
-            && outcome.changed == Some((Status::Unknown, Status::Normal))
+            && outcome.status_change == Some((Status::Unknown, Status::Normal))
     }
 }
 
 /// Returns the interval that unknown detection uses from an interval change until the module's next sample.
 /// Time legitimately spent without data under a longer interval does not count against the new one.
 fn interval_after_change(state: &ModuleState, interval_s: u32, ctx: &Context<'_>) -> u32 {
-    let silent_s = u32::try_from(ctx.now - state.utimestamp).unwrap_or(0);
-    let extended = interval_s.saturating_add(silent_s.div_ceil(ctx.settings.unknown_interval.max(1)));
+    let gap_s = u32::try_from(ctx.now - state.utimestamp).unwrap_or(0);
+    let extended = interval_s.saturating_add(gap_s.div_ceil(ctx.settings.unknown_interval.max(1)));
     extended.min(state.current_interval).max(interval_s)
 }
 
 /// Clears the texts that are only displayed to users, to limit memory use with 100,000 checks.
-fn forget_texts(module: &mut Module) {
+fn clear_display_texts(module: &mut Module) {
     for text in [
         &mut module.description,
         &mut module.extended_info,
@@ -225,31 +252,31 @@ fn forget_texts(module: &mut Module) {
 
 /// The changes found when an agent was reloaded.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Renewed {
+pub(crate) struct AgentChanges {
     /// All modules that now exist, new or old.
     pub(crate) present: Vec<ModuleId>,
     /// Modules that were deleted.
-    pub(crate) gone: Vec<ModuleId>,
+    pub(crate) removed: Vec<ModuleId>,
     /// The previous versions of the modules whose thresholds have changed.
-    pub(crate) limits: Vec<Module>,
+    pub(crate) changed_thresholds: Vec<Module>,
 }
 
 /// The cache of all agents in a lane's shards.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Roster {
-    agents: HashMap<AgentId, Box<HeldAgent>>,
+pub(crate) struct AgentCache {
+    agents: HashMap<AgentId, Box<CachedAgent>>,
     by_module: HashMap<ModuleId, AgentId>,
     by_shard: HashMap<u16, Vec<AgentId>>,
     interner: Interner,
 }
 
-impl Roster {
-    pub(crate) fn get(&self, agent: AgentId) -> Option<&HeldAgent> {
-        self.agents.get(&agent).map(|held| &**held)
+impl AgentCache {
+    pub(crate) fn get(&self, agent: AgentId) -> Option<&CachedAgent> {
+        self.agents.get(&agent).map(|cached| &**cached)
     }
 
-    pub(crate) fn get_mut(&mut self, agent: AgentId) -> Option<&mut HeldAgent> {
-        self.agents.get_mut(&agent).map(|held| &mut **held)
+    pub(crate) fn get_mut(&mut self, agent: AgentId) -> Option<&mut CachedAgent> {
+        self.agents.get_mut(&agent).map(|cached| &mut **cached)
     }
 
     pub(crate) fn agent_of(&self, module: ModuleId) -> Option<AgentId> {
@@ -261,119 +288,121 @@ impl Roster {
     }
 
     /// Returns all agents, in arbitrary order.
-    pub(crate) fn agents(&self) -> impl Iterator<Item = &HeldAgent> {
-        self.agents.values().map(|held| &**held)
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &CachedAgent> {
+        self.agents.values().map(|cached| &**cached)
     }
 
     /// Inserts an agent that was read from the database. Settings are replaced, but an already cached module
     /// keeps its state, because memory is ahead of the database.
-    pub(crate) fn put(&mut self, loaded: LoadedAgent, ctx: &Context<'_>) -> Renewed {
+    pub(crate) fn upsert(&mut self, loaded: LoadedAgent, ctx: &Context<'_>) -> AgentChanges {
         let since = ctx.now;
-        let mut fresh = HeldAgent::new(loaded, since, &mut self.interner);
+        let mut fresh = CachedAgent::new(loaded, since, &mut self.interner);
         let id = fresh.agent.id;
-        let mut renewed = Renewed::default();
-        if let Some(held) = self.agents.remove(&id) {
-            fresh.since = held.since;
-            fresh.next_position = fresh.next_position.max(held.next_position);
-            (fresh.seen, fresh.heard) = (held.seen, held.heard);
-            (fresh.info, fresh.past, fresh.parent, fresh.told) =
-                (held.info, held.past, held.parent, held.told);
-            (fresh.silence_told, fresh.last_silence) = (held.silence_told, held.last_silence);
-            let stored = std::mem::replace(&mut fresh.alerts, held.alerts);
+        let mut changes = AgentChanges::default();
+        if let Some(cached) = self.agents.remove(&id) {
+            fresh.monitored_since = cached.monitored_since;
+            fresh.next_position = fresh.next_position.max(cached.next_position);
+            (fresh.last_samples, fresh.last_report) = (cached.last_samples, cached.last_report);
+            (fresh.info, fresh.clock_skew, fresh.parent_name, fresh.remark_events) =
+                (cached.info, cached.clock_skew, cached.parent_name, cached.remark_events);
+            (fresh.no_data_event_at, fresh.last_gap) = (cached.no_data_event_at, cached.last_gap);
+            let stored = std::mem::replace(&mut fresh.alerts, cached.alerts);
             // A module with a higher id may have been created since the agent was read.
             let ids = &fresh.modules;
-            let exists =
-                |id| ids.binary_search_by_key(&id, |held| held.id).err().is_none_or(|at| at == ids.len());
+            let exists = |id| {
+                ids.binary_search_by_key(&id, |cached| cached.id).err().is_none_or(|index| index == ids.len())
+            };
             fresh.alerts.merge(stored, exists);
             // If an override was removed, the next report must apply that setting again.
-            let is_given_back = held.own.kept.iter().any(|one| !fresh.own.kept.contains(one));
-            if is_given_back {
-                fresh.parent.clear();
+            let is_override_removed =
+                cached.overrides.pinned.iter().any(|one| !fresh.overrides.pinned.contains(one));
+            if is_override_removed {
+                fresh.parent_name.clear();
             }
             // No data was accepted while the agent or module was disabled, so re-enabling it restarts the
             // monitoring period.
-            let mut is_enabled = held.agent.disabled && !fresh.agent.disabled;
-            for old in held.modules {
-                let at = fresh.position(old.id);
-                let interval_s = at
-                    .and_then(|at| fresh.modules.get(at))
-                    .map_or(0, |new| interval_of(&fresh.agent, &new.settings));
-                match at.and_then(|at| fresh.modules.get_mut(at)) {
+            let mut is_reenabled = cached.agent.disabled && !fresh.agent.disabled;
+            for old in cached.modules {
+                let index = fresh.module_index(old.id);
+                let interval_s = index
+                    .and_then(|index| fresh.modules.get(index))
+                    .map_or(0, |new| effective_interval(&fresh.agent, &new.settings));
+                match index.and_then(|index| fresh.modules.get_mut(index)) {
                     Some(new) => {
-                        is_enabled |= old.settings.disabled && !new.settings.disabled;
+                        is_reenabled |= old.settings.disabled && !new.settings.disabled;
                         let (before, after) = (&old.settings, &new.settings);
                         if (&before.warning, &before.critical) != (&after.warning, &after.critical) {
-                            renewed.limits.push(old.module());
+                            changes.changed_thresholds.push(old.to_module());
                         }
-                        (new.state, new.fed) = (old.state, old.fed);
-                        if interval_s != interval_of(&held.agent, &old.settings)
+                        (new.state, new.report_state) = (old.state, old.report_state);
+                        if interval_s != effective_interval(&cached.agent, &old.settings)
                             && new.settings.cron.is_empty()
                         {
                             new.state.current_interval = interval_after_change(&new.state, interval_s, ctx);
                         }
-                        if is_given_back {
-                            new.fed.settings = 0;
+                        if is_override_removed {
+                            new.report_state.settings_hash = 0;
                         }
                     }
                     None => {
                         self.by_module.remove(&old.id);
-                        renewed.gone.push(old.id);
+                        changes.removed.push(old.id);
                     }
                 }
             }
-            if is_enabled {
-                fresh.since = since;
+            if is_reenabled {
+                fresh.monitored_since = since;
             }
         } else {
             self.by_shard.entry(fresh.shard).or_default().push(id);
         }
-        for held in &fresh.modules {
-            self.by_module.insert(held.id, id);
-            renewed.present.push(held.id);
+        for cached in &fresh.modules {
+            self.by_module.insert(cached.id, id);
+            changes.present.push(cached.id);
         }
         self.agents.insert(id, Box::new(fresh));
-        renewed
+        changes
     }
 
     /// Adds modules that were just created for an agent. Returns `true` if they include checks that are not
     /// cached yet.
-    pub(crate) fn add_modules(&mut self, agent: AgentId, made: Vec<Module>) -> bool {
-        let Some(held) = self.agents.get_mut(&agent) else { return false };
-        let mut are_checks = false;
-        held.modules.reserve_exact(made.len());
-        for module in made {
-            if held.position(module.id).is_some() {
+    pub(crate) fn add_modules(&mut self, agent: AgentId, created: Vec<Module>) -> bool {
+        let Some(cached) = self.agents.get_mut(&agent) else { return false };
+        let mut has_uncached_checks = false;
+        cached.modules.reserve_exact(created.len());
+        for module in created {
+            if cached.module_index(module.id).is_some() {
                 continue;
             }
             if module.is_check() {
-                are_checks = true;
+                has_uncached_checks = true;
                 continue;
             }
-            held.next_position = held.next_position.max(module.position.saturating_add(1));
+            cached.next_position = cached.next_position.max(module.position.saturating_add(1));
             self.by_module.insert(module.id, agent);
             let state = ModuleState::new(&module);
-            let at = held.modules.partition_point(|held| held.id < module.id);
-            held.modules.insert(at, Held::new(module, state, &mut self.interner));
+            let index = cached.modules.partition_point(|cached| cached.id < module.id);
+            cached.modules.insert(index, CachedModule::new(module, state, &mut self.interner));
         }
-        held.find_safe();
-        are_checks
+        cached.resolve_safe_mode_module();
+        has_uncached_checks
     }
 
     /// Replaces the settings of a cached module.
-    pub(crate) fn renew(&mut self, module: Module) {
+    pub(crate) fn update_module(&mut self, module: Module) {
         let Some(agent) = self.agents.get_mut(&module.agent) else { return };
-        if let Some(held) = agent.position(module.id).and_then(|at| agent.modules.get_mut(at)) {
-            held.settings = self.interner.intern(module);
+        if let Some(cached) = agent.module_index(module.id).and_then(|index| agent.modules.get_mut(index)) {
+            cached.settings = self.interner.intern(module);
         }
     }
 
     /// Removes an agent and returns the ids of its modules.
     pub(crate) fn remove(&mut self, agent: AgentId) -> Vec<ModuleId> {
-        let Some(held) = self.agents.remove(&agent) else { return Vec::new() };
-        if let Some(ids) = self.by_shard.get_mut(&held.shard) {
+        let Some(cached) = self.agents.remove(&agent) else { return Vec::new() };
+        if let Some(ids) = self.by_shard.get_mut(&cached.shard) {
             ids.retain(|id| *id != agent);
         }
-        let modules: Vec<ModuleId> = held.modules.iter().map(|held| held.id).collect();
+        let modules: Vec<ModuleId> = cached.modules.iter().map(|cached| cached.id).collect();
         for module in &modules {
             self.by_module.remove(module);
         }
@@ -394,28 +423,37 @@ mod tests {
     use elpis_monitor::ModuleType;
 
     /// Inserts an agent with one module, whose settings are the same for every agent.
-    fn put(roster: &mut Roster, number: u16) -> Module {
+    fn put(cache: &mut AgentCache, number: u16) -> Module {
         let agent = Agent { id: AgentId(number.into()), ..Agent::default() };
         let module = Module::with_defaults(agent.id, "load", ModuleType::GENERIC_DATA);
         let module = Module { id: ModuleId(10 * u32::from(number)), position: number, ..module };
         let modules = vec![(module.clone(), ModuleState::new(&module))];
-        let (seen, info, own, alerts) = Default::default();
+        let (last_samples, info, overrides, alerts) = Default::default();
         let ctx = Context { now: 0, local_offset_s: 0, mute: false, settings: &Default::default() };
-        roster.put(LoadedAgent { agent, modules, seen, next_position: 9, info, own, alerts }, &ctx);
+        cache.upsert(
+            LoadedAgent { agent, modules, last_samples, next_position: 9, info, overrides, alerts },
+            &ctx,
+        );
         module
     }
 
-    fn held<'a>(roster: &'a Roster, module: &Module) -> &'a Held {
-        &roster.get(module.agent).unwrap().modules[0]
+    fn cached_module<'a>(cache: &'a AgentCache, module: &Module) -> &'a CachedModule {
+        &cache.get(module.agent).unwrap().modules[0]
     }
 
     #[test]
-    fn modules_that_share_their_settings_change_each_by_itself() {
-        let mut roster = Roster::default();
-        let (first, second) = (put(&mut roster, 1), put(&mut roster, 2));
-        assert!(Arc::ptr_eq(&held(&roster, &first).settings, &held(&roster, &second).settings));
+    fn modules_with_shared_settings_change_independently() {
+        let mut cache = AgentCache::default();
+        let (first, second) = (put(&mut cache, 1), put(&mut cache, 2));
+        assert!(Arc::ptr_eq(
+            &cached_module(&cache, &first).settings,
+            &cached_module(&cache, &second).settings
+        ));
         let changed = Module { interval_s: 600, ..second };
-        roster.renew(changed.clone());
-        assert_eq!((held(&roster, &first).module(), held(&roster, &changed).module()), (first, changed));
+        cache.update_module(changed.clone());
+        assert_eq!(
+            (cached_module(&cache, &first).to_module(), cached_module(&cache, &changed).to_module()),
+            (first, changed)
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! Builds a batch of database writes from evaluation outcomes. No I/O.
 
 use elpis_monitor::{
-    Agent, AgentId, AgentInfo, At, Counts, Event, Module, ModuleId, ModuleState, Outcome, Value,
+    Agent, AgentId, AgentInfo, Event, Module, ModuleId, ModuleState, Outcome, SampleKey, StatusCounts, Value,
 };
-use elpis_store::{AgentSeen, Batch, Flush, ModuleSeen, Row, Seen, ServerKind, States, Writer};
+use elpis_store::{AgentUpdate, Batch, Flush, LastSamples, ModuleUpdate, Row, ServerKind, States, Writer};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -11,36 +11,36 @@ use std::sync::Arc;
 ///
 /// A module may be added several times: its last state wins, all its rows are kept, and its counters add up.
 #[derive(Debug, Default)]
-pub struct Pack {
-    values: usize,
+pub struct BatchBuilder {
+    value_count: usize,
     rows: Vec<Row>,
     /// Positions in time series that late samples have changed. `None` deletes the row.
-    places: BTreeMap<(ModuleId, At), Option<Value>>,
+    late_rows: BTreeMap<(ModuleId, SampleKey), Option<Value>>,
     ordinals: foldhash::HashMap<(ModuleId, i64), u16>,
     /// The (module, second) pairs that may already have stored samples.
-    again: BTreeSet<(ModuleId, i64)>,
+    occupied_seconds: BTreeSet<(ModuleId, i64)>,
     states: States,
-    counts: BTreeMap<AgentId, Counts>,
+    counts: BTreeMap<AgentId, StatusCounts>,
     events: Vec<Event>,
     /// The agents that were in contact, each with the node that ran the service if it was another node.
-    touched: BTreeMap<(AgentId, ServerKind), Option<Arc<str>>>,
-    learnt: Vec<AgentSeen>,
-    modules: Vec<ModuleSeen>,
+    contacts: BTreeMap<(AgentId, ServerKind), Option<Arc<str>>>,
+    agent_updates: Vec<AgentUpdate>,
+    module_updates: Vec<ModuleUpdate>,
     infos: BTreeMap<AgentId, AgentInfo>,
     executions: Vec<(ModuleId, i64)>,
-    runs_elsewhere: BTreeMap<Arc<str>, Vec<(ModuleId, i64)>>,
+    remote_runs: BTreeMap<Arc<str>, Vec<(ModuleId, i64)>>,
     clear_forced: BTreeSet<ModuleId>,
     schedules: Vec<(ModuleId, i64, u32)>,
     reports: Vec<[u8; 32]>,
-    repeats: Vec<([u8; 32], i64)>,
+    content_keys: Vec<([u8; 32], i64)>,
     /// The alert states and notifications to write.
-    pub alerts: elpis_store::Alerts,
+    pub alerts: elpis_store::AlertChanges,
 }
 
-impl Pack {
+impl BatchBuilder {
     /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
-        self.values == 0
+        self.value_count == 0
             && self.events.is_empty()
             && self.states.is_empty()
             && self.reports.is_empty()
@@ -48,87 +48,93 @@ impl Pack {
     }
 
     /// Returns the number of values added, which limits the size of a batch.
-    pub fn values(&self) -> usize {
-        self.values
+    pub fn value_count(&self) -> usize {
+        self.value_count
     }
 
     /// Returns the number of samples and states to write, a measure of the batch's cost to the database.
-    pub fn writes(&self) -> usize {
-        self.rows.len() + self.places.len() + self.states.len()
+    pub fn write_count(&self) -> usize {
+        self.rows.len() + self.late_rows.len() + self.states.len()
     }
 
     /// Adds the outcome of a sample or a timer check, and returns the module's new state.
-    pub fn add(&mut self, agent: &Agent, module: &Module, outcome: Outcome) -> ModuleState {
-        let Outcome { state, row, increment_changed, events, changed, .. } = outcome;
+    pub fn add_outcome(&mut self, agent: &Agent, module: &Module, outcome: Outcome) -> ModuleState {
+        let Outcome { state, row, increment_changed, events, status_change: changed, .. } = outcome;
         if outcome.duplicate {
             return state;
         }
-        self.values += 1;
+        self.value_count += 1;
         if let Some((utimestamp, value)) = row {
             let next = self.ordinals.entry((module.id, utimestamp)).or_insert(0);
             self.rows.push(Row { module: module.id, utimestamp, n: *next, value });
             *next = next.saturating_add(1);
         }
         if let (true, Some((raw, time))) = (increment_changed, state.increment) {
-            self.states.base(module.id, raw, time);
+            self.states.set_base(module.id, raw, time);
         }
         if outcome.only_value_changed {
             self.states.save_value(module, state.clone());
         } else if outcome.state_row_changed {
             self.states.save(agent.id, module.id, state.clone());
         } else {
-            self.states.follow(module.id, &state);
+            self.states.update_times(module.id, &state);
         }
         if let Some((from, to)) = changed {
-            self.counts.entry(agent.id).or_default().merge(Counts::change(from, to));
+            self.counts.entry(agent.id).or_default().merge(StatusCounts::change(from, to));
         }
         self.events.extend(events);
         state
     }
 
     /// Records that earlier batches may have stored samples of the module in this second.
-    pub fn may_stand(&mut self, module: ModuleId, second: i64) {
-        self.again.insert((module, second));
+    pub fn mark_maybe_occupied(&mut self, module: ModuleId, second: i64) {
+        self.occupied_seconds.insert((module, second));
     }
 
     /// Records a contact with the agent's modules of this kind. `remote_node` is the node that ran the
     /// service, if it was another node.
-    pub fn touch(&mut self, agent: AgentId, kind: ServerKind, by: Option<&Arc<str>>) {
-        self.touched.insert((agent, kind), by.cloned());
+    pub fn record_contact(&mut self, agent: AgentId, kind: ServerKind, remote_node: Option<&Arc<str>>) {
+        self.contacts.insert((agent, kind), remote_node.cloned());
     }
 
     /// Adds an update of an agent's row.
-    pub fn learn(&mut self, seen: AgentSeen) {
-        self.learnt.push(seen);
+    pub fn update_agent(&mut self, update: AgentUpdate) {
+        self.agent_updates.push(update);
     }
 
     /// Adds an update of a module's row.
-    pub fn renew(&mut self, seen: ModuleSeen) {
-        self.modules.push(seen);
+    pub fn update_module(&mut self, update: ModuleUpdate) {
+        self.module_updates.push(update);
     }
 
     /// Sets the agent info from the agent's latest report.
-    pub fn inform(&mut self, agent: AgentId, info: AgentInfo) {
+    pub fn set_agent_info(&mut self, agent: AgentId, info: AgentInfo) {
         self.infos.insert(agent, info);
     }
 
     /// Adds the changes that late samples made to a module's time series.
-    pub fn reshape(&mut self, module: ModuleId, rows: Vec<(At, Option<Value>)>) {
-        self.values += 1;
+    pub fn add_late_rows(&mut self, module: ModuleId, rows: Vec<(SampleKey, Option<Value>)>) {
+        self.value_count += 1;
         for ((second, n), value) in rows {
             // This batch may already have written or deleted the same position.
             self.rows.retain(|row| (row.module, row.utimestamp, row.n) != (module, second, n));
             let next = self.ordinals.entry((module, second)).or_insert(0);
             *next = (*next).max(n.saturating_add(1));
-            self.places.insert((module, (second, n)), value);
+            self.late_rows.insert((module, (second, n)), value);
         }
     }
 
     /// Records that a check ran for this slot. `remote_node` is the node that ran it, if it was another node.
-    pub fn executed(&mut self, module: ModuleId, slot: i64, forced: bool, by: Option<&Arc<str>>) {
-        match by {
+    pub fn record_execution(
+        &mut self,
+        module: ModuleId,
+        slot: i64,
+        forced: bool,
+        remote_node: Option<&Arc<str>>,
+    ) {
+        match remote_node {
             None => self.executions.push((module, slot)),
-            Some(node) => self.runs_elsewhere.entry(node.clone()).or_default().push((module, slot)),
+            Some(node) => self.remote_runs.entry(node.clone()).or_default().push((module, slot)),
         }
         if forced {
             self.clear_forced.insert(module);
@@ -137,23 +143,23 @@ impl Pack {
 
     /// Records that a check runs every `interval_s` seconds from time `from` on. An interval of 0 means that
     /// it does not run.
-    pub fn schedule(&mut self, module: ModuleId, from: i64, interval_s: u32) {
+    pub fn set_schedule(&mut self, module: ModuleId, from: i64, interval_s: u32) {
         self.schedules.push((module, from, interval_s));
     }
 
     /// Adds an event that is not part of an outcome.
-    pub fn event(&mut self, event: Event) {
+    pub fn add_event(&mut self, event: Event) {
         self.events.push(event);
     }
 
     /// Adds the key of a report that this batch contains.
-    pub fn report(&mut self, key: [u8; 32]) {
+    pub fn add_report_key(&mut self, key: [u8; 32]) {
         self.reports.push(key);
     }
 
     /// Adds the content key of a report without a timestamp, with its receive time in Unix seconds.
-    pub fn repeat(&mut self, key: [u8; 32], received: i64) {
-        self.repeats.push((key, received));
+    pub fn add_content_key(&mut self, key: [u8; 32], received: i64) {
+        self.content_keys.push((key, received));
     }
 
     /// Finishes the batch. `last_samples` returns an agent's last sample times, and `number` must be unique
@@ -163,64 +169,64 @@ impl Pack {
         writer: Writer,
         number: u64,
         now: i64,
-        seen: impl Fn(AgentId) -> Option<&'a Seen>,
-    ) -> Sealed {
+        last_samples: impl Fn(AgentId) -> Option<&'a LastSamples>,
+    ) -> SealedBatch {
         // Report keys make a batch idempotent. A batch without them needs a flush record for that, and check
         // executions always need one.
-        let runs = !(self.executions.is_empty() && self.runs_elsewhere.is_empty());
-        let flushes = runs || (self.reports.is_empty() && !self.is_empty());
-        let added = self.rows.len();
+        let has_executions = !(self.executions.is_empty() && self.remote_runs.is_empty());
+        let needs_flush = has_executions || (self.reports.is_empty() && !self.is_empty());
+        let new_sample_count = self.rows.len();
         let mut rows = self.rows;
-        let mut needless = Vec::new();
-        for ((module, (utimestamp, n)), value) in self.places {
+        let mut obsolete = Vec::new();
+        for ((module, (utimestamp, n)), value) in self.late_rows {
             match value {
                 Some(value) => rows.push(Row { module, utimestamp, n, value }),
-                None => needless.push((module, utimestamp, n)),
+                None => obsolete.push((module, utimestamp, n)),
             }
         }
         let mut states = self.states;
-        for ((agent, kind), by) in self.touched {
-            if let Some(seen) = seen(agent) {
-                states.heard_by(by, agent, kind, now, seen);
+        for ((agent, kind), remote_node) in self.contacts {
+            if let Some(last_samples) = last_samples(agent) {
+                states.record_contact_by(remote_node, agent, kind, now, last_samples);
             }
         }
         let batch = Batch {
             reports: self.reports,
-            repeats: self.repeats,
-            runs_elsewhere: self.runs_elsewhere,
-            flush: flushes.then_some(Flush { number, executions: self.executions, now }),
+            untimed_reports: self.content_keys,
+            remote_runs: self.remote_runs,
+            flush: needs_flush.then_some(Flush { number, executions: self.executions, now }),
             rows,
-            needless,
+            redundant_samples: obsolete,
             states,
             counts: self.counts.into_iter().filter(|(_, counts)| !counts.is_zero()).collect(),
-            agents: self.learnt,
-            modules: self.modules,
-            infos: self.infos.into_iter().collect(),
+            agents: self.agent_updates,
+            modules: self.module_updates,
+            agent_infos: self.infos.into_iter().collect(),
             events: self.events,
             clear_forced: self.clear_forced.into_iter().collect(),
             alerts: self.alerts,
             schedules: self.schedules,
             ..Batch::new(writer)
         };
-        Sealed { batch, added, again: self.again.into_iter().collect() }
+        SealedBatch { batch, new_sample_count, occupied_seconds: self.occupied_seconds.into_iter().collect() }
     }
 }
 
 /// A finished batch that still lacks the ordinals of samples whose second may already have stored samples.
 #[derive(Debug)]
-pub struct Sealed {
+pub struct SealedBatch {
     /// The writes to commit.
     pub batch: Batch,
     /// The (module, second) pairs to query right before the write, for [`SealedBatch::shift_ordinals`].
-    pub again: Vec<(ModuleId, i64)>,
+    pub occupied_seconds: Vec<(ModuleId, i64)>,
     /// Number of leading rows that are new samples. The remaining rows are changes made by late samples.
-    added: usize,
+    new_sample_count: usize,
 }
 
-impl Sealed {
+impl SealedBatch {
     /// Shifts the ordinals of new samples past those of the samples already stored in the same second.
-    pub fn follow(&mut self, next: &HashMap<(ModuleId, i64), u16>) {
-        for row in self.batch.rows.iter_mut().take(self.added) {
+    pub fn shift_ordinals(&mut self, next: &HashMap<(ModuleId, i64), u16>) {
+        for row in self.batch.rows.iter_mut().take(self.new_sample_count) {
             if let Some(first) = next.get(&(row.module, row.utimestamp)) {
                 row.n = row.n.saturating_add(*first);
             }
@@ -231,35 +237,36 @@ impl Sealed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_monitor::{Context, ModuleType, Reading, Settings, Status, Value, process};
+    use elpis_monitor::{Context, GlobalSettings, ModuleType, Reading, Status, Value, process};
 
     /// Evaluates the (time, raw value) samples of one module and collects them in one batch.
-    fn batch(module_type: &str, samples: &[(i64, &str)]) -> (Batch, ModuleState) {
+    fn build_batch(module_type: &str, samples: &[(i64, &str)]) -> (Batch, ModuleState) {
         let agent = Agent { id: AgentId(7), interval_s: 300, ..Agent::default() };
         let mut module = Module::with_defaults(agent.id, "m", ModuleType::from_name(module_type).unwrap());
         module.id = ModuleId(3);
         module.check = module.module_type.is_network().then(elpis_monitor::Check::default);
-        let settings = Settings::default();
+        let settings = GlobalSettings::default();
         let mut state = ModuleState::new(&module);
-        let mut pack = Pack::default();
+        let mut builder = BatchBuilder::default();
         for (time, raw) in samples {
             let ctx = Context { now: *time, local_offset_s: 0, mute: false, settings: &settings };
             let reading = Reading { time: *time, raw: (*raw).to_owned(), given_status: None };
             let outcome = process(&agent, &module, &state, &reading, &ctx);
             if !outcome.duplicate {
-                pack.executed(module.id, *time, false, None);
-                pack.touch(agent.id, ServerKind::Network, None);
+                builder.record_execution(module.id, *time, false, None);
+                builder.record_contact(agent.id, ServerKind::Network, None);
             }
-            state = pack.add(&agent, &module, outcome);
+            state = builder.add_outcome(&agent, &module, outcome);
         }
         let writer = Writer { name: "n1/network-server".into(), session: 1, incarnation: 2 };
-        let seen = Seen::default();
-        (pack.seal(writer, 9, 5000, |_| Some(&seen)).batch, state)
+        let seen = LastSamples::default();
+        (builder.seal(writer, 9, 5000, |_| Some(&seen)).batch, state)
     }
 
     #[test]
-    fn an_unchanged_value_costs_a_contact_and_nothing_else() {
-        let (batch, _) = batch("remote_tcp_proc", &[(1000, "1"), (1300, "1"), (1300, "1"), (1600, "1")]);
+    fn unchanged_value_only_updates_contact() {
+        let (batch, _) =
+            build_batch("remote_tcp_proc", &[(1000, "1"), (1300, "1"), (1300, "1"), (1600, "1")]);
         assert_eq!((batch.rows.len(), batch.states.len()), (1, 1));
         // The duplicate result for slot 1300 does not count as an execution.
         let flush = batch.flush.unwrap();
@@ -268,18 +275,19 @@ mod tests {
 
     #[test]
     fn changes_add_up_and_the_last_state_wins() {
-        let (batch, state) = batch("remote_tcp_proc", &[(1000, "1"), (1300, "0"), (1600, "1"), (1900, "0")]);
+        let (batch, state) =
+            build_batch("remote_tcp_proc", &[(1000, "1"), (1300, "0"), (1600, "1"), (1900, "0")]);
         assert_eq!((batch.rows.len(), batch.events.len()), (4, 3));
         assert_eq!((state.status, state.timestamp), (Status::Critical, 1900));
-        let counts = Counts { not_init: -1, critical: 1, ..Counts::default() };
+        let counts = StatusCounts { not_init: -1, critical: 1, ..StatusCounts::default() };
         assert_eq!(batch.counts, [(AgentId(7), counts)]);
     }
 
     #[test]
-    fn rates_carry_their_base_and_equal_seconds_their_ordinal() {
-        let (batch, _) = batch("remote_snmp_inc", &[(1000, "10"), (1100, "210")]);
+    fn computes_rates_and_numbers_samples_within_one_second() {
+        let (batch, _) = build_batch("remote_snmp_inc", &[(1000, "10"), (1100, "210")]);
         assert_eq!(batch.rows[0].value, Value::Number(2.0));
-        let (batch, _) = super::tests::batch("generic_data", &[(1000, "1"), (1000, "2"), (1000, "3")]);
+        let (batch, _) = super::tests::build_batch("generic_data", &[(1000, "1"), (1000, "2"), (1000, "3")]);
         assert_eq!(batch.rows.iter().map(|row| row.n).collect::<Vec<_>>(), [0, 1, 2]);
     }
 }

@@ -1,13 +1,13 @@
 //! State shared by all tasks of the data server: the link to the node daemon, the database connection and
 //! session setup.
 
-use crate::fence::{Raises, writer_name};
-use crate::health::Health;
-use crate::{Ended, ServerError};
+use crate::fence::{RaisedFences, writer_name};
+use crate::health::DatabaseHealth;
+use crate::{ExitReason, ServerError};
 use elpis_monitor::AgentId;
-use elpis_monitor::alert::Above;
-use elpis_node_api::{Database, Link, LinkError, Map, Role};
-use elpis_store::{Alerting, Endpoint, Secret, Store, Writer};
+use elpis_monitor::alert::CascadeNode;
+use elpis_node_api::{ClusterMap, Database, NodeApiError, NodeClient, Role};
+use elpis_store::{AlertingConfig, Endpoint, Secret, Store, Writer};
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,32 +18,32 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// Delay before a failed database operation is retried.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Polling interval while waiting for a lease.
-const LEASE_POLL: Duration = Duration::from_millis(10);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The alert configuration and the agent dependency state that a session starts with.
-pub(crate) type FirstAlerts = (Alerting, HashMap<AgentId, Above>);
+pub(crate) type InitialAlerting = (AlertingConfig, HashMap<AgentId, CascadeNode>);
 
 /// The connections of a running data server to its node daemon and to the database.
 #[derive(Debug)]
-pub(crate) struct Base {
-    pub(crate) link: Link,
+pub(crate) struct ServerContext {
+    pub(crate) link: NodeClient,
     pub(crate) store: Store,
-    pub(crate) health: Health,
+    pub(crate) health: DatabaseHealth,
     /// Name of this process's fence row.
-    pub(crate) name: String,
+    pub(crate) writer_name: String,
     database_epoch: AtomicU64,
-    raises: Mutex<Raises>,
+    raised_fences: Mutex<RaisedFences>,
 }
 
 /// The action to take after a session has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum SessionEnd {
     /// Start a new session: register again and reload all state.
-    Again,
+    Restart,
     /// Exit the process.
-    End(Ended),
+    Exit(ExitReason),
 }
 
 fn endpoint(database: &Database) -> Endpoint {
@@ -55,11 +55,11 @@ fn endpoint(database: &Database) -> Endpoint {
     }
 }
 
-fn ready(map: &Map) -> Option<&Database> {
+fn ready_database(map: &ClusterMap) -> Option<&Database> {
     map.database.as_ref().filter(|database| database.ready)
 }
 
-impl Base {
+impl ServerContext {
     /// Registers with the node daemon and connects to the database as soon as one is ready.
     ///
     /// Heartbeats and lease updates run on `link_runtime`, so a long iteration of the main loop does not
@@ -71,49 +71,56 @@ impl Base {
         connections: u32,
         link_runtime: &Handle,
         stop: &CancellationToken,
-    ) -> Result<Result<Arc<Base>, Ended>, ServerError> {
+    ) -> Result<Result<Arc<ServerContext>, ExitReason>, ServerError> {
         let (socket, cancel) = (socket.to_owned(), stop.clone());
         let connecting = link_runtime
-            .spawn(cancel.run_until_cancelled_owned(async move { Link::connect(&socket, role).await }));
+            .spawn(cancel.run_until_cancelled_owned(async move { NodeClient::connect(&socket, role).await }));
         let link = match connecting.await.map_err(|_| ServerError::Panicked)? {
-            None => return Ok(Err(Ended::Stopped)),
-            Some(Err(LinkError::Superseded(_))) => return Ok(Err(Ended::Superseded)),
+            None => return Ok(Err(ExitReason::Stopped)),
+            Some(Err(NodeApiError::Superseded(_))) => return Ok(Err(ExitReason::Superseded)),
             Some(link) => link?,
         };
         tokio::select! {
-            () = stop.cancelled() => Ok(Err(Ended::Stopped)),
-            () = link.superseded() => Ok(Err(Ended::Superseded)),
-            base = Self::with_database(link.clone(), role, connections) => Ok(Ok(Arc::new(base))),
+            () = stop.cancelled() => Ok(Err(ExitReason::Stopped)),
+            () = link.superseded() => Ok(Err(ExitReason::Superseded)),
+            context = Self::connect_database(link.clone(), role, connections) => Ok(Ok(Arc::new(context))),
         }
     }
 
-    async fn with_database(link: Link, role: Role, connections: u32) -> Base {
-        let health = Health::new(link.progress());
+    async fn connect_database(link: NodeClient, role: Role, connections: u32) -> ServerContext {
+        let health = DatabaseHealth::new(link.progress());
         let mut maps = link.map();
-        let mut said = false;
+        let mut has_logged = false;
         loop {
             let map = maps.borrow_and_update().clone();
-            let Some(database) = ready(&map) else {
-                if !std::mem::replace(&mut said, true) {
+            let Some(database) = ready_database(&map) else {
+                if !std::mem::replace(&mut has_logged, true) {
                     tracing::info!("waiting for the database to be ready");
                 }
                 // The watch stream stays open as long as the link exists, so the result can be ignored.
                 let _ = tokio::time::timeout(Duration::from_secs(1), maps.changed()).await;
                 continue;
             };
-            let gate = link.gate();
-            let gate: elpis_store::Gate = Arc::new(move || gate.session_if_valid());
+            let gate = link.lease_guard();
+            let gate: elpis_store::LeaseCheck = Arc::new(move || gate.session_if_valid());
             match Store::connect(&endpoint(database), connections, gate).await {
                 Ok(store) => {
-                    health.ok("connect");
+                    health.succeeded("connect");
                     let name = writer_name(&link.welcome().name, role);
                     let database_epoch = AtomicU64::new(database.epoch);
-                    return Base { link, store, health, name, database_epoch, raises: Mutex::default() };
+                    return ServerContext {
+                        link,
+                        store,
+                        health,
+                        writer_name: name,
+                        database_epoch,
+                        raised_fences: Mutex::default(),
+                    };
                 }
                 Err(error) => {
                     health.failed("connect", &error);
-                    health.check();
-                    sleep(AGAIN).await;
+                    health.report_status();
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -121,10 +128,10 @@ impl Base {
 
     /// Waits for a lease and records its session in this process's fence row. All state read before this call
     /// is invalid.
-    pub(crate) async fn enter(&self, stop: &CancellationToken) -> Result<Writer, Ended> {
+    pub(crate) async fn begin_session(&self, stop: &CancellationToken) -> Result<Writer, ExitReason> {
         tokio::select! {
-            () = stop.cancelled() => Err(Ended::Stopped),
-            () = self.link.superseded() => Err(Ended::Superseded),
+            () = stop.cancelled() => Err(ExitReason::Stopped),
+            () = self.link.superseded() => Err(ExitReason::Superseded),
             writer = self.register() => Ok(writer),
         }
     }
@@ -133,40 +140,44 @@ impl Base {
         let progress = self.link.progress();
         loop {
             progress.bump();
-            self.health.check();
-            let Some(session) = self.link.gate().session_if_valid() else {
-                sleep(LEASE_POLL).await;
+            self.health.report_status();
+            let Some(session) = self.link.lease_guard().session_if_valid() else {
+                sleep(LEASE_POLL_INTERVAL).await;
                 continue;
             };
-            let writer =
-                Writer { name: self.name.clone(), session, incarnation: self.link.welcome().incarnation };
+            let writer = Writer {
+                name: self.writer_name.clone(),
+                session,
+                incarnation: self.link.welcome().incarnation,
+            };
             self.health.begin("register");
-            let registered = match self.follow_database().await {
+            let registered = match self.switch_database_if_changed().await {
                 Ok(()) => self.store.register(&writer).await,
                 failed => failed,
             };
             match registered {
                 Ok(()) => {
-                    self.health.ok("register");
+                    self.health.succeeded("register");
                     tracing::info!(session, incarnation = writer.incarnation, "fence row registered");
                     return writer;
                 }
                 Err(error) => {
                     self.health.failed("register", &error);
-                    sleep(AGAIN).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
     /// Returns whether the map specifies a database epoch other than the one in use.
-    pub(crate) fn database_moved(&self, map: &Map) -> bool {
-        ready(map).is_some_and(|database| database.epoch != self.database_epoch.load(Ordering::Relaxed))
+    pub(crate) fn has_database_changed(&self, map: &ClusterMap) -> bool {
+        ready_database(map)
+            .is_some_and(|database| database.epoch != self.database_epoch.load(Ordering::Relaxed))
     }
 
-    async fn follow_database(&self) -> Result<(), elpis_store::StoreError> {
+    async fn switch_database_if_changed(&self) -> Result<(), elpis_store::StoreError> {
         let map = self.link.map().borrow().clone();
-        if let (true, Some(database)) = (self.database_moved(&map), ready(&map)) {
+        if let (true, Some(database)) = (self.has_database_changed(&map), ready_database(&map)) {
             self.store.switch(&endpoint(database)).await?;
             self.database_epoch.store(database.epoch, Ordering::Relaxed);
         }
@@ -174,8 +185,9 @@ impl Base {
     }
 
     /// Returns whether the writer's session has ended, or the database or its accounts have changed.
-    pub(crate) fn is_over(&self, writer: &Writer) -> bool {
-        self.link.gate().lease().session != writer.session || self.database_moved(&self.link.map().borrow())
+    pub(crate) fn is_session_over(&self, writer: &Writer) -> bool {
+        self.link.lease_guard().lease().session != writer.session
+            || self.has_database_changed(&self.link.map().borrow())
     }
 
     /// Reads the state that is needed before any shard is loaded: the last change sequence number, the
@@ -183,13 +195,13 @@ impl Base {
     ///
     /// # Errors
     /// If the session ends or the process has to exit first.
-    pub(crate) async fn first_reads(
+    pub(crate) async fn load_initial_state(
         &self,
         writer: &Writer,
         stop: &CancellationToken,
-    ) -> Result<(u64, elpis_monitor::Settings, FirstAlerts), Turn> {
+    ) -> Result<(u64, elpis_monitor::GlobalSettings, InitialAlerting), SessionEnd> {
         let reads = async {
-            while !self.is_over(writer) {
+            while !self.is_session_over(writer) {
                 self.link.progress().bump();
                 self.health.begin("settings");
                 let read = async {
@@ -199,35 +211,35 @@ impl Base {
                 };
                 match read.await {
                     Ok(read) => {
-                        self.health.ok("settings");
+                        self.health.succeeded("settings");
                         return Ok(read);
                     }
                     Err::<_, elpis_store::StoreError>(error) => self.health.failed("settings", &error),
                 }
-                self.health.check();
-                sleep(AGAIN).await;
+                self.health.report_status();
+                sleep(RETRY_DELAY).await;
             }
-            Err(Turn::Again)
+            Err(SessionEnd::Restart)
         };
         tokio::select! {
-            () = stop.cancelled() => Err(Turn::End(Ended::Stopped)),
-            () = self.link.superseded() => Err(Turn::End(Ended::Superseded)),
+            () = stop.cancelled() => Err(SessionEnd::Exit(ExitReason::Stopped)),
+            () = self.link.superseded() => Err(SessionEnd::Exit(ExitReason::Superseded)),
             read = reads => read,
         }
     }
 
     /// Fences the writers of all sessions that have ended according to `map`. Must be called before a new
     /// shard's state is read.
-    pub(crate) async fn raise(&self, map: &Map) -> Result<(), elpis_store::StoreError> {
+    pub(crate) async fn raise_fences(&self, map: &ClusterMap) -> Result<(), elpis_store::StoreError> {
         let rows = {
-            let raises = self.raises.lock().unwrap_or_else(PoisonError::into_inner);
-            raises.needed(map, self.link.welcome().node)
+            let raised_fences = self.raised_fences.lock().unwrap_or_else(PoisonError::into_inner);
+            raised_fences.rows_to_raise(map, self.link.welcome().node)
         };
         if rows.is_empty() {
             return Ok(());
         }
         self.store.raise(&rows).await?;
-        self.raises.lock().unwrap_or_else(PoisonError::into_inner).raised(&rows);
+        self.raised_fences.lock().unwrap_or_else(PoisonError::into_inner).mark_raised(&rows);
         Ok(())
     }
 }

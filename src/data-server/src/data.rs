@@ -34,20 +34,20 @@ mod storage_format;
 mod subscriptions;
 mod writer;
 
-use crate::context::{Base, Turn};
-use crate::session::within;
-use crate::{Ended, ServerError, thread};
+use crate::context::{ServerContext, SessionEnd};
+use crate::session::run_in_session;
+use crate::{ExitReason, ServerError, thread};
 pub use compat::{facts, module_of, readings};
-pub use convert::Facts;
-use crashes::Crashes;
+pub use convert::ReportHeader;
+use crashes::CrashTracker;
 use elpis_node_api::Role;
 use elpis_regex::Budget;
-use elpis_source_api::socket_beside;
+use elpis_source_api::data_server_socket_path;
 use elpis_store::Writer;
 use elpis_tentacle::spool::{self, Spool};
-use intake_sync::Intake;
+use intake_sync::IntakeSync;
 use lane::Lane;
-use poison::Suspects;
+use poison::PoisonTracker;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -62,15 +62,15 @@ use tokio_util::sync::CancellationToken;
 /// Number of lanes, and therefore of concurrent batch transactions.
 const LANES: u16 = 2;
 /// Capacity of each lane's queue of messages from sources.
-const FROM_SOURCES: usize = 16;
+const SOURCE_QUEUE_CAPACITY: usize = 16;
 /// Interval between checks of the session and of the lanes' progress.
-const WATCH: Duration = Duration::from_millis(50);
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
 /// A lane whose loop makes no progress for this long is considered hung.
-const STALL: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that a new session waits for the crash records of other nodes.
-const FIRST_SYNC: Duration = Duration::from_secs(1);
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time to write pending data during shutdown.
-const STOP_LIMIT: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Startup configuration of the data server.
 #[derive(Clone, Debug)]
@@ -80,151 +80,161 @@ pub struct DataConfig {
     /// The spool directory that this node's Tentacle server writes to.
     pub spool: PathBuf,
     /// Whether the run history lists every check execution.
-    pub run_list: bool,
+    pub list_executions: bool,
 }
 
 /// Runs the data server until it is stopped or superseded.
-pub async fn run(config: DataConfig, stop: CancellationToken) -> Result<Ended, ServerError> {
+pub async fn run(config: DataConfig, stop: CancellationToken) -> Result<ExitReason, ServerError> {
     let caller = Handle::current();
-    thread::own("data-server", move || serve(config, caller, stop)).await
+    thread::run_dedicated("data-server", move || serve(config, caller, stop)).await
 }
 
 /// State that outlives sessions.
 struct Server {
-    base: Arc<Base>,
+    context: Arc<ServerContext>,
     spool: Spool,
     listener: Arc<UnixListener>,
     /// Counter for flush numbers, which must be unique within the incarnation.
-    flushes: Arc<AtomicU64>,
+    flush_counter: Arc<AtomicU64>,
     /// Kept across sessions, because a rejected batch ends the session.
-    suspects: Arc<Suspects>,
-    intake: Arc<Intake>,
+    poison: Arc<PoisonTracker>,
+    intake: Arc<IntakeSync>,
 }
 
 async fn serve(
     config: DataConfig,
     link_runtime: Handle,
     stop: CancellationToken,
-) -> Result<Ended, ServerError> {
+) -> Result<ExitReason, ServerError> {
     let spool = Spool::open(config.spool, spool::Limits::default())?;
-    let socket = socket_beside(&config.socket);
-    let folder = socket.with_file_name("");
+    let socket = data_server_socket_path(&config.socket);
+    let dir = socket.with_file_name("");
     let listener = sources::listen(&socket).map_err(|source| ServerError::Listen { path: socket, source })?;
-    let crashes = Crashes::open(&folder).map_err(|source| ServerError::Crashes { path: folder, source })?;
-    let intake = Arc::new(Intake::new(crashes));
+    let crashes = CrashTracker::open(&dir).map_err(|source| ServerError::Crashes { path: dir, source })?;
+    let intake = Arc::new(IntakeSync::new(crashes));
     // Each lane needs connections for its writer and for its background reads.
     let connections = u32::from(LANES) * 3 + 1;
-    let base = match Base::start(&config.socket, Role::DataServer, connections, &link_runtime, &stop).await? {
-        Ok(base) => base,
-        Err(ended) => return Ok(ended),
-    };
-    base.link.progress().update_metrics(|metrics| metrics.threads = Some(LANES.into()));
-    base.store.set_ledger(config.run_list);
-    let (flushes, suspects) = (Arc::default(), Arc::default());
-    let server = Server { base, spool, listener: Arc::new(listener), flushes, suspects, intake };
+    let context =
+        match ServerContext::start(&config.socket, Role::DataServer, connections, &link_runtime, &stop)
+            .await?
+        {
+            Ok(context) => context,
+            Err(ended) => return Ok(ended),
+        };
+    context.link.progress().update_metrics(|metrics| metrics.threads = Some(LANES.into()));
+    context.store.set_list_runs(config.list_executions);
+    let (flush_counter, poison) = (Arc::default(), Arc::default());
+    let server = Server { context, spool, listener: Arc::new(listener), flush_counter, poison, intake };
     loop {
-        let writer = match server.base.enter(&stop).await {
+        let writer = match server.context.begin_session(&stop).await {
             Ok(writer) => writer,
             Err(ended) => return Ok(ended),
         };
         let session = CancellationToken::new();
-        let turn = server.session(writer, &session, &stop).await;
+        let session_end = server.run_session(writer, &session, &stop).await;
         session.cancel();
-        server.base.health.forget_all();
-        match turn {
-            Turn::Again => tracing::info!("the session has ended; registering again"),
-            Turn::End(ended) => return Ok(ended),
+        server.context.health.clear();
+        match session_end {
+            SessionEnd::Restart => tracing::info!("the session has ended; registering again"),
+            SessionEnd::Exit(ended) => return Ok(ended),
         }
     }
 }
 
 impl Server {
-    async fn session(&self, writer: Writer, session: &CancellationToken, stop: &CancellationToken) -> Turn {
-        let base = &self.base;
-        let (seq, settings, alerting) = match base.first_reads(&writer, stop).await {
+    async fn run_session(
+        &self,
+        writer: Writer,
+        session: &CancellationToken,
+        stop: &CancellationToken,
+    ) -> SessionEnd {
+        let context = &self.context;
+        let (seq, settings, alerting) = match context.load_initial_state(&writer, stop).await {
             Ok(read) => read,
-            Err(turn) => return turn,
+            Err(session_end) => return session_end,
         };
-        if let Err(error) = self.intake.crashes.recover(base.link.cluster_now_ms().div_euclid(1000)) {
+        if let Err(error) = self.intake.crashes.recover(context.link.cluster_now_ms().div_euclid(1000)) {
             tracing::error!(%error, "cannot determine which reports were in progress at the last crash");
         }
         // Sync before any report is read, so that a report that has crashed a data server twice is not
         // processed again.
-        if tokio::time::timeout(FIRST_SYNC, self.intake.sync(base, &writer)).await.is_err() {
+        if tokio::time::timeout(INITIAL_SYNC_TIMEOUT, self.intake.sync(context, &writer)).await.is_err() {
             tracing::warn!("the database is slow; starting without the crash records of other nodes");
         }
-        let syncing = self.intake.clone().sync_forever(base.clone(), writer.clone());
-        tokio::task::spawn_local(within(session.clone(), syncing));
+        let syncing = self.intake.clone().sync_forever(context.clone(), writer.clone());
+        tokio::task::spawn_local(run_in_session(session.clone(), syncing));
         let stopping = CancellationToken::new();
-        tokio::task::spawn_local(within(
+        tokio::task::spawn_local(run_in_session(
             session.clone(),
-            storage_format::follow(base.clone(), writer.clone()),
+            storage_format::follow_compatibility_level(context.clone(), writer.clone()),
         ));
         let mut lanes = JoinSet::new();
-        let (mut beats, mut to_lanes) = (Vec::new(), Vec::new());
+        let (mut progress_counters, mut to_lanes) = (Vec::new(), Vec::new());
         for number in 0..LANES {
-            let (to_lane, from_sources) = mpsc::channel(FROM_SOURCES);
+            let (to_lane, from_sources) = mpsc::channel(SOURCE_QUEUE_CAPACITY);
             to_lanes.push(to_lane);
-            let beat = Arc::new(AtomicU64::new(0));
-            beats.push((beat.clone(), 0, Instant::now()));
-            let lane = Lane::new(lane::Start {
-                base: base.clone(),
+            let loop_counter = Arc::new(AtomicU64::new(0));
+            progress_counters.push((loop_counter.clone(), 0, Instant::now()));
+            let lane = Lane::new(lane::LaneParams {
+                server: context.clone(),
                 spool: self.spool.clone(),
                 writer: writer.clone(),
                 session: session.clone(),
                 stopping: stopping.clone(),
                 settings: settings.clone(),
                 alerting: alerting.clone(),
-                flushes: self.flushes.clone(),
-                suspects: self.suspects.clone(),
+                flush_counter: self.flush_counter.clone(),
+                poison: self.poison.clone(),
                 intake: self.intake.clone(),
                 from_sources,
-                beat,
+                loop_counter,
                 number,
                 lanes: LANES,
             });
-            lane.follow(seq);
+            lane.watch_changes(seq);
             lanes.spawn_local(Budget::per_poll(Box::pin(lane.run())));
         }
-        let serves = sources::serve(self.listener.clone(), to_lanes, session.clone());
-        tokio::task::spawn_local(within(session.clone(), serves));
-        let progress = base.link.progress();
-        progress.expect_bumps(STALL);
-        let mut ticks = interval(WATCH);
+        let source_server = sources::serve(self.listener.clone(), to_lanes, session.clone());
+        tokio::task::spawn_local(run_in_session(session.clone(), source_server));
+        let progress = context.link.progress();
+        progress.set_stall_timeout(STALL_TIMEOUT);
+        let mut ticks = interval(SUPERVISION_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut limit = None;
+        let mut shutdown_deadline = None;
         loop {
             tokio::select! {
-                () = base.link.superseded() => return Turn::End(Ended::Superseded),
+                () = context.link.superseded() => return SessionEnd::Exit(ExitReason::Superseded),
                 ended = lanes.join_next() => match ended {
-                    None => return Turn::End(Ended::Stopped),
+                    None => return SessionEnd::Exit(ExitReason::Stopped),
                     // A lane ends on shutdown, or when its in-memory state has become invalid.
-                    Some(Ok(Turn::Again) | Err(_)) => return Turn::Again,
-                    Some(Ok(Turn::End(_))) => {}
+                    Some(Ok(SessionEnd::Restart) | Err(_)) => return SessionEnd::Restart,
+                    Some(Ok(SessionEnd::Exit(_))) => {}
                 },
-                () = stop.cancelled(), if limit.is_none() => {
-                    limit = Some(Instant::now() + STOP_LIMIT);
+                () = stop.cancelled(), if shutdown_deadline.is_none() => {
+                    shutdown_deadline = Some(Instant::now() + SHUTDOWN_TIMEOUT);
                     stopping.cancel();
                 }
                 _ = ticks.tick() => {}
             }
-            if base.is_over(&writer) {
-                return Turn::Again;
+            if context.is_session_over(&writer) {
+                return SessionEnd::Restart;
             }
-            if limit.is_some_and(|limit| Instant::now() > limit) {
-                return Turn::End(Ended::Stopped);
+            if shutdown_deadline.is_some_and(|shutdown_deadline| Instant::now() > shutdown_deadline) {
+                return SessionEnd::Exit(ExitReason::Stopped);
             }
-            base.health.check();
+            context.health.report_status();
             let now = Instant::now();
-            for (beat, last, since) in &mut beats {
-                let count = beat.load(Ordering::Relaxed);
+            for (loop_counter, last, since) in &mut progress_counters {
+                let count = loop_counter.load(Ordering::Relaxed);
                 if count != *last {
                     (*last, *since) = (count, now);
                 }
             }
             // Reports are parsed on other threads, so a lane keeps making progress even if a parser hangs.
-            let parses = self.intake.crashes.longest_in_progress() < STALL;
-            if parses && beats.iter().all(|(_, _, since)| now - *since < STALL) {
+            let is_parser_responsive = self.intake.crashes.longest_in_progress() < STALL_TIMEOUT;
+            if is_parser_responsive
+                && progress_counters.iter().all(|(_, _, since)| now - *since < STALL_TIMEOUT)
+            {
                 progress.bump();
             }
         }

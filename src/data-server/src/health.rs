@@ -9,15 +9,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long an operation may keep failing before the node is marked unhealthy.
-const PATIENCE: Duration = Duration::from_secs(2);
+const UNHEALTHY_AFTER: Duration = Duration::from_secs(2);
 /// Failures shorter than this are attributed to a database failover and do not count as write errors.
-const FAILOVER: Duration = Duration::from_secs(15);
+const FAILOVER_GRACE_PERIOD: Duration = Duration::from_secs(15);
 /// Response time above which the database is considered unavailable.
-const AWAY: Duration = Duration::from_secs(1);
+const UNAVAILABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The latest database status of each of the server's operations.
 #[derive(Debug)]
-pub(crate) struct Health {
+pub(crate) struct DatabaseHealth {
     progress: Progress,
     inner: Mutex<Inner>,
 }
@@ -26,37 +26,37 @@ pub(crate) struct Health {
 struct Inner {
     /// The failing operations, each with the time of its first failure and its latest error.
     failing: BTreeMap<&'static str, (Instant, String)>,
-    unfit: bool,
+    is_unhealthy: bool,
 }
 
-impl Health {
-    pub(crate) fn new(progress: Progress) -> Health {
+impl DatabaseHealth {
+    pub(crate) fn new(progress: Progress) -> DatabaseHealth {
         progress.update_metrics(|metrics| metrics.write_errors = Some(0));
-        Health { progress, inner: Mutex::default() }
+        DatabaseHealth { progress, inner: Mutex::default() }
     }
 
     /// Records the start of a database operation. It counts as failing until it succeeds, so a missing
     /// response is detected too.
-    pub(crate) fn begin(&self, part: &'static str) {
+    pub(crate) fn begin(&self, operation: &'static str) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        inner.failing.entry(part).or_insert_with(|| (Instant::now(), "no response yet".to_owned()));
+        inner.failing.entry(operation).or_insert_with(|| (Instant::now(), "no response yet".to_owned()));
     }
 
     /// Records that an operation succeeded.
-    pub(crate) fn ok(&self, part: &'static str) {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).failing.remove(part);
+    pub(crate) fn succeeded(&self, operation: &'static str) {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner).failing.remove(operation);
     }
 
     /// Records that an operation failed.
-    pub(crate) fn failed(&self, part: &'static str, why: &(dyn Display + Sync)) {
+    pub(crate) fn failed(&self, operation: &'static str, why: &(dyn Display + Sync)) {
         let why = why.to_string();
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = inner.failing.entry(part).or_insert_with(|| (Instant::now(), String::new()));
-        if entry.0.elapsed() > FAILOVER {
+        let entry = inner.failing.entry(operation).or_insert_with(|| (Instant::now(), String::new()));
+        if entry.0.elapsed() > FAILOVER_GRACE_PERIOD {
             self.count_write_error();
         }
         if entry.1 != why {
-            tracing::warn!(part, error = %why, "database request failed; retrying");
+            tracing::warn!(operation, error = %why, "database request failed; retrying");
             entry.1 = why;
         }
     }
@@ -68,38 +68,38 @@ impl Health {
 
     /// Returns whether an operation has been stalled or failing for a while. If so, recent data may still be
     /// waiting to be read.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        inner.failing.values().any(|(since, _)| since.elapsed() > AWAY)
+        inner.failing.values().any(|(since, _)| since.elapsed() > UNAVAILABLE_AFTER)
     }
 
     /// Clears all failures. Called when a session ends, because its operations will never complete.
-    pub(crate) fn forget_all(&self) {
+    pub(crate) fn clear(&self) {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner).failing.clear();
     }
 
     /// Reports the health status to the node daemon. Call about once per second.
-    pub(crate) fn check(&self) {
+    pub(crate) fn report_status(&self) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let worst = inner
+        let failure = inner
             .failing
             .iter()
-            .filter(|(_, (since, _))| since.elapsed() > PATIENCE)
-            .map(|(part, (since, why))| {
+            .filter(|(_, (since, _))| since.elapsed() > UNHEALTHY_AFTER)
+            .map(|(operation, (since, why))| {
                 format!(
-                    "database requests have been failing for {} s ({part}): {why}",
+                    "database requests have been failing for {} s ({operation}): {why}",
                     since.elapsed().as_secs()
                 )
             })
             .next();
-        match (worst, inner.unfit) {
+        match (failure, inner.is_unhealthy) {
             (Some(why), _) => {
-                self.progress.set_unfit(why);
-                inner.unfit = true;
+                self.progress.set_health_error(why);
+                inner.is_unhealthy = true;
             }
             (None, true) => {
-                self.progress.set_unfit("");
-                inner.unfit = false;
+                self.progress.set_health_error("");
+                inner.is_unhealthy = false;
             }
             (None, false) => {}
         }

@@ -7,13 +7,13 @@ use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 /// Minimum growth, in entries, before unused entries are swept.
-const SPARE: usize = 1_000;
+const SWEEP_SLACK: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interner {
     /// Settings by a hash of the fields that differ most often. On a collision, only the newest settings
     /// continue to be shared.
-    known: HashMap<u64, Arc<Module>>,
+    entries: HashMap<u64, Arc<Module>>,
     /// Number of entries in use at the last sweep.
     in_use: usize,
 }
@@ -23,17 +23,17 @@ impl Interner {
     pub(crate) fn intern(&mut self, module: Module) -> Arc<Module> {
         let settings = Module { id: ModuleId(0), agent: AgentId(0), position: 0, ..module };
         let Module { name, description, interval_s, warning, critical, check, .. } = &settings;
-        let limits = [warning.min, warning.max, critical.min, critical.max].map(f64::to_bits);
-        let hash = self.known.hasher().hash_one((name, description, interval_s, limits, check));
-        if let Some(known) = self.known.get(&hash).filter(|known| ***known == settings) {
-            return known.clone();
+        let thresholds = [warning.min, warning.max, critical.min, critical.max].map(f64::to_bits);
+        let hash = self.entries.hasher().hash_one((name, description, interval_s, thresholds, check));
+        if let Some(existing) = self.entries.get(&hash).filter(|existing| ***existing == settings) {
+            return existing.clone();
         }
-        if self.known.len() >= 2 * self.in_use + SPARE {
-            self.known.retain(|_, known| Arc::strong_count(known) > 1);
-            self.in_use = self.known.len();
+        if self.entries.len() >= 2 * self.in_use + SWEEP_SLACK {
+            self.entries.retain(|_, existing| Arc::strong_count(existing) > 1);
+            self.in_use = self.entries.len();
         }
         let settings = Arc::new(settings);
-        self.known.insert(hash, settings.clone());
+        self.entries.insert(hash, settings.clone());
         settings
     }
 }
@@ -60,13 +60,13 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_no_module_has_any_more_go() {
+    fn sweeps_unused_settings() {
         let mut interner = Interner::default();
-        let stays = interner.intern(module(1, "load"));
+        let retained = interner.intern(module(1, "load"));
         for number in 0..10_000 {
             interner.intern(module(2, &format!("job {number}")));
         }
-        assert!(interner.known.len() <= SPARE + 2, "{}", interner.known.len());
-        assert!(Arc::ptr_eq(&stays, &interner.intern(module(3, "load"))));
+        assert!(interner.entries.len() <= SWEEP_SLACK + 2, "{}", interner.entries.len());
+        assert!(Arc::ptr_eq(&retained, &interner.intern(module(3, "load"))));
     }
 }

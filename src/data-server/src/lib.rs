@@ -22,7 +22,7 @@ mod unknown_detection;
 
 /// The reason why the data server exited without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ExitReason {
     /// The server was asked to stop and has written its pending data.
     Stopped,
     /// Another process has taken over the role, so this one must exit (code 3).
@@ -34,7 +34,7 @@ pub enum Ended {
 pub enum ServerError {
     /// The node daemon is unreachable or uses a different protocol version.
     #[error("the data server cannot connect to the node daemon: {0}")]
-    Link(#[from] elpis_node_api::LinkError),
+    Link(#[from] elpis_node_api::NodeApiError),
     /// The spool directories cannot be used.
     #[error("the data server cannot use its spool: {0}")]
     Spool(#[from] elpis_tentacle::spool::SpoolError),

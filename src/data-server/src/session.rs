@@ -5,7 +5,7 @@ use tokio_util::sync::CancellationToken;
 /// Runs `work` until it completes or the session ends. It is never polled after cancellation: otherwise a
 /// simultaneous failure would be recorded after the session's health state was cleared, and would stay there
 /// forever.
-pub(crate) async fn within(session: CancellationToken, work: impl Future<Output = ()>) {
+pub(crate) async fn run_in_session(session: CancellationToken, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = session.cancelled() => {}
@@ -23,23 +23,23 @@ mod tests {
 
     /// A database failover ends the session and closes its connections at the same moment.
     #[tokio::test]
-    async fn what_fails_as_the_session_ends_is_not_told() {
-        let told = Rc::new(Cell::new(false));
-        let (session, tells) = (CancellationToken::new(), told.clone());
+    async fn ignores_failure_at_end_of_session() {
+        let was_reported = Rc::new(Cell::new(false));
+        let (session, report_flag) = (CancellationToken::new(), was_reported.clone());
         LocalSet::new()
             .run_until(async {
-                let (fails, failure) = oneshot::channel::<()>();
-                let task = spawn_local(within(session.clone(), async move {
+                let (fail_tx, failure) = oneshot::channel::<()>();
+                let task = spawn_local(run_in_session(session.clone(), async move {
                     let _ = failure.await;
-                    tells.set(true);
+                    report_flag.set(true);
                     std::future::pending::<()>().await;
                 }));
                 tokio::task::yield_now().await;
                 session.cancel();
-                fails.send(()).unwrap();
+                fail_tx.send(()).unwrap();
                 task.await.unwrap();
             })
             .await;
-        assert!(!told.get(), "the task was polled after the session ended");
+        assert!(!was_reported.get(), "the task was polled after the session ended");
     }
 }

@@ -7,18 +7,21 @@ use tokio::task::LocalSet;
 
 /// Runs the server's loop, reads and commits on a dedicated thread, so that a burst of checks or parsing
 /// delays none of them. `tokio::task::spawn_local` is available inside `work`.
-pub(crate) async fn own<T, F>(name: &str, work: impl FnOnce() -> F + Send + 'static) -> Result<T, ServerError>
+pub(crate) async fn run_dedicated<T, F>(
+    name: &str,
+    work: impl FnOnce() -> F + Send + 'static,
+) -> Result<T, ServerError>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, ServerError>>,
 {
-    let (answer, answered) = oneshot::channel();
+    let (result_tx, result_rx) = oneshot::channel();
     let runtime = Builder::new_current_thread().enable_all().build().map_err(ServerError::Thread)?;
     std::thread::Builder::new()
         .name(name.to_owned())
         .spawn(move || {
-            let _ = answer.send(LocalSet::new().block_on(&runtime, work()));
+            let _ = result_tx.send(LocalSet::new().block_on(&runtime, work()));
         })
         .map_err(ServerError::Thread)?;
-    answered.await.unwrap_or(Err(ServerError::Panicked))
+    result_rx.await.unwrap_or(Err(ServerError::Panicked))
 }

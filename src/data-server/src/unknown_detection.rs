@@ -1,17 +1,17 @@
 //! Scans the agents incrementally for modules that have had no data for too long.
 
-use crate::agent_cache::{HELD_S, HeldAgent, Roster};
+use crate::agent_cache::{AgentCache, CachedAgent, SERIES_TTL_S};
 use elpis_monitor::{
-    Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, Outcome, auto_disable,
-    detect_unknown, interval_of, silent_agent,
+    Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, Outcome, agent_no_data_event,
+    auto_disable, detect_unknown, effective_interval,
 };
 
 /// Number of ticks over which a full scan is spread.
-const ROUND: usize = 10;
+const TICKS_PER_SCAN: usize = 10;
 
 /// The results of unknown detection that affect alerts.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct UnknownFindings {
     /// Modules whose status has changed because samples are missing.
     pub(crate) changed: Vec<(AgentId, ModuleId)>,
     /// The events for agents in `auto-disable` mode that must be disabled now.
@@ -20,71 +20,79 @@ pub(crate) struct Findings {
 
 /// The progress of the current scan.
 #[derive(Debug, Default)]
-pub(crate) struct Rounds {
-    waiting: Vec<AgentId>,
-    a_look: usize,
+pub(crate) struct UnknownDetector {
+    remaining: Vec<AgentId>,
+    agents_per_tick: usize,
     /// The last time at which this process could not receive data (cluster time, Unix seconds).
-    blind_until: i64,
+    paused_until: i64,
 }
 
-impl Rounds {
+impl UnknownDetector {
     /// Records that the process cannot receive data now. Missing data is ignored until a full interval has
     /// passed again.
-    pub(crate) fn blind(&mut self, now: i64) {
-        self.blind_until = now;
+    pub(crate) fn pause(&mut self, now: i64) {
+        self.paused_until = now;
     }
 
     /// Scans the next group of agents in active shards. `write` records an outcome and returns the module's
     /// new state. `monitored_since` returns since when a module of the given shard has been monitored, or
     /// `None` if missing data must be ignored.
-    pub(crate) fn look(
+    pub(crate) fn scan_next(
         &mut self,
-        roster: &mut Roster,
-        is_held: impl Fn(u16) -> bool,
-        measured: impl Fn(u16, &Module) -> Option<i64>,
+        cache: &mut AgentCache,
+        is_active: impl Fn(u16) -> bool,
+        monitored_since: impl Fn(u16, &Module) -> Option<i64>,
         ctx: &Context<'_>,
         mut write: impl FnMut(&Agent, &Module, Outcome) -> ModuleState,
-    ) -> Findings {
-        let mut findings = Findings::default();
-        if self.waiting.is_empty() {
-            self.waiting = roster.agents().map(|held| held.agent.id).collect();
-            self.a_look = self.waiting.len() / ROUND + 1;
+    ) -> UnknownFindings {
+        let mut findings = UnknownFindings::default();
+        if self.remaining.is_empty() {
+            self.remaining = cache.agents().map(|cached| cached.agent.id).collect();
+            self.agents_per_tick = self.remaining.len() / TICKS_PER_SCAN + 1;
         }
-        for _ in 0..self.a_look {
-            let Some(id) = self.waiting.pop() else { break };
-            let Some(held) = roster.get_mut(id) else { continue };
-            if !is_held(held.shard) {
+        for _ in 0..self.agents_per_tick {
+            let Some(id) = self.remaining.pop() else { break };
+            let Some(cached) = cache.get_mut(id) else { continue };
+            if !is_active(cached.shard) {
                 continue;
             }
-            let stopped = held.stopped_but();
-            let since = held.since.max(self.blind_until);
+            let safe_mode_trigger = cached.safe_mode_trigger();
+            let since = cached.monitored_since.max(self.paused_until);
             let mut found = Vec::new();
-            for (at, module) in held.modules.iter_mut().enumerate() {
-                if module.fed.curve.as_ref().is_some_and(|late| late.joined + HELD_S < ctx.now) {
-                    module.fed.curve = None;
+            for (index, module) in cached.modules.iter_mut().enumerate() {
+                if module
+                    .report_state
+                    .late_series
+                    .as_ref()
+                    .is_some_and(|late| late.last_merged + SERIES_TTL_S < ctx.now)
+                {
+                    module.report_state.late_series = None;
                 }
                 // After a takeover, each module gets one interval to report.
-                let heard_s = i64::from(interval_of(&held.agent, &module.settings));
-                let whole = module.module();
-                let measured = measured(held.shard, &whole);
-                let is_stopped = stopped.is_some_and(|safe| safe != module.id);
-                if is_stopped || measured.is_none_or(|measured| measured.max(since) + heard_s >= ctx.now) {
+                let interval_s = i64::from(effective_interval(&cached.agent, &module.settings));
+                let full_module = module.to_module();
+                let monitored_since = monitored_since(cached.shard, &full_module);
+                let is_paused = safe_mode_trigger.is_some_and(|safe| safe != module.id);
+                if is_paused
+                    || monitored_since
+                        .is_none_or(|monitored_since| monitored_since.max(since) + interval_s >= ctx.now)
+                {
                     continue;
                 }
-                if let Some(outcome) = detect_unknown(&held.agent, &whole, &module.state, ctx) {
-                    found.push((at, outcome));
+                if let Some(outcome) = detect_unknown(&cached.agent, &full_module, &module.state, ctx) {
+                    found.push((index, outcome));
                 }
             }
-            tell_once(held, &mut found, ctx);
-            for (at, outcome) in found {
-                let Some(module) = held.modules.get_mut(at) else { continue };
-                module.state = write(&held.agent, &module.module(), outcome);
+            merge_unknown_events(cached, &mut found, ctx);
+            for (index, outcome) in found {
+                let Some(module) = cached.modules.get_mut(index) else { continue };
+                module.state = write(&cached.agent, &module.to_module(), outcome);
                 findings.changed.push((id, module.id));
             }
             // After a takeover, the agent's report may still be waiting in the spool.
-            if since + i64::from(held.agent.interval_s) < ctx.now {
-                let modules = held.modules.iter().map(|one| (&*one.settings, one.state.status));
-                findings.auto_disabled.extend(auto_disable(&held.agent, modules, ctx.now));
+            if since + i64::from(cached.agent.interval_s) < ctx.now {
+                let modules = cached.modules.iter().map(|one| (&*one.settings, one.state.status));
+                findings.auto_disabled.extend(auto_disable(&cached.agent, modules, ctx.now));
             }
         }
         findings
@@ -93,21 +101,25 @@ impl Rounds {
 
 /// Replaces the unknown events of report-fed modules with a single event if the whole agent has stopped
 /// reporting, even if the modules time out at different times.
-fn tell_once(held: &mut HeldAgent, found: &mut [(usize, Outcome)], ctx: &Context<'_>) {
-    let is_fed = |at: usize| held.modules.get(at).is_some_and(|held| !held.settings.is_check());
-    let mut found: Vec<_> = found.iter_mut().filter(|(at, _)| is_fed(*at)).collect();
+fn merge_unknown_events(cached: &mut CachedAgent, found: &mut [(usize, Outcome)], ctx: &Context<'_>) {
+    let is_report_fed =
+        |index: usize| cached.modules.get(index).is_some_and(|cached| !cached.settings.is_check());
+    let mut found: Vec<_> = found.iter_mut().filter(|(index, _)| is_report_fed(*index)).collect();
     let is_unknown = |event: &Event| event.event_type == EventType::GoingUnknown;
-    if !held.is_silent(ctx.now) || !found.iter().any(|(_, outcome)| outcome.events.iter().any(is_unknown)) {
+    if !cached.is_overdue(ctx.now) || !found.iter().any(|(_, outcome)| outcome.events.iter().any(is_unknown))
+    {
         return;
     }
-    let names: Vec<&str> =
-        found.iter().filter_map(|(at, _)| Some(held.modules.get(*at)?.settings.name.as_str())).collect();
-    let event = silent_agent(&held.agent, &names, ctx);
+    let names: Vec<&str> = found
+        .iter()
+        .filter_map(|(index, _)| Some(cached.modules.get(*index)?.settings.name.as_str()))
+        .collect();
+    let event = agent_no_data_event(&cached.agent, &names, ctx);
     found.iter_mut().for_each(|(_, outcome)| outcome.events.retain(|event| !is_unknown(event)));
-    if held.silence_told == 0
+    if cached.no_data_event_at == 0
         && let Some((_, outcome)) = found.first_mut()
     {
-        held.silence_told = ctx.now;
+        cached.no_data_event_at = ctx.now;
         outcome.events.push(event);
     }
 }
@@ -115,11 +127,11 @@ fn tell_once(held: &mut HeldAgent, found: &mut [(usize, Outcome)], ctx: &Context
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_monitor::{AgentInfo, AgentOwn, ModuleType, Reading, Settings, Status, process};
-    use elpis_store::{LoadedAgent, Seen};
+    use elpis_monitor::{AgentInfo, AgentOverrides, GlobalSettings, ModuleType, Reading, Status, process};
+    use elpis_store::{LastSamples, LoadedAgent};
 
     #[test]
-    fn a_silent_agent_is_told_once_and_so_is_its_return() {
+    fn raises_one_event_when_agent_stops_and_one_when_it_resumes() {
         let agent = Agent {
             id: AgentId(1),
             alias: "web".into(),
@@ -144,39 +156,43 @@ mod tests {
             (module, state)
         };
         let modules = (1..=3).map(module).collect();
-        let (info, own) = (AgentInfo::default(), AgentOwn::default());
-        let mut roster = Roster::default();
-        let (seen, alerts) = (Seen::default(), Default::default());
-        let (settings, mut rounds, mut said) = (Settings::default(), Rounds::default(), Vec::new());
+        let (info, overrides) = (AgentInfo::default(), AgentOverrides::default());
+        let mut cache = AgentCache::default();
+        let (seen, alerts) = (LastSamples::default(), Default::default());
+        let (settings, mut detector, mut events) =
+            (GlobalSettings::default(), UnknownDetector::default(), Vec::new());
         let start = Context { now: 0, local_offset_s: 0, mute: false, settings: &settings };
-        roster.put(LoadedAgent { agent, modules, seen, next_position: 3, info, own, alerts }, &start);
+        cache.upsert(
+            LoadedAgent { agent, modules, last_samples: seen, next_position: 3, info, overrides, alerts },
+            &start,
+        );
         for now in [1100, 1121, 1200, 1601, 1700] {
             let ctx = Context { now, local_offset_s: 0, mute: false, settings: &settings };
-            rounds.look(
-                &mut roster,
+            detector.scan_next(
+                &mut cache,
                 |_| true,
                 |_, _| Some(0),
                 &ctx,
                 |_, _, outcome| {
-                    said.extend(outcome.events.iter().map(|event| (now, event.text.clone())));
+                    events.extend(outcome.events.iter().map(|event| (now, event.text.clone())));
                     outcome.state
                 },
             );
         }
-        assert_eq!(said, [(1121, "No data from agent 'web': 2 modules are unknown (m1, m2)".to_owned())]);
-        let held = roster.get_mut(AgentId(1)).unwrap();
-        assert!(held.modules.iter().all(|held| held.state.status == Status::Unknown));
+        assert_eq!(events, [(1121, "No data from agent 'web': 2 modules are unknown (m1, m2)".to_owned())]);
+        let cached = cache.get_mut(AgentId(1)).unwrap();
+        assert!(cached.modules.iter().all(|cached| cached.state.status == Status::Unknown));
 
         let ctx = Context { now: 2000, local_offset_s: 0, mute: false, settings: &settings };
-        assert_eq!(held.is_heard(&ctx).unwrap().text, "Agent 'web' is reporting again");
-        assert!(held.is_heard(&ctx).is_none());
+        assert_eq!(cached.record_report(&ctx).unwrap().text, "Agent 'web' is reporting again");
+        assert!(cached.record_report(&ctx).is_none());
         let reading = Reading { time: 2000, raw: "1".into(), given_status: None };
-        let before = held.modules[0].state.clone();
-        let back = process(&held.agent, &held.modules[0].module(), &before, &reading, &ctx);
+        let before = cached.modules[0].state.clone();
+        let recovery = process(&cached.agent, &cached.modules[0].to_module(), &before, &reading, &ctx);
         let was_worse = ModuleState { known_status: Status::Critical, ..before.clone() };
-        let told_itself = ModuleState { last_status_change: 1100, ..before.clone() };
-        assert!(held.says_nothing_new(&before, &back, 2000));
-        assert!(!held.says_nothing_new(&was_worse, &back, 2000));
-        assert!(!held.says_nothing_new(&told_itself, &back, 2000));
+        let unknown_before_gap = ModuleState { last_status_change: 1100, ..before.clone() };
+        assert!(cached.is_covered_by_recovery_event(&before, &recovery, 2000));
+        assert!(!cached.is_covered_by_recovery_event(&was_worse, &recovery, 2000));
+        assert!(!cached.is_covered_by_recovery_event(&unknown_before_gap, &recovery, 2000));
     }
 }

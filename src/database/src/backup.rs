@@ -40,21 +40,24 @@ mod sftp;
 mod sshd;
 mod verify;
 
-pub use age::{Recipient, Secret};
-pub use binlog_archive::{Saved, save};
-pub use catalog::{Entry, Manifest, Table, discard, list, named, tidy};
-pub use chain::{Chain, Gtid, Piece};
-pub use create::{About, clear, follows, make, try_out};
-pub use destination::Place;
-pub use pause::Paused;
-pub use remote::Access;
-pub use replay::Until;
-pub(crate) use restore::take;
-pub use restore::{Present, access, outbound, present, put_down, ready, recipient, restore, time_zone};
+pub use age::{Recipient, SecretKey};
+pub use binlog_archive::{ArchiveStatus, archive_binlogs};
+pub use catalog::{BackupEntry, Manifest, TableChecksum, discard, find, list, prune};
+pub use chain::{Gtid, Segment, SegmentChain};
+pub use create::{BackupOrigin, check_is_replica, check_writable, clear_staging, create};
+pub use destination::Destination;
+pub use pause::PausedJobs;
+pub use remote::RemoteConfig;
+pub use replay::RecoveryTarget;
+pub(crate) use restore::activate_restored;
+pub use restore::{
+    DatabaseSummary, discard_staged, is_staged, outbound, recipient, remote_config, restore, summarize,
+    time_zone,
+};
 pub use verify::verify;
 
 use crate::{Error, disk};
-use elpis_cluster::database::Room;
+use elpis_cluster::database::DiskLevel;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::File;
@@ -64,49 +67,52 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Time without progress after which a stream is aborted.
-const SILENCE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Idle timeout for programs that may wait for a server lock, and for flushing writes to disk.
-const LONG: Duration = Duration::from_secs(600);
+const SLOW_OPERATION_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of chunks queued between a child process and a file.
-const WAITING: usize = 16;
-const PIECE: usize = 256 * 1024;
+const MAX_QUEUED_CHUNKS: usize = 16;
+const CHUNK_SIZE: usize = 256 * 1024;
 
-async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T, Error> {
-    let late = |_| Error::Other(format!("{what} within {} s; giving up", SILENCE.as_secs()));
-    timeout(SILENCE, work).await.map_err(late)
+async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> Result<T, Error> {
+    let timed_out = |_| Error::Other(format!("{what} within {} s; giving up", IDLE_TIMEOUT.as_secs()));
+    timeout(IDLE_TIMEOUT, work).await.map_err(timed_out)
 }
 
 /// Takes an exclusive lock on a file without blocking. If another process holds the lock, the error starts
 /// with `busy_message`.
-fn lock(path: &Path, busy: &str) -> Result<Flock<File>, Error> {
+fn lock(path: &Path, busy_message: &str) -> Result<Flock<File>, Error> {
     let failed = |e| Error::File(format!("cannot lock {}", path.display()), e);
     let file =
         File::options().create(true).write(true).truncate(false).mode(0o600).open(path).map_err(failed)?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| match error {
-        Errno::EWOULDBLOCK => Error::Other(format!("{busy}; wait for it to finish")),
+        Errno::EWOULDBLOCK => Error::Other(format!("{busy_message}; wait for it to finish")),
         error => failed(error.into()),
     })
 }
 
 /// Fails if free space is critically low on the database disk on which `file` is to be created.
-fn has_room(file: &Path) -> Result<(), Error> {
+fn ensure_free_space(file: &Path) -> Result<(), Error> {
     match file.parent().and_then(disk::measure) {
-        Some((free, total)) if Room::Critical.next(free, total) >= Room::Critical => Err(Error::Other(
-            format!("the node's disk is almost full ({} MiB free); free up disk space", free >> 20),
-        )),
+        Some((free, total)) if DiskLevel::Critical.next(free, total) >= DiskLevel::Critical => {
+            Err(Error::Other(format!(
+                "the node's disk is almost full ({} MiB free); free up disk space",
+                free >> 20
+            )))
+        }
         _ => Ok(()),
     }
 }
 
 /// Removes a directory tree. Waits for at most 30 s, because an unavailable network drive may block forever.
-fn remove(folder: &Path) {
-    let (done, over) = std::sync::mpsc::channel();
-    let gone = folder.to_owned();
+fn remove_tree(folder: &Path) {
+    let (done_tx, done_rx) = std::sync::mpsc::channel();
+    let target = folder.to_owned();
     std::thread::spawn(move || {
-        let _ = std::fs::remove_dir_all(gone);
-        let _ = done.send(());
+        let _ = std::fs::remove_dir_all(target);
+        let _ = done_tx.send(());
     });
-    if over.recv_timeout(Duration::from_secs(30)).is_err() {
+    if done_rx.recv_timeout(Duration::from_secs(30)).is_err() {
         tracing::warn!(folder = %folder.display(), "timed out waiting for the directory to be removed");
     }
 }

@@ -10,24 +10,24 @@ use std::process::Stdio;
 
 /// Directories searched in addition to `PATH`. Debian installs the server outside the `PATH` of ordinary
 /// users.
-const PLACES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/usr/local/sbin", "/usr/local/bin"];
+const FALLBACK_BIN_DIRS: [&str; 4] = ["/usr/sbin", "/usr/bin", "/usr/local/sbin", "/usr/local/bin"];
 
 /// The directories and files of one of a node's database servers.
 #[derive(Clone, Debug)]
-pub(crate) struct Folder {
-    node: PathBuf,
+pub(crate) struct DatabaseDir {
+    node_dir: PathBuf,
     kind: DatabaseKind,
 }
 
-impl Folder {
+impl DatabaseDir {
     /// Returns the layout for a database in the configured node data directory.
-    pub(crate) fn new(config: &Config, kind: DatabaseKind) -> Folder {
-        Folder { node: config.data.clone(), kind }
+    pub(crate) fn new(config: &Config, kind: DatabaseKind) -> DatabaseDir {
+        DatabaseDir { node_dir: config.data.clone(), kind }
     }
 
     /// Returns the layout for the main database in the data directory `node`.
-    pub(crate) fn of(node: &Path) -> Folder {
-        Folder { node: node.to_owned(), kind: DatabaseKind::Main }
+    pub(crate) fn main(node: &Path) -> DatabaseDir {
+        DatabaseDir { node_dir: node.to_owned(), kind: DatabaseKind::Main }
     }
 
     pub(crate) fn kind(&self) -> DatabaseKind {
@@ -35,57 +35,58 @@ impl Folder {
     }
 
     /// Returns the node's data directory.
-    pub(crate) fn node(&self) -> &Path {
-        &self.node
+    pub(crate) fn node_dir(&self) -> &Path {
+        &self.node_dir
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.node.join(self.kind.folder()).join(name)
+        self.node_dir.join(self.kind.directory()).join(name)
     }
 
     /// Returns MariaDB's data directory.
-    pub(crate) fn data(&self) -> PathBuf {
+    pub(crate) fn data_dir(&self) -> PathBuf {
         self.path("data")
     }
 
     /// Returns the server's socket, which only its supervisor and the proxy use.
     pub(crate) fn socket(&self) -> PathBuf {
-        socket(&self.node, self.kind)
+        socket(&self.node_dir, self.kind)
     }
 
     pub(crate) fn pid_file(&self) -> PathBuf {
-        self.node.join(format!("run/{}.pid", self.kind.server()))
+        self.node_dir.join(format!("run/{}.pid", self.kind.server_name()))
     }
 
     /// Returns the socket on which the proxy delivers the primary's files.
-    pub(crate) fn copy_in_socket(&self) -> PathBuf {
-        crate::seed::in_socket(&self.node, self.kind)
+    pub(crate) fn seed_in_socket(&self) -> PathBuf {
+        crate::seed::in_socket(&self.node_dir, self.kind)
     }
 
-    pub(crate) fn log(&self) -> PathBuf {
-        self.node.join(format!("log/{}.log", self.kind.server()))
+    pub(crate) fn log_file(&self) -> PathBuf {
+        self.node_dir.join(format!("log/{}.log", self.kind.server_name()))
     }
 
     /// Returns whether a complete copy of the database exists.
     pub(crate) fn has_copy(&self) -> bool {
-        self.data().join("mysql").is_dir()
+        self.data_dir().join("mysql").is_dir()
     }
 
-    pub(crate) fn make(&self) -> Result<(), Error> {
-        let own = [self.path(""), self.path("tmp"), self.node.join("run"), self.node.join("log")];
-        for folder in own.into_iter().chain([gate_folder(&self.node, self.kind)]) {
-            make_own(&folder).map_err(|e| Error::File(format!("cannot create {}", folder.display()), e))?;
+    pub(crate) fn create_dirs(&self) -> Result<(), Error> {
+        let dirs = [self.path(""), self.path("tmp"), self.node_dir.join("run"), self.node_dir.join("log")];
+        for folder in dirs.into_iter().chain([proxy_dir(&self.node_dir, self.kind)]) {
+            create_private_dir(&folder)
+                .map_err(|e| Error::File(format!("cannot create {}", folder.display()), e))?;
         }
         Ok(())
     }
 
     /// Writes `my.cnf` if it has changed, and returns its path.
-    pub(crate) fn write_settings(&self, config: &Config) -> Result<PathBuf, Error> {
-        self.make()?;
+    pub(crate) fn write_config(&self, config: &Config) -> Result<PathBuf, Error> {
+        self.create_dirs()?;
         let path = self.path("my.cnf");
         let disk = crate::disk::measure(&self.path("")).map_or(0, |disk| disk.1);
-        let text = self.settings(config.memory_mib, disk);
-        if fs::read_to_string(&path).is_ok_and(|held| held == text) {
+        let text = self.render_config(config.memory_mib, disk);
+        if fs::read_to_string(&path).is_ok_and(|existing| existing == text) {
             return Ok(path);
         }
         // Replace the file atomically so that a full disk cannot truncate it. Without its configuration, the
@@ -103,8 +104,8 @@ impl Folder {
     /// A binary log is limited to 1/40 of the disk, because only whole logs can be purged. The system
     /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
     /// disk size in bytes, or 0 if unknown.
-    fn settings(&self, memory_mib: u32, disk: u64) -> String {
-        let (data, tmp) = (self.data(), self.path("tmp"));
+    fn render_config(&self, memory_mib: u32, disk: u64) -> String {
+        let (data, tmp) = (self.data_dir(), self.path("tmp"));
         let redo_mib = (memory_mib / 4).clamp(48, 1024);
         let log_mib = if disk == 0 { 256 } else { ((disk / 40) >> 20).clamp(16, 256) };
         // Apply transactions on many threads, because each commit waits for the disk.
@@ -134,11 +135,11 @@ impl Folder {
 
     /// Initializes an empty database as the first copy in a group.
     pub(crate) async fn install(&self) -> Result<(), Error> {
-        self.make()?;
+        self.create_dirs()?;
         let new = self.path("new");
         let _ = fs::remove_dir_all(&new);
         let user = user_name()?;
-        let mut command = tokio::process::Command::new(program("mariadb-install-db")?);
+        let mut command = tokio::process::Command::new(find_program("mariadb-install-db")?);
         command
             .arg("--no-defaults")
             .arg(format!("--datadir={}", new.display()))
@@ -146,14 +147,14 @@ impl Folder {
             .arg("--auth-root-authentication-method=socket")
             .arg(format!("--auth-root-socket-user={user}"))
             .arg("--skip-test-db")
-            .args(as_user());
-        finished("mariadb-install-db", &mut command).await?;
+            .args(run_as_root_args());
+        run_to_completion("mariadb-install-db", &mut command).await?;
         self.replace(&new)
     }
 
     /// Replaces the data directory with `new`.
     pub(crate) fn replace(&self, new: &Path) -> Result<(), Error> {
-        let (data, old) = (self.data(), self.path("old"));
+        let (data, old) = (self.data_dir(), self.path("old"));
         let failed = |e| Error::File(format!("cannot move {} to {}", new.display(), data.display()), e);
         let _ = fs::remove_dir_all(&old);
         // The programs that wrote the new copy did not sync every file. If the rename survives a power
@@ -163,14 +164,14 @@ impl Folder {
             fs::rename(&data, &old).map_err(failed)?;
         }
         fs::rename(new, &data).map_err(failed)?;
-        elpis_node_api::atomic_file::sync_folder_of(&data).map_err(failed)?;
+        elpis_node_api::atomic_file::sync_parent_dir(&data).map_err(failed)?;
         let _ = fs::remove_dir_all(&old);
         Ok(())
     }
 
     /// Opens the server's log file for appending.
     pub(crate) fn open_log(&self) -> Result<fs::File, Error> {
-        let path = self.log();
+        let path = self.log_file();
         let log = fs::OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
         log.map_err(|e| Error::File(format!("cannot open {}", path.display()), e))
     }
@@ -178,22 +179,25 @@ impl Folder {
 
 /// Returns the directory that holds only the sockets shared by the server, its supervisor and the proxy. If
 /// the proxy runs as a different user, this is the only part of the database directory that it can access.
-pub(crate) fn gate_folder(node: &Path, kind: DatabaseKind) -> PathBuf {
-    node.join(kind.folder()).join("gate")
+pub(crate) fn proxy_dir(node: &Path, kind: DatabaseKind) -> PathBuf {
+    node.join(kind.directory()).join("gate")
 }
 
 /// Returns the server's socket in a node's data directory.
 pub(crate) fn socket(node: &Path, kind: DatabaseKind) -> PathBuf {
-    gate_folder(node, kind).join("s")
+    proxy_dir(node, kind).join("s")
 }
 
 /// Creates a directory that only its owner can access. An existing directory is left unchanged.
-pub(crate) fn make_own(folder: &Path) -> std::io::Result<()> {
+pub(crate) fn create_private_dir(folder: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
 /// Runs a command to completion. On failure, the error includes the last lines of its output.
-pub(crate) async fn finished(what: &str, command: &mut tokio::process::Command) -> Result<(), Error> {
+pub(crate) async fn run_to_completion(
+    what: &str,
+    command: &mut tokio::process::Command,
+) -> Result<(), Error> {
     let done = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let done = done.map_err(|e| Error::File(format!("cannot start {what}"), e))?;
     if done.status.success() {
@@ -213,10 +217,10 @@ pub(crate) async fn finished(what: &str, command: &mut tokio::process::Command) 
 ///
 /// # Errors
 /// If the executable is not installed.
-pub fn program(name: &str) -> Result<PathBuf, Error> {
+pub fn find_program(name: &str) -> Result<PathBuf, Error> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let places = std::env::split_paths(&path).chain(PLACES.iter().map(PathBuf::from));
-    let found = places.map(|place| place.join(name)).find(|candidate| candidate.is_file());
+    let dirs = std::env::split_paths(&path).chain(FALLBACK_BIN_DIRS.iter().map(PathBuf::from));
+    let found = dirs.map(|dir| dir.join(name)).find(|candidate| candidate.is_file());
     found.ok_or_else(|| {
         Error::Other(format!(
             "{name} is not installed; run `make setup` to install it (Debian: mariadb-server-core, \
@@ -226,15 +230,15 @@ pub fn program(name: &str) -> Result<PathBuf, Error> {
 }
 
 /// Returns a command that runs at low priority, because backups and seeds run alongside the services.
-pub(crate) fn modest(name: &str) -> Result<tokio::process::Command, Error> {
-    let mut command = tokio::process::Command::new(program("nice")?);
-    command.args(["-n", "10"]).arg(program(name)?);
+pub(crate) fn low_priority_command(name: &str) -> Result<tokio::process::Command, Error> {
+    let mut command = tokio::process::Command::new(find_program("nice")?);
+    command.args(["-n", "10"]).arg(find_program(name)?);
     Ok(command)
 }
 
 /// Returns the arguments that MariaDB's programs require in order to run as root, if the current user is
 /// root.
-pub(crate) fn as_user() -> Vec<OsString> {
+pub(crate) fn run_as_root_args() -> Vec<OsString> {
     if nix::unistd::geteuid().is_root() { vec!["--user=root".into()] } else { Vec::new() }
 }
 

@@ -2,9 +2,11 @@
 //! policy are in `elpis_cluster::database`.
 
 use crate::Error;
-use crate::datadir::Folder;
-use elpis_cluster::daemon::database::Events;
-use elpis_cluster::database::{Disk, Disks, Logs, Reserve, Room, reserve, reserve_bytes};
+use crate::datadir::DatabaseDir;
+use elpis_cluster::daemon::database::EventSink;
+use elpis_cluster::database::{
+    BinlogUsage, Disk, DiskLevel, Disks, ReserveAction, reserve_action, reserve_bytes,
+};
 use elpis_node_api::DatabaseKind;
 use nix::fcntl::posix_fallocate;
 use std::fs;
@@ -16,14 +18,14 @@ use tokio::time::Instant;
 
 /// Normal interval between checks. `FAST_POLL_INTERVAL` applies while space is critical or the server is
 /// unhealthy.
-const PACE: Duration = Duration::from_secs(10);
-const SHORT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after the disk was last full a server error is still attributed to the disk.
-const LATELY: Duration = Duration::from_secs(300);
+const RECENTLY_FULL_WINDOW: Duration = Duration::from_secs(300);
 /// Number of bytes written to test a disk.
-const TRIAL: usize = 1 << 20;
+const WRITE_TEST_BYTES: usize = 1 << 20;
 /// Delay before retrying after the reserve file could not be created.
-const AGAIN: Duration = Duration::from_secs(60);
+const RESERVE_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Returns the bytes available to unprivileged users and the total size of the file system.
 pub(crate) fn measure(folder: &Path) -> Option<(u64, u64)> {
@@ -33,9 +35,9 @@ pub(crate) fn measure(folder: &Path) -> Option<(u64, u64)> {
 }
 
 /// Writes and syncs a test file. A disk that fails this test must not receive a copy of the database.
-pub(crate) fn try_out(folder: &Path) -> Result<(), Error> {
+pub(crate) fn test_write(folder: &Path) -> Result<(), Error> {
     let path = folder.join("trial");
-    let written = fs::write(&path, vec![b'-'; TRIAL]);
+    let written = fs::write(&path, vec![b'-'; WRITE_TEST_BYTES]);
     let tried = written.and_then(|()| fs::File::open(&path)?.sync_all());
     let _ = fs::remove_file(&path);
     let failed = || {
@@ -49,10 +51,10 @@ pub(crate) fn try_out(folder: &Path) -> Result<(), Error> {
 }
 
 /// Returns the disk usage of a directory in bytes.
-pub(crate) fn size(folder: &Path) -> u64 {
+pub(crate) fn disk_usage(folder: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(folder) else { return 0 };
     let of = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(found) if found.is_dir() => size(&entry.path()),
+        Ok(found) if found.is_dir() => disk_usage(&entry.path()),
         Ok(found) => found.blocks() * 512,
         Err(_) => 0,
     };
@@ -61,105 +63,114 @@ pub(crate) fn size(folder: &Path) -> u64 {
 
 /// The supervisor's view of the node's disks.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct DiskMonitor {
     /// Monitored locations as (label, path), with the database first. A disk shared by several locations is
     /// reported once.
-    places: Vec<(&'static str, PathBuf)>,
+    locations: Vec<(&'static str, PathBuf)>,
     /// Whether to emit events for level changes. Only one supervisor per node does.
-    speaks: bool,
-    known: Disks,
+    emits_events: bool,
+    status: Disks,
     reserve: PathBuf,
-    wanted: Option<u64>,
-    looked: Option<Instant>,
-    full: Option<Instant>,
-    making: Option<JoinHandle<Result<(), Error>>>,
-    failed: Option<Instant>,
-    events: Events,
+    reserve_size: Option<u64>,
+    last_check: Option<Instant>,
+    last_full: Option<Instant>,
+    reserve_task: Option<JoinHandle<Result<(), Error>>>,
+    last_failure: Option<Instant>,
+    events: EventSink,
 }
 
-impl Watch {
+impl DiskMonitor {
     /// Creates the monitor. The directories must already exist.
-    pub(crate) fn new(folder: &Folder, node: &Path, wanted: Option<u64>, events: Events) -> Watch {
-        let places = match folder.kind() {
+    pub(crate) fn new(
+        folder: &DatabaseDir,
+        node: &Path,
+        reserve_size: Option<u64>,
+        events: EventSink,
+    ) -> DiskMonitor {
+        let locations = match folder.kind() {
             DatabaseKind::Main => vec![
                 ("database", folder.path("")),
                 ("raft", node.to_owned()),
                 ("spool", node.join("spool")),
-                ("history", node.join(DatabaseKind::History.folder())),
+                ("history", node.join(DatabaseKind::History.directory())),
             ],
             DatabaseKind::History => vec![("history", folder.path(""))],
         };
-        Watch {
-            places,
-            speaks: folder.kind() == DatabaseKind::Main,
-            known: Disks::default(),
+        DiskMonitor {
+            locations,
+            emits_events: folder.kind() == DatabaseKind::Main,
+            status: Disks::default(),
             reserve: folder.path("reserve"),
-            wanted,
-            looked: None,
-            full: None,
-            making: None,
-            failed: None,
+            reserve_size,
+            last_check: None,
+            last_full: None,
+            reserve_task: None,
+            last_failure: None,
             events,
         }
     }
 
     /// Returns the free space level of the database disk.
-    pub(crate) fn room(&self) -> Room {
-        self.known.disks.first().map_or(Room::Enough, |disk| disk.room)
+    pub(crate) fn level(&self) -> DiskLevel {
+        self.status.disks.first().map_or(DiskLevel::Enough, |disk| disk.level)
     }
 
     /// Returns the disk information for the status report.
-    pub(crate) fn known(&self, logs: &Logs) -> Disks {
-        Disks { logs: logs.clone(), ..self.known.clone() }
+    pub(crate) fn status(&self, logs: &BinlogUsage) -> Disks {
+        Disks { logs: logs.clone(), ..self.status.clone() }
     }
 
     /// Returns whether the disk is full or was full recently, which may explain a server failure.
-    pub(crate) fn full_lately(&self) -> bool {
-        self.full.is_some_and(|full| full.elapsed() < LATELY)
+    pub(crate) fn was_recently_full(&self) -> bool {
+        self.last_full.is_some_and(|last_full| last_full.elapsed() < RECENTLY_FULL_WINDOW)
     }
 
     /// Checks the disks if a check is due. `is_primary` means that the server runs as the primary, and
     /// `healthy` that it is running normally.
-    pub(crate) async fn step(&mut self, leads: bool, well: bool) {
-        if let Some(making) = self.making.take_if(|making| making.is_finished()) {
-            match making.await {
+    pub(crate) async fn step(&mut self, is_primary: bool, healthy: bool) {
+        if let Some(reserve_task) = self.reserve_task.take_if(|reserve_task| reserve_task.is_finished()) {
+            match reserve_task.await {
                 Ok(Ok(())) => tracing::info!(file = %self.reserve.display(), "created the reserve file"),
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "failed to create the reserve file; retrying");
-                    self.failed = Some(Instant::now());
+                    self.last_failure = Some(Instant::now());
                 }
                 Err(error) => tracing::warn!(%error, "the task creating the reserve file was aborted"),
             }
         }
-        let pace = if well && self.room() < Room::Critical { PACE } else { SHORT };
-        if self.looked.is_none_or(|looked| looked.elapsed() >= pace) {
-            self.look(leads);
+        let interval =
+            if healthy && self.level() < DiskLevel::Critical { POLL_INTERVAL } else { FAST_POLL_INTERVAL };
+        if self.last_check.is_none_or(|last_check| last_check.elapsed() >= interval) {
+            self.check_now(is_primary);
         }
     }
 
     /// Checks the disks now, and releases or creates the reserve file as needed.
-    pub(crate) fn look(&mut self, leads: bool) {
-        self.looked = Some(Instant::now());
+    pub(crate) fn check_now(&mut self, is_primary: bool) {
+        self.last_check = Some(Instant::now());
         self.measure();
-        let Some(disk) = self.known.disks.first().filter(|disk| disk.what == self.places[0].0).cloned()
+        let Some(disk) = self.status.disks.first().filter(|disk| disk.what == self.locations[0].0).cloned()
         else {
             return;
         };
-        if disk.room == Room::Full {
-            self.full = Some(Instant::now());
+        if disk.level == DiskLevel::Full {
+            self.last_full = Some(Instant::now());
         }
-        let wanted = self.wanted.unwrap_or_else(|| reserve_bytes(disk.total));
-        self.known.reserve_wanted = wanted;
-        self.known.reserve =
+        let reserve_size = self.reserve_size.unwrap_or_else(|| reserve_bytes(disk.total));
+        self.status.reserve_wanted = reserve_size;
+        self.status.reserve =
             fs::metadata(&self.reserve).map_or(0, |file| file.len().min(file.blocks() * 512));
-        if self.making.is_some() {
+        if self.reserve_task.is_some() {
             return;
         }
-        match reserve(&disk, self.known.reserve, wanted, leads) {
-            Some(Reserve::Free) => self.free(),
-            Some(Reserve::Make) if self.failed.is_none_or(|failed| failed.elapsed() >= AGAIN) => {
+        match reserve_action(&disk, self.status.reserve, reserve_size, is_primary) {
+            Some(ReserveAction::Free) => self.release_reserve(),
+            Some(ReserveAction::Allocate)
+                if self.last_failure.is_none_or(|failed| failed.elapsed() >= RESERVE_RETRY_DELAY) =>
+            {
                 let path = self.reserve.clone();
-                self.making = Some(tokio::task::spawn_blocking(move || make(&path, wanted)));
+                self.reserve_task =
+                    Some(tokio::task::spawn_blocking(move || create_reserve(&path, reserve_size)));
             }
             _ => {}
         }
@@ -168,34 +179,34 @@ impl Watch {
     fn measure(&mut self) {
         let mut disks: Vec<Disk> = Vec::new();
         let mut seen = Vec::new();
-        for (what, place) in &self.places {
-            let Ok(device) = fs::metadata(place).map(|found| found.dev()) else { continue };
+        for (what, location) in &self.locations {
+            let Ok(device) = fs::metadata(location).map(|found| found.dev()) else { continue };
             if seen.contains(&device) {
                 continue;
             }
             seen.push(device);
-            let before = self.known.disks.iter().find(|disk| disk.what == *what);
-            let before = before.map_or(Room::Enough, |disk| disk.room);
-            let Some((free, total)) = measure(place) else {
-                tracing::warn!(place = %place.display(), "cannot read the free disk space");
+            let before = self.status.disks.iter().find(|disk| disk.what == *what);
+            let before = before.map_or(DiskLevel::Enough, |disk| disk.level);
+            let Some((free, total)) = measure(location) else {
+                tracing::warn!(place = %location.display(), "cannot read the free disk space");
                 continue;
             };
-            let room = before.next(free, total);
-            let disk = Disk { what: (*what).to_owned(), room, free, total };
-            if room != before && self.speaks {
-                self.events.say("disk", &disk.words("this node"));
+            let level = before.next(free, total);
+            let disk = Disk { what: (*what).to_owned(), level, free, total };
+            if level != before && self.emits_events {
+                self.events.emit("disk", &disk.describe("this node"));
             }
             disks.push(disk);
         }
-        self.known.disks = disks;
+        self.status.disks = disks;
     }
 
-    fn free(&mut self) {
-        let mib = self.known.reserve >> 20;
+    fn release_reserve(&mut self) {
+        let mib = self.status.reserve >> 20;
         match fs::remove_file(&self.reserve) {
             Ok(()) => {
-                self.known.reserve = 0;
-                self.events.say(
+                self.status.reserve = 0;
+                self.events.emit(
                     "disk",
                     &format!(
                         "the database disk is full: the {mib} MiB reserve file was deleted so that the \
@@ -213,7 +224,7 @@ impl Watch {
 
 /// Creates the reserve file with allocated blocks, not as a sparse file. Removes the file if allocation
 /// fails.
-fn make(path: &Path, bytes: u64) -> Result<(), Error> {
+fn create_reserve(path: &Path, bytes: u64) -> Result<(), Error> {
     let failed = |what: &str, e| Error::File(format!("cannot {what} {}", path.display()), e);
     let file = fs::OpenOptions::new().create(true).append(true).mode(0o600).open(path);
     let file = file.map_err(|e| failed("create", e))?;
@@ -232,46 +243,50 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     #[tokio::test]
-    async fn the_reserve_is_made_of_real_blocks_and_freed() {
+    async fn reserve_file_is_allocated_and_released() {
         let data = tempfile::tempdir().unwrap();
         let reserve_bytes = Some(3 << 20);
         let config =
             Config { data: data.path().to_owned(), memory_mib: 64, copy_bytes_per_s: 1, reserve_bytes };
-        let folder = Folder::new(&config, DatabaseKind::Main);
-        folder.make().unwrap();
-        let said = Arc::new(Mutex::new(Vec::new()));
-        let hears = Arc::clone(&said);
-        let events = Events::new(move |kind, text| hears.lock().unwrap().push(format!("{kind}: {text}")));
-        let mut watch = Watch::new(&folder, data.path(), reserve_bytes, events);
-        watch.look(false);
-        let known = watch.known(&Logs::default());
-        assert_eq!(known.disks.len(), 1, "a shared disk must be listed once: {known:?}");
-        assert_eq!(known.disks[0].what, "database");
-        assert!(known.disks[0].free > 0 && known.disks[0].total >= known.disks[0].free);
-        if watch.room() >= Room::Critical {
+        let folder = DatabaseDir::new(&config, DatabaseKind::Main);
+        folder.create_dirs().unwrap();
+        let messages = Arc::new(Mutex::new(Vec::new()));
+        let sink = Arc::clone(&messages);
+        let events = EventSink::new(move |kind, text| sink.lock().unwrap().push(format!("{kind}: {text}")));
+        let mut monitor = DiskMonitor::new(&folder, data.path(), reserve_bytes, events);
+        monitor.check_now(false);
+        let status = monitor.status(&BinlogUsage::default());
+        assert_eq!(status.disks.len(), 1, "a shared disk must be listed once: {status:?}");
+        assert_eq!(status.disks[0].what, "database");
+        assert!(status.disks[0].free > 0 && status.disks[0].total >= status.disks[0].free);
+        if monitor.level() >= DiskLevel::Critical {
             println!("skipped: this machine's disk is nearly full");
             return;
         }
-        while watch.known.reserve < 3 << 20 {
+        while monitor.status.reserve < 3 << 20 {
             tokio::time::sleep(Duration::from_millis(5)).await;
-            watch.step(false, true).await;
-            watch.looked = None;
+            monitor.step(false, true).await;
+            monitor.last_check = None;
         }
         let file = fs::metadata(folder.path("reserve")).unwrap();
         assert_eq!((file.len(), file.blocks() * 512 >= 3 << 20), (3 << 20, true));
-        watch.free();
-        assert!(!folder.path("reserve").exists() && watch.known.reserve == 0);
-        assert!(said.lock().unwrap().last().unwrap().contains("was deleted"), "{said:?}");
+        monitor.release_reserve();
+        assert!(!folder.path("reserve").exists() && monitor.status.reserve == 0);
+        assert!(messages.lock().unwrap().last().unwrap().contains("was deleted"), "{messages:?}");
         fs::create_dir(folder.path("tmp/in")).unwrap();
         fs::write(folder.path("tmp/in/some"), vec![7; 100_000]).unwrap();
-        assert!((100_000..300_000).contains(&size(&folder.path("tmp"))), "{}", size(&folder.path("tmp")));
-        assert_eq!(size(&folder.path("nothing")), 0);
-        try_out(&folder.path("tmp")).unwrap();
+        assert!(
+            (100_000..300_000).contains(&disk_usage(&folder.path("tmp"))),
+            "{}",
+            disk_usage(&folder.path("tmp"))
+        );
+        assert_eq!(disk_usage(&folder.path("nothing")), 0);
+        test_write(&folder.path("tmp")).unwrap();
         assert!(!folder.path("tmp/trial").exists());
-        let error = try_out(&folder.path("nothing")).unwrap_err().to_string();
+        let error = test_write(&folder.path("nothing")).unwrap_err().to_string();
         assert!(error.contains("write test failed"), "{error}");
         // A missing directory and a file that cannot be created are handled without panicking.
         assert_eq!(measure(&data.path().join("nothing")), None);
-        assert!(make(&data.path().join("nothing/reserve"), 1).is_err());
+        assert!(create_reserve(&data.path().join("nothing/reserve"), 1).is_err());
     }
 }

@@ -29,7 +29,7 @@ mod status;
 mod supervisor;
 mod verify;
 
-pub use datadir::{program, user_name};
+pub use datadir::{find_program, user_name};
 pub use supervisor::run;
 
 use elpis_node_api::DatabaseKind;
@@ -50,7 +50,7 @@ pub struct Config {
 
 impl Config {
     /// Returns the configuration with the resource share of the given database.
-    fn share(self, kind: DatabaseKind) -> Config {
+    fn for_database(self, kind: DatabaseKind) -> Config {
         match kind {
             DatabaseKind::Main => self,
             // The history database gets few and small queries, and the main database must stay fast.
@@ -69,7 +69,7 @@ pub enum Error {
     #[error("MariaDB error while {0}: {1}")]
     Sql(&'static str, #[source] sqlx::Error),
     #[error("MariaDB did not respond within {0} ms ({1})")]
-    Silent(u128, &'static str),
+    Timeout(u128, &'static str),
     #[error("{0}")]
     Other(String),
 }

@@ -19,15 +19,15 @@ mod connections;
 mod handshake;
 mod relay;
 
-use crate::datadir::{make_own, socket};
-use crate::seed::{SHARED, in_socket, out_socket};
-use connections::{Kind, Place, Table};
+use crate::datadir::{create_private_dir, socket};
+use crate::seed::{SOCKET_MODE, in_socket, out_socket};
+use connections::{ConnectionKind, ConnectionPermit, ConnectionTable};
 use elpis_cluster::identity::{Identity, IdentityError};
 use elpis_cluster::state::MANAGED;
 use elpis_cluster::tls;
-use elpis_node_api::{Both, DatabaseKind, Gate, Link, Map, NodeId};
-use handshake::{Answer, Ask};
-use relay::{Serving, relay};
+use elpis_node_api::{ClusterMap, DatabaseKind, LeaseGuard, NodeClient, NodeId, PerDatabase};
+use handshake::{PeerRequest, PeerResponse};
+use relay::{FlowControl, relay};
 use rustls::pki_types::ServerName;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
@@ -42,27 +42,27 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent connections per database.
-const CONNECTIONS: usize = 512;
+const MAX_CONNECTIONS: usize = 512;
 /// Maximum number of concurrent peer connections that are not yet authenticated.
-const GUESTS: usize = 64;
+const MAX_HANDSHAKES: usize = 64;
 /// Timeout for connecting, the TLS handshake and the initial request.
-const BEGIN: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a connection waits for a primary to become available before it is closed, both here and at the
 /// remote proxy. Each client retry costs a handshake, and about a hundred clients are waiting after a
 /// failover.
-const WAIT: Duration = Duration::from_secs(2);
+const PRIMARY_WAIT: Duration = Duration::from_secs(2);
 /// Initial delay between attempts. It doubles up to `MAX_RETRY_DELAY`, and a policy change ends the wait
 /// early.
-const LOOK: Duration = Duration::from_millis(20);
-const LOOK_MOST: Duration = Duration::from_millis(320);
+const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(20);
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(320);
 /// Permissions of the socket for services: read and write for owner and group.
-const MODE: u32 = 0o660;
+const SERVICE_SOCKET_MODE: u32 = 0o660;
 /// ALPN protocol ID of the proxy.
 const ALPN: &[u8] = b"elpis-gate/1";
 
 /// Configuration of the database proxy.
 #[derive(Clone, Debug)]
-pub struct GateConfig {
+pub struct ProxyConfig {
     /// The node's data directory.
     pub data: PathBuf,
     /// Directory that contains the node's private key.
@@ -73,7 +73,7 @@ pub struct GateConfig {
 
 /// An error that prevents the proxy from starting.
 #[derive(Debug, thiserror::Error)]
-pub enum GateError {
+pub enum ProxyError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error("cannot use the node's key: {0}")]
@@ -83,30 +83,30 @@ pub enum GateError {
 }
 
 /// State shared by all connections to one database.
-struct Shared {
+struct ProxyState {
     kind: DatabaseKind,
     data: PathBuf,
     identity: Identity,
     node: NodeId,
-    lease: Gate,
-    map: RwLock<Arc<Map>>,
-    table: Table,
-    places: Arc<Semaphore>,
+    lease: LeaseGuard,
+    map: RwLock<Arc<ClusterMap>>,
+    table: ConnectionTable,
+    connection_limit: Arc<Semaphore>,
 }
 
 /// The listeners on which local processes connect to one database.
-struct Doors {
+struct LocalListeners {
     statements: UnixListener,
     replication: TcpListener,
-    copies: UnixListener,
+    seeds: UnixListener,
 }
 
-impl Serving for Shared {
-    fn may(&self) -> bool {
+impl FlowControl for ProxyState {
+    fn has_lease(&self) -> bool {
         self.lease.session_if_valid().is_some()
     }
-    fn slow_ms(&self) -> u32 {
-        self.table.slow_ms()
+    fn delay_ms(&self) -> u32 {
+        self.table.delay_ms()
     }
 }
 
@@ -114,30 +114,31 @@ impl Serving for Shared {
 ///
 /// # Errors
 /// If the node's key cannot be loaded or an address cannot be bound.
-pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Result<(), GateError> {
+pub async fn run(config: ProxyConfig, link: NodeClient, stop: CancellationToken) -> Result<(), ProxyError> {
     let identity = Identity::open(&config.keys)?;
-    let mut server = (*tls::server(&identity)?).clone();
+    let mut server = (*tls::server_config(&identity)?).clone();
     server.alpn_protocols = vec![ALPN.to_vec()];
-    let refused = |error| GateError::Listen(config.listen.to_string(), error);
-    let peers = TcpListener::bind(config.listen).await.map_err(refused)?;
-    let guests = Arc::new(Semaphore::new(GUESTS));
-    let shared = |kind| {
-        Arc::new(Shared {
+    let listen_error = |error| ProxyError::Listen(config.listen.to_string(), error);
+    let peers = TcpListener::bind(config.listen).await.map_err(listen_error)?;
+    let handshake_limit = Arc::new(Semaphore::new(MAX_HANDSHAKES));
+    let state = |kind| {
+        Arc::new(ProxyState {
             kind,
             data: config.data.clone(),
             identity: identity.clone(),
             node: link.welcome().node,
-            lease: link.gate(),
+            lease: link.lease_guard(),
             map: RwLock::new(link.map().borrow().clone()),
-            table: Table::default(),
-            places: Arc::new(Semaphore::new(CONNECTIONS)),
+            table: ConnectionTable::default(),
+            connection_limit: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
         })
     };
-    let both = Arc::new(Both { main: shared(DatabaseKind::Main), history: shared(DatabaseKind::History) });
+    let states =
+        Arc::new(PerDatabase { main: state(DatabaseKind::Main), history: state(DatabaseKind::History) });
     for kind in DatabaseKind::ALL {
-        let shared = both.of(kind);
-        let (doors, port) = match Doors::make(&config.data, kind).await {
-            Ok(made) => made,
+        let state = states.get(kind);
+        let (listeners, port) = match LocalListeners::bind(&config.data, kind).await {
+            Ok(bound) => bound,
             // The main database must stay reachable even if the history database is not.
             Err(error) if kind == DatabaseKind::History => {
                 tracing::error!(%error, "cannot listen for connections to the managed history database");
@@ -145,9 +146,13 @@ pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Res
             }
             Err(error) => return Err(error),
         };
-        tokio::spawn(stop.clone().run_until_cancelled_owned(obey(Arc::clone(shared), link.clone(), port)));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(follow_map(Arc::clone(shared), link.clone())));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(open(Arc::clone(shared), doors)));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(apply_policies(
+            Arc::clone(state),
+            link.clone(),
+            port,
+        )));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(follow_map(Arc::clone(state), link.clone())));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(accept_local(Arc::clone(state), listeners)));
     }
     let acceptor = TlsAcceptor::from(Arc::new(server));
     loop {
@@ -157,82 +162,82 @@ pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Res
             Ok((stream, _)) = peers.accept() => {
                 // Unauthenticated connections have their own limit, so they cannot crowd out authenticated
                 // ones.
-                let Ok(guest) = Arc::clone(&guests).try_acquire_owned() else { continue };
-                tokio::spawn(from_guest(Arc::clone(&both), acceptor.clone(), stream, guest));
+                let Ok(handshake_permit) = Arc::clone(&handshake_limit).try_acquire_owned() else { continue };
+                tokio::spawn(accept_peer(Arc::clone(&states), acceptor.clone(), stream, handshake_permit));
             }
         }
     }
 }
 
-impl Doors {
+impl LocalListeners {
     /// Binds the listeners. Also returns the loopback port to which this node's server connects for
     /// replication.
-    async fn make(data: &Path, kind: DatabaseKind) -> Result<(Doors, u16), GateError> {
-        let failed = |error| GateError::Listen("a loopback port".to_owned(), error);
+    async fn bind(data: &Path, kind: DatabaseKind) -> Result<(LocalListeners, u16), ProxyError> {
+        let failed = |error| ProxyError::Listen("a loopback port".to_owned(), error);
         // This also creates the socket's directory.
-        let statements = unix(&data.join(kind.socket()), MODE)?;
+        let statements = bind_unix(&data.join(kind.socket()), SERVICE_SOCKET_MODE)?;
         let replication = replication_listener(data, kind).await.map_err(failed)?;
         let port = replication.local_addr().map_err(failed)?.port();
-        let copies = unix(&in_socket(data, kind), SHARED)?;
-        Ok((Doors { statements, replication, copies }, port))
+        let seeds = bind_unix(&in_socket(data, kind), SOCKET_MODE)?;
+        Ok((LocalListeners { statements, replication, seeds }, port))
     }
 }
 
 /// Accepts connections from local processes.
-async fn open(shared: Arc<Shared>, doors: Doors) {
+async fn accept_local(state: Arc<ProxyState>, listeners: LocalListeners) {
     loop {
         tokio::select! {
-            Ok((stream, _)) = doors.statements.accept() => shared.spawn(|shared| from_server(shared, stream)),
-            Ok((stream, _)) = doors.replication.accept() => shared.spawn(|shared| from_replica(shared, stream)),
-            Ok((stream, _)) = doors.copies.accept() => shared.spawn(|shared| from_copier(shared, stream)),
+            Ok((stream, _)) = listeners.statements.accept() => state.spawn(|state| handle_service(state, stream)),
+            Ok((stream, _)) = listeners.replication.accept() => state.spawn(|state| handle_replica(state, stream)),
+            Ok((stream, _)) = listeners.seeds.accept() => state.spawn(|state| handle_seed_request(state, stream)),
         }
     }
 }
 
 /// Applies each traffic policy from the node daemon and acknowledges it once it is in effect.
-async fn obey(shared: Arc<Shared>, link: Link, port: u16) {
-    let mut orders = link.traffic_of(shared.kind);
+async fn apply_policies(state: Arc<ProxyState>, link: NodeClient, port: u16) {
+    let mut policies = link.traffic_of(state.kind);
     loop {
-        let order = orders.borrow_and_update().clone();
-        if let Some(order) = order {
-            let number = order.number;
-            shared.table.allow(order).await;
-            while let Err(error) = link.traffic_done_of(shared.kind, number, port).await {
+        let policy = policies.borrow_and_update().clone();
+        if let Some(policy) = policy {
+            let number = policy.number;
+            state.table.set_policy(policy).await;
+            while let Err(error) = link.ack_traffic_of(state.kind, number, port).await {
                 tracing::debug!(%error, "failed to acknowledge the traffic policy to the node daemon");
-                sleep(LOOK).await;
+                sleep(INITIAL_RETRY_DELAY).await;
             }
         }
-        if orders.changed().await.is_err() {
+        if policies.changed().await.is_err() {
             return;
         }
     }
 }
 
-async fn follow_map(shared: Arc<Shared>, link: Link) {
+async fn follow_map(state: Arc<ProxyState>, link: NodeClient) {
     let mut maps = link.map();
     loop {
         let map = maps.borrow_and_update().clone();
-        *shared.map.write().unwrap_or_else(PoisonError::into_inner) = map;
-        let epoch = shared.primary().map_or(0, |(_, epoch)| epoch);
-        shared.table.in_epoch(epoch).await;
+        *state.map.write().unwrap_or_else(PoisonError::into_inner) = map;
+        let epoch = state.primary().map_or(0, |(_, epoch)| epoch);
+        state.table.set_epoch(epoch).await;
         if maps.changed().await.is_err() {
             return;
         }
     }
 }
 
-impl Shared {
-    fn map(&self) -> Arc<Map> {
+impl ProxyState {
+    fn map(&self) -> Arc<ClusterMap> {
         self.map.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Spawns a task for a connection, unless the connection limit has been reached.
-    fn spawn<Fut>(self: &Arc<Self>, work: impl FnOnce(Arc<Shared>) -> Fut)
+    fn spawn<Fut>(self: &Arc<Self>, work: impl FnOnce(Arc<ProxyState>) -> Fut)
     where
         Fut: Future<Output = std::io::Result<()>> + Send + 'static,
     {
-        let Ok(room) = Arc::clone(&self.places).try_acquire_owned() else {
-            tracing::warn!("limit of {CONNECTIONS} connections reached; closing a new connection");
+        let Ok(permit) = Arc::clone(&self.connection_limit).try_acquire_owned() else {
+            tracing::warn!("limit of {MAX_CONNECTIONS} connections reached; closing a new connection");
             return;
         };
         let work = work(Arc::clone(self));
@@ -240,7 +245,7 @@ impl Shared {
             if let Err(error) = work.await {
                 tracing::debug!(%error, "database connection closed");
             }
-            drop(room);
+            drop(permit);
         });
     }
 
@@ -255,52 +260,54 @@ impl Shared {
         Some((named.primary, named.epoch))
     }
 
-    async fn own_server(&self) -> std::io::Result<UnixStream> {
+    async fn connect_local_server(&self) -> std::io::Result<UnixStream> {
         UnixStream::connect(socket(&self.data, self.kind)).await
     }
 
     /// Connects to another node's proxy, which may reject the request.
-    async fn peer(
+    async fn connect_peer(
         &self,
         node: NodeId,
-        ask: Ask,
+        request: PeerRequest,
     ) -> std::io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
         let map = self.map();
-        let Some(known) = map.nodes.get(&node).filter(|known| !known.gate_address.is_empty()) else {
-            return Err(other("the node has no database proxy"));
+        let Some(member) = map.nodes.get(&node).filter(|member| !member.gate_address.is_empty()) else {
+            return Err(io_error("the node has no database proxy"));
         };
-        let config = tls::client(&self.identity, Some(&known.spki), ALPN).map_err(other)?;
-        let begin = async {
-            let tcp = TcpStream::connect(&known.gate_address).await?;
+        let config = tls::client_config(&self.identity, Some(&member.spki), ALPN).map_err(io_error)?;
+        let handshake = async {
+            let tcp = TcpStream::connect(&member.gate_address).await?;
             tcp.set_nodelay(true)?;
             let name = ServerName::IpAddress(Ipv4Addr::LOCALHOST.into());
             let mut stream = TlsConnector::from(config).connect(name, tcp).await?;
-            handshake::send(&mut stream, self.kind, ask).await?;
-            match handshake::answer(&mut stream).await? {
-                Answer::Welcome => Ok(stream),
-                Answer::Refused => Err(other(
+            handshake::send_request(&mut stream, self.kind, request).await?;
+            match handshake::read_response(&mut stream).await? {
+                PeerResponse::Accepted => Ok(stream),
+                PeerResponse::Rejected => Err(io_error(
                     "the remote database proxy rejected the request, which it does not or no longer \
                      serves",
                 )),
             }
         };
-        timeout(BEGIN, begin).await.map_err(|_| other("the remote database proxy did not respond"))?
+        timeout(HANDSHAKE_TIMEOUT, handshake)
+            .await
+            .map_err(|_| io_error("the remote database proxy did not respond"))?
     }
 }
 
-fn other(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io::Error {
+fn io_error(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io::Error {
     std::io::Error::other(error)
 }
 
 /// Exponential backoff with an overall time limit.
-struct Patience {
-    begin: Instant,
-    pause: Duration,
+struct Backoff {
+    started: Instant,
+    delay: Duration,
 }
 
-impl Patience {
-    fn new() -> Patience {
-        Patience { begin: Instant::now(), pause: LOOK }
+impl Backoff {
+    fn new() -> Backoff {
+        Backoff { started: Instant::now(), delay: INITIAL_RETRY_DELAY }
     }
 
     /// Waits until the next attempt is due or `changed` resolves. Returns `error` once the time limit has
@@ -310,146 +317,163 @@ impl Patience {
         changed: impl Future<Output = ()>,
         error: std::io::Error,
     ) -> std::io::Result<()> {
-        if self.begin.elapsed() > WAIT {
+        if self.started.elapsed() > PRIMARY_WAIT {
             return Err(error);
         }
-        let _ = timeout(self.pause, changed).await;
-        self.pause = (self.pause * 2).min(LOOK_MOST);
+        let _ = timeout(self.delay, changed).await;
+        self.delay = (self.delay * 2).min(MAX_RETRY_DELAY);
         Ok(())
     }
 }
 
 /// Forwards a connection from a local service to the primary.
-async fn from_server(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result<()> {
-    let mut patience = Patience::new();
+async fn handle_service(state: Arc<ProxyState>, stream: UnixStream) -> std::io::Result<()> {
+    let mut backoff = Backoff::new();
     loop {
-        let changed = shared.table.changed();
-        let mut why = other("the cluster does not manage this database");
-        if let Some((primary, epoch)) = shared.primary() {
+        let changed = state.table.changed();
+        let mut why = io_error("the cluster does not manage this database");
+        if let Some((primary, epoch)) = state.primary() {
             // If the primary is local, this proxy is both the client side and the server side, so it needs a
             // permit for each.
-            match shared.table.open(Kind::Reach { epoch }) {
+            match state.table.try_acquire(ConnectionKind::ToPrimary { epoch }) {
                 None => {}
-                Some(place) if primary == shared.node => match shared.table.open(Kind::Serve { epoch }) {
+                Some(permit) if primary == state.node => match state
+                    .table
+                    .try_acquire(ConnectionKind::AsPrimary { epoch })
+                {
                     Some(serving) => {
                         let work = async {
-                            let server = shared.own_server().await?;
-                            relay(stream, server, Some(&*shared)).await
+                            let server = state.connect_local_server().await?;
+                            relay(stream, server, Some(&*state)).await
                         };
-                        return both(&serving, &place, work).await;
+                        return with_both_permits(&serving, &permit, work).await;
                     }
-                    None => why = other("this node's database server is not accepting connections yet"),
+                    None => why = io_error("this node's database server is not accepting connections yet"),
                 },
-                Some(place) => match place.during(shared.peer(primary, Ask::Statements { epoch })).await {
-                    Ok(peer) => return place.during(relay(stream, peer, None::<&Shared>)).await,
+                Some(permit) => match permit
+                    .run_until_revoked(state.connect_peer(primary, PeerRequest::Statements { epoch }))
+                    .await
+                {
+                    Ok(peer) => {
+                        return permit.run_until_revoked(relay(stream, peer, None::<&ProxyState>)).await;
+                    }
                     Err(error) => why = error,
                 },
             }
         }
-        patience.wait(changed, why).await?;
+        backoff.wait(changed, why).await?;
     }
 }
 
 /// Runs `work` until it completes or either permit is revoked.
-async fn both(
-    one: &Place<'_>,
-    two: &Place<'_>,
+async fn with_both_permits(
+    one: &ConnectionPermit<'_>,
+    two: &ConnectionPermit<'_>,
     work: impl Future<Output = std::io::Result<()>>,
 ) -> std::io::Result<()> {
-    one.during(two.during(work)).await
+    one.run_until_revoked(two.run_until_revoked(work)).await
 }
 
 /// Forwards a replication connection from this node's server to its source.
-async fn from_replica(shared: Arc<Shared>, stream: TcpStream) -> std::io::Result<()> {
+async fn handle_replica(state: Arc<ProxyState>, stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
-    let Some(source) = shared.table.source() else {
-        return Err(other("this node's database server currently has no replication source"));
+    let Some(source) = state.table.source() else {
+        return Err(io_error("this node's database server currently has no replication source"));
     };
-    let Some(place) = shared.table.open(Kind::Follow { source }) else { return Ok(()) };
-    let mut patience = Patience::new();
+    let Some(permit) = state.table.try_acquire(ConnectionKind::FromSource { source }) else { return Ok(()) };
+    let mut backoff = Backoff::new();
     let work = async {
         loop {
-            let changed = shared.table.changed();
-            match shared.peer(source, Ask::Replication).await {
-                Ok(peer) => return relay(stream, peer, None::<&Shared>).await,
+            let changed = state.table.changed();
+            match state.connect_peer(source, PeerRequest::Replication).await {
+                Ok(peer) => return relay(stream, peer, None::<&ProxyState>).await,
                 // Retry here, because MariaDB would wait a full second before reconnecting.
-                Err(error) => patience.wait(changed, error).await?,
+                Err(error) => backoff.wait(changed, error).await?,
             }
         }
     };
-    place.during(work).await
+    permit.run_until_revoked(work).await
 }
 
 /// Forwards a seed request from this node's supervisor to the primary.
-async fn from_copier(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result<()> {
-    let Some((primary, _)) = shared.primary() else {
-        return Err(other("the cluster does not manage this database"));
+async fn handle_seed_request(state: Arc<ProxyState>, stream: UnixStream) -> std::io::Result<()> {
+    let Some((primary, _)) = state.primary() else {
+        return Err(io_error("the cluster does not manage this database"));
     };
-    relay(stream, shared.peer(primary, Ask::Copy).await?, None::<&Shared>).await
+    relay(stream, state.connect_peer(primary, PeerRequest::Seed).await?, None::<&ProxyState>).await
 }
 
 /// Authenticates a new connection on the peer port and dispatches it.
-async fn from_guest(
-    both: Arc<Both<Arc<Shared>>>,
+async fn accept_peer(
+    states: Arc<PerDatabase<Arc<ProxyState>>>,
     acceptor: TlsAcceptor,
     stream: TcpStream,
-    guest: OwnedSemaphorePermit,
+    handshake_permit: OwnedSemaphorePermit,
 ) {
-    match known(&both.main, acceptor, stream).await {
-        Ok((stream, node, (kind, ask))) => both.of(kind).spawn(|shared| from_peer(shared, stream, node, ask)),
+    match authenticated_peer(&states.main, acceptor, stream).await {
+        Ok((stream, node, (kind, request))) => {
+            states.get(kind).spawn(|state| handle_peer(state, stream, node, request))
+        }
         Err(error) => tracing::debug!(%error, "peer handshake failed"),
     }
-    drop(guest);
+    drop(handshake_permit);
 }
 
 /// Performs the TLS handshake, identifies the peer node and reads its request.
-async fn known(
-    shared: &Shared,
+async fn authenticated_peer(
+    state: &ProxyState,
     acceptor: TlsAcceptor,
     stream: TcpStream,
-) -> std::io::Result<(TlsStream<TcpStream>, NodeId, (DatabaseKind, Ask))> {
+) -> std::io::Result<(TlsStream<TcpStream>, NodeId, (DatabaseKind, PeerRequest))> {
     stream.set_nodelay(true)?;
-    let begin = async {
+    let handshake = async {
         let mut stream = acceptor.accept(stream).await?;
-        let pin =
-            stream.get_ref().1.peer_certificates().and_then(|shown| elpis_tls::spki_pin(shown.first()?));
-        let map = shared.map();
-        let node = map.nodes.iter().find(|(_, known)| Some(&known.spki) == pin.as_ref()).map(|(id, _)| *id);
-        let node = node.ok_or_else(|| other("the peer's key does not belong to a cluster member"))?;
-        let ask = handshake::asked(&mut stream).await?;
-        Ok::<_, std::io::Error>((stream, node, ask))
+        let pin = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(|certificates| elpis_tls::spki_pin(certificates.first()?));
+        let map = state.map();
+        let node = map
+            .nodes
+            .iter()
+            .find(|(_, authenticated_peer)| Some(&authenticated_peer.spki) == pin.as_ref())
+            .map(|(id, _)| *id);
+        let node = node.ok_or_else(|| io_error("the peer's key does not belong to a cluster member"))?;
+        let request = handshake::read_request(&mut stream).await?;
+        Ok::<_, std::io::Error>((stream, node, request))
     };
-    timeout(BEGIN, begin).await.map_err(|_| other("the handshake timed out"))?
+    timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| io_error("the handshake timed out"))?
 }
 
 /// Serves a request from another node's proxy.
-async fn from_peer(
-    shared: Arc<Shared>,
+async fn handle_peer(
+    state: Arc<ProxyState>,
     mut stream: TlsStream<TcpStream>,
     node: NodeId,
-    ask: Ask,
+    request: PeerRequest,
 ) -> std::io::Result<()> {
-    let kind = match ask {
-        Ask::Statements { epoch } => Kind::Serve { epoch },
-        Ask::Replication => Kind::Feed { node },
-        Ask::Copy => Kind::Copy,
+    let kind = match request {
+        PeerRequest::Statements { epoch } => ConnectionKind::AsPrimary { epoch },
+        PeerRequest::Replication => ConnectionKind::ToReplica { node },
+        PeerRequest::Seed => ConnectionKind::Seed,
     };
-    let Some(place) = shared.table.opened(kind, WAIT).await else {
-        return handshake::reply(&mut stream, Answer::Refused).await;
+    let Some(permit) = state.table.acquire(kind, PRIMARY_WAIT).await else {
+        return handshake::send_response(&mut stream, PeerResponse::Rejected).await;
     };
-    let serving = matches!(ask, Ask::Statements { .. }).then_some(&*shared);
+    let serving = matches!(request, PeerRequest::Statements { .. }).then_some(&*state);
     let work = async {
-        let server = match ask {
-            Ask::Copy => UnixStream::connect(out_socket(&shared.data, shared.kind)).await,
-            _ => shared.own_server().await,
+        let server = match request {
+            PeerRequest::Seed => UnixStream::connect(out_socket(&state.data, state.kind)).await,
+            _ => state.connect_local_server().await,
         };
         let Ok(server) = server else {
-            return handshake::reply(&mut stream, Answer::Refused).await;
+            return handshake::send_response(&mut stream, PeerResponse::Rejected).await;
         };
-        handshake::reply(&mut stream, Answer::Welcome).await?;
+        handshake::send_response(&mut stream, PeerResponse::Accepted).await?;
         relay(stream, server, serving).await
     };
-    place.during(work).await
+    permit.run_until_revoked(work).await
 }
 
 /// Binds the loopback port through which MariaDB reaches its source. Reuses the previous port after a restart
@@ -459,8 +483,8 @@ async fn replication_listener(data: &Path, kind: DatabaseKind) -> std::io::Resul
         DatabaseKind::Main => "run/gate/replication.port",
         DatabaseKind::History => "run/gate/history-replication.port",
     });
-    let before = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse::<u16>().ok());
-    let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, before.unwrap_or(0))).await {
+    let previous_port = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse::<u16>().ok());
+    let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, previous_port.unwrap_or(0))).await {
         Ok(listener) => listener,
         Err(_) => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
     };
@@ -468,10 +492,10 @@ async fn replication_listener(data: &Path, kind: DatabaseKind) -> std::io::Resul
     Ok(listener)
 }
 
-fn unix(path: &Path, mode: u32) -> Result<UnixListener, GateError> {
-    let failed = |error| GateError::Listen(path.display().to_string(), error);
+fn bind_unix(path: &Path, mode: u32) -> Result<UnixListener, ProxyError> {
+    let failed = |error| ProxyError::Listen(path.display().to_string(), error);
     if let Some(folder) = path.parent() {
-        make_own(folder).map_err(failed)?;
+        create_private_dir(folder).map_err(failed)?;
     }
     let _ = std::fs::remove_file(path);
     let listener = UnixListener::bind(path).map_err(failed)?;

@@ -1,7 +1,7 @@
 //! The MariaDB server process. It runs in its own process group so that it outlives the node daemon, which
 //! adopts it again after a restart.
 
-use crate::datadir::{Folder, as_user, program};
+use crate::datadir::{DatabaseDir, find_program, run_as_root_args};
 use crate::{Config, Error};
 use elpis_cluster::daemon::process::Process;
 use std::fs;
@@ -11,47 +11,47 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Maximum time for a killed process to exit, unless it is blocked on disk I/O.
-const GONE: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handle to the server process, if one is running.
 #[derive(Debug)]
-pub(crate) struct Server {
-    folder: Folder,
+pub(crate) struct ServerProcess {
+    folder: DatabaseDir,
     process: Option<Process>,
     /// Set if this process spawned the server rather than adopting it.
     child: Option<tokio::process::Child>,
 }
 
-impl Server {
+impl ServerProcess {
     /// Creates the handle, adopting a server that a previous node daemon left running.
-    pub(crate) fn find(folder: Folder) -> Server {
+    pub(crate) fn find(folder: DatabaseDir) -> ServerProcess {
         let process = adopt(&folder);
         if let Some(process) = &process {
             tracing::info!(pid = process.pid(), "MariaDB is already running");
         }
-        Server { folder, process, child: None }
+        ServerProcess { folder, process, child: None }
     }
 
     /// Returns the start time of the process, which uniquely identifies it, or `None` if it is not running.
     pub(crate) fn instance(&self) -> Option<u64> {
-        self.process.as_ref().filter(|process| process.runs()).map(Process::started)
+        self.process.as_ref().filter(|process| process.is_running()).map(Process::start_time)
     }
 
     /// Starts the server. With `as_primary`, crash recovery keeps unacknowledged transactions.
-    pub(crate) fn start(&mut self, config: &Config, master: bool, server_id: u32) -> Result<(), Error> {
+    pub(crate) fn start(&mut self, config: &Config, as_primary: bool, server_id: u32) -> Result<(), Error> {
         if let Some(found) = adopt(&self.folder) {
             self.process = Some(found);
             return Ok(());
         }
-        let settings = self.folder.write_settings(config)?;
+        let settings = self.folder.write_config(config)?;
         let log = self.folder.open_log()?;
         let failed = |e| Error::File("cannot start mariadbd".to_owned(), e);
-        let mut command = std::process::Command::new(program("mariadbd")?);
+        let mut command = std::process::Command::new(find_program("mariadbd")?);
         command
             .arg(format!("--defaults-file={}", settings.display()))
-            .arg(format!("--init-rpl-role={}", if master { "MASTER" } else { "SLAVE" }))
+            .arg(format!("--init-rpl-role={}", if as_primary { "MASTER" } else { "SLAVE" }))
             .arg(format!("--server-id={server_id}"))
-            .args(as_user())
+            .args(run_as_root_args())
             // Stop MariaDB from notifying systemd, which only accepts notifications from the node daemon.
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
@@ -71,14 +71,16 @@ impl Server {
     pub(crate) async fn kill(&mut self) -> Result<(), Error> {
         if let Some(process) = &self.process {
             process.kill();
-            let gone = timeout(GONE, self.ended()).await;
-            return gone.map_err(|_| Error::Silent(GONE.as_millis(), "waiting for it to exit after SIGKILL"));
+            let exited = timeout(KILL_TIMEOUT, self.wait_for_exit()).await;
+            return exited.map_err(|_| {
+                Error::Timeout(KILL_TIMEOUT.as_millis(), "waiting for it to exit after SIGKILL")
+            });
         }
         Ok(())
     }
 
     /// Waits for the server process to exit. Never resolves if none is running.
-    pub(crate) async fn ended(&mut self) {
+    pub(crate) async fn wait_for_exit(&mut self) {
         let Some(process) = &self.process else { return std::future::pending().await };
         if let Some(child) = &mut self.child {
             match child.wait().await {
@@ -86,15 +88,15 @@ impl Server {
                 Err(error) => tracing::warn!(%error, "MariaDB exited with an unknown status"),
             }
         }
-        process.ended().await;
+        process.wait_for_exit().await;
         (self.child, self.process) = (None, None);
     }
 }
 
 /// Returns the process named in the PID file, if it is the server for this directory.
-fn adopt(folder: &Folder) -> Option<Process> {
+fn adopt(folder: &DatabaseDir) -> Option<Process> {
     let pid = fs::read_to_string(folder.pid_file()).ok()?.trim().parse().ok()?;
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let ours = folder.path("my.cnf").display().to_string();
-    String::from_utf8_lossy(&command).contains(&ours).then(|| Process::find(pid)).flatten()
+    let config_path = folder.path("my.cnf").display().to_string();
+    String::from_utf8_lossy(&command).contains(&config_path).then(|| Process::find(pid)).flatten()
 }

@@ -11,25 +11,25 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Timeout for a query.
-pub(crate) const QUESTION: Duration = Duration::from_millis(800);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for a command. It is longer because `STOP SLAVE` waits for the transaction being applied.
-pub(crate) const ORDER: Duration = Duration::from_secs(10);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A lazily opened administrative connection. It is dropped after any failure, because a late response may
 /// still arrive on it.
 #[derive(Debug)]
-pub(crate) struct Sql {
+pub(crate) struct AdminConnection {
     socket: PathBuf,
     conn: Option<MySqlConnection>,
 }
 
-impl Sql {
-    pub(crate) fn new(socket: PathBuf) -> Sql {
-        Sql { socket, conn: None }
+impl AdminConnection {
+    pub(crate) fn new(socket: PathBuf) -> AdminConnection {
+        AdminConnection { socket, conn: None }
     }
 
     /// Drops the connection, for example because the server has restarted.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.conn = None;
     }
 
@@ -41,20 +41,26 @@ impl Sql {
     }
 
     /// Runs a query and returns its rows. `operation` describes the query in error messages.
-    pub(crate) async fn ask(
+    pub(crate) async fn query(
         &mut self,
-        doing: &'static str,
+        operation: &'static str,
         text: &'static str,
     ) -> Result<Vec<MySqlRow>, Error> {
-        self.rows(doing, text.into_sql_str()).await
+        self.fetch_rows(operation, text.into_sql_str()).await
     }
 
-    async fn rows(&mut self, doing: &'static str, text: sqlx::SqlStr) -> Result<Vec<MySqlRow>, Error> {
+    async fn fetch_rows(
+        &mut self,
+        operation: &'static str,
+        text: sqlx::SqlStr,
+    ) -> Result<Vec<MySqlRow>, Error> {
         let work = async {
             let conn = self.conn().await?;
-            sqlx::raw_sql(text).fetch_all(conn).await.map_err(|error| Error::Sql(doing, error))
+            sqlx::raw_sql(text).fetch_all(conn).await.map_err(|error| Error::Sql(operation, error))
         };
-        let done = timeout(QUESTION, work).await.unwrap_or(Err(Error::Silent(QUESTION.as_millis(), doing)));
+        let done = timeout(QUERY_TIMEOUT, work)
+            .await
+            .unwrap_or(Err(Error::Timeout(QUERY_TIMEOUT.as_millis(), operation)));
         if done.is_err() {
             self.conn = None;
         }
@@ -63,36 +69,46 @@ impl Sql {
 
     /// Runs a query that was built at run time, under the same rules as
     /// [`execute_dynamic`](AdminConnection::execute_dynamic).
-    pub(crate) async fn ask_made(
+    pub(crate) async fn query_dynamic(
         &mut self,
-        doing: &'static str,
+        operation: &'static str,
         text: String,
     ) -> Result<Vec<MySqlRow>, Error> {
-        self.rows(doing, AssertSqlSafe(text).into_sql_str()).await
+        self.fetch_rows(operation, AssertSqlSafe(text).into_sql_str()).await
     }
 
     /// Executes a command.
-    pub(crate) async fn run(&mut self, doing: &'static str, text: &'static str) -> Result<(), Error> {
-        self.order(doing, text.into_sql_str()).await
+    pub(crate) async fn execute(&mut self, operation: &'static str, text: &'static str) -> Result<(), Error> {
+        self.execute_command(operation, text.into_sql_str()).await
     }
 
     /// Executes a command with the shorter query timeout.
-    pub(crate) async fn run_soon(&mut self, doing: &'static str, text: &'static str) -> Result<(), Error> {
-        self.ask(doing, text).await.map(|_| ())
+    pub(crate) async fn execute_quick(
+        &mut self,
+        operation: &'static str,
+        text: &'static str,
+    ) -> Result<(), Error> {
+        self.query(operation, text).await.map(|_| ())
     }
 
     /// Executes a command that was built at run time. It may only interpolate numbers and strings returned by
     /// [`quoted`].
-    pub(crate) async fn run_made(&mut self, doing: &'static str, text: String) -> Result<(), Error> {
-        self.order(doing, AssertSqlSafe(text).into_sql_str()).await
+    pub(crate) async fn execute_dynamic(
+        &mut self,
+        operation: &'static str,
+        text: String,
+    ) -> Result<(), Error> {
+        self.execute_command(operation, AssertSqlSafe(text).into_sql_str()).await
     }
 
-    async fn order(&mut self, doing: &'static str, text: sqlx::SqlStr) -> Result<(), Error> {
+    async fn execute_command(&mut self, operation: &'static str, text: sqlx::SqlStr) -> Result<(), Error> {
         let work = async {
             let conn = self.conn().await?;
-            conn.execute(sqlx::raw_sql(text)).await.map(|_| ()).map_err(|error| Error::Sql(doing, error))
+            conn.execute(sqlx::raw_sql(text)).await.map(|_| ()).map_err(|error| Error::Sql(operation, error))
         };
-        let done = timeout(ORDER, work).await.unwrap_or(Err(Error::Silent(ORDER.as_millis(), doing)));
+        let done = timeout(COMMAND_TIMEOUT, work)
+            .await
+            .unwrap_or(Err(Error::Timeout(COMMAND_TIMEOUT.as_millis(), operation)));
         if done.is_err() {
             self.conn = None;
         }
@@ -108,21 +124,21 @@ pub(crate) async fn connect(socket: PathBuf) -> Result<MySqlConnection, Error> {
 }
 
 /// Returns whether the error means that a database or table does not exist.
-pub(crate) fn is_missing(error: &sqlx::Error) -> bool {
+pub(crate) fn is_missing_table(error: &sqlx::Error) -> bool {
     let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
     error.is_some_and(|error| matches!(error.number(), 1049 | 1146))
 }
 
 /// Returns a column as text, or an empty string if the column is missing or NULL.
-pub(crate) fn text(row: &MySqlRow, column: &str) -> String {
+pub(crate) fn column_text(row: &MySqlRow, column: &str) -> String {
     row.try_get_unchecked::<Option<String>, _>(column).ok().flatten().unwrap_or_default()
 }
 
 /// Quotes `text` as an SQL literal. Only ASCII letters, digits and `-_./` are accepted, which covers all
 /// account names and passwords.
 pub(crate) fn quoted(text: &str) -> Result<String, Error> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-    if text.is_empty() || !text.chars().all(plain) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
+    if text.is_empty() || !text.chars().all(is_allowed) {
         return Err(Error::Other(
             "a name or password is empty or contains characters other than letters, digits and -_./"
                 .to_owned(),
@@ -132,41 +148,41 @@ pub(crate) fn quoted(text: &str) -> Result<String, Error> {
 }
 
 /// Selects all the state that the supervisor observes, except the replication status.
-pub(crate) const SERVER: &str = "SELECT @@read_only AS read_only, @@rpl_semi_sync_master_enabled AS semi_master, \
+pub(crate) const SELECT_SERVER_STATE: &str = "SELECT @@read_only AS read_only, @@rpl_semi_sync_master_enabled AS semi_master, \
     @@rpl_semi_sync_slave_enabled AS semi_slave, @@gtid_binlog_pos AS binlog_pos, @@gtid_slave_pos AS slave_pos";
 /// Counts the commits that are waiting for an acknowledgement. This is expensive, because the server collects
 /// all of its status counters.
-pub(crate) const WAITING: &str = "SELECT VARIABLE_VALUE AS n FROM information_schema.GLOBAL_STATUS \
+pub(crate) const COUNT_WAITING_COMMITS: &str = "SELECT VARIABLE_VALUE AS n FROM information_schema.GLOBAL_STATUS \
     WHERE VARIABLE_NAME='RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS'";
 /// Counts the commits that will never be acknowledged: the replica connected after they were written, has
 /// been sent everything, and has had 3 s to acknowledge. Either it received them before it started
 /// acknowledging, or its acknowledgement was lost. They will not be resent.
-pub(crate) const STUCK: &str = "SELECT COUNT(DISTINCT w.ID) AS n FROM information_schema.PROCESSLIST w \
+pub(crate) const COUNT_STUCK_COMMITS: &str = "SELECT COUNT(DISTINCT w.ID) AS n FROM information_schema.PROCESSLIST w \
     JOIN information_schema.PROCESSLIST d ON d.TIME_MS < w.TIME_MS \
     WHERE w.STATE='Waiting for semi-sync ACK from slave' AND d.TIME_MS >= 3000 \
     AND d.COMMAND LIKE 'Binlog Dump%' AND d.STATE LIKE '%has sent all binlog to slave%'";
-pub(crate) const REPLICA: &str = "SHOW ALL SLAVES STATUS";
+pub(crate) const SHOW_REPLICA_STATUS: &str = "SHOW ALL SLAVES STATUS";
 /// Selects the sequence number up to which binary logs are archived with the backups, or 0 if they do not
 /// need to be archived.
-pub(crate) const SAVED: &str =
+pub(crate) const SELECT_ARCHIVED_SEQ: &str =
     "SELECT COALESCE(JSON_VALUE(value, '$.saved'), 0) AS seq FROM elpis.tjob_memory WHERE name='backup'";
-pub(crate) const BINARY_LOGS: &str = "SHOW BINARY LOGS";
-pub(crate) const DUMPS: &str = "SELECT ID AS id, USER AS user FROM information_schema.PROCESSLIST \
+pub(crate) const SHOW_BINARY_LOGS: &str = "SHOW BINARY LOGS";
+pub(crate) const SELECT_DUMP_THREADS: &str = "SELECT ID AS id, USER AS user FROM information_schema.PROCESSLIST \
     WHERE COMMAND LIKE 'Binlog Dump%'";
 
 /// Creates the replication group's own tables. The rows of `heartbeat` exist only to be updated.
-pub(crate) const TABLES: &str = "CREATE DATABASE IF NOT EXISTS elpis_group; \
+pub(crate) const CREATE_GROUP_TABLES: &str = "CREATE DATABASE IF NOT EXISTS elpis_group; \
     CREATE TABLE IF NOT EXISTS elpis_group.heartbeat (slot SMALLINT UNSIGNED NOT NULL PRIMARY KEY, \
     n BIGINT UNSIGNED NOT NULL) ENGINE=InnoDB";
-pub(crate) const HAS_TABLES: &str = "SELECT COUNT(*) AS n FROM information_schema.TABLES \
+pub(crate) const HAS_GROUP_TABLES: &str = "SELECT COUNT(*) AS n FROM information_schema.TABLES \
     WHERE TABLE_SCHEMA='elpis_group' AND TABLE_NAME='heartbeat'";
-pub(crate) const HAS_FENCE: &str = "SELECT COUNT(*) AS n FROM information_schema.TABLES \
+pub(crate) const HAS_FENCE_TABLE: &str = "SELECT COUNT(*) AS n FROM information_schema.TABLES \
     WHERE TABLE_SCHEMA='elpis' AND TABLE_NAME='cluster_fence'";
-pub(crate) const ACCOUNTS: &str =
+pub(crate) const SELECT_ACCOUNTS: &str =
     "SELECT USER AS user FROM mysql.global_priv WHERE HOST='localhost' AND USER LIKE 'elpis-%'";
 
 /// Returns a query for the first events of a binary log. The second event is the GTID list.
-pub(crate) fn begin_of(log: &str) -> Result<String, Error> {
+pub(crate) fn show_first_events(log: &str) -> Result<String, Error> {
     Ok(format!("SHOW BINLOG EVENTS IN {} LIMIT 4", quoted(log)?))
 }
 
@@ -176,7 +192,7 @@ pub(crate) fn purge_to(log: &str) -> Result<String, Error> {
 }
 
 /// Returns the statements that create a node's replication account.
-pub(crate) fn replication_account(login: &Login) -> Result<String, Error> {
+pub(crate) fn create_replication_account(login: &Login) -> Result<String, Error> {
     let (user, password) = (quoted(&login.user)?, quoted(&login.password.0)?);
     Ok(format!(
         "CREATE OR REPLACE USER {user}@'localhost' IDENTIFIED BY {password}; \
@@ -194,7 +210,7 @@ pub(crate) const fn schema(kind: DatabaseKind) -> &'static str {
 
 /// Returns the statements that create the administrative account, which nodes use to create accounts for
 /// their services. In the history database, all services use this account directly.
-pub(crate) fn admin_account(login: &Login, kind: DatabaseKind) -> Result<String, Error> {
+pub(crate) fn create_admin_account(login: &Login, kind: DatabaseKind) -> Result<String, Error> {
     let (user, password) = (quoted(&login.user)?, quoted(&login.password.0)?);
     if kind == DatabaseKind::History {
         return Ok(format!(
@@ -222,7 +238,7 @@ pub(crate) fn change_master(port: u16, login: &Login) -> Result<String, Error> {
 
 /// Returns the statement that writes the fence rows from Raft. It changes every row, so that there is always
 /// a transaction for a replica to acknowledge.
-pub(crate) fn fence(rows: &[(String, u64)]) -> Result<String, Error> {
+pub(crate) fn upsert_fence(rows: &[(String, u64)]) -> Result<String, Error> {
     let mut text = "INSERT INTO elpis.cluster_fence (writer, session, incarnation) VALUES ".to_owned();
     for (index, (writer, session)) in rows.iter().enumerate() {
         let comma = if index == 0 { "" } else { "," };
@@ -234,17 +250,17 @@ pub(crate) fn fence(rows: &[(String, u64)]) -> Result<String, Error> {
 
 /// Returns the `server_id` of a replica, under which nothing is ever written. Transactions carry the epoch
 /// number as their server ID, so a replica never mistakes them for its own and skips them.
-pub(crate) fn replica_id(node: NodeId) -> u32 {
+pub(crate) fn replica_server_id(node: NodeId) -> u32 {
     (1 << 31) | u32::try_from(node % (1 << 31)).unwrap_or(0)
 }
 
 /// Returns the `server_id` of the primary of an epoch.
-pub(crate) fn primary_id(epoch: u64) -> u32 {
+pub(crate) fn primary_server_id(epoch: u64) -> u32 {
     u32::try_from(epoch % (1 << 31)).unwrap_or(1).max(1)
 }
 
 /// Returns the sequence number of domain 0 in a GTID position, or 0 if there is none.
-pub(crate) fn sequence(position: &str) -> u64 {
+pub(crate) fn gtid_sequence(position: &str) -> u64 {
     let of_domain = |gtid: &str| gtid.trim().strip_prefix("0-")?.split('-').nth(1)?.parse().ok();
     position.split(',').find_map(of_domain).unwrap_or(0)
 }
@@ -254,12 +270,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_and_texts_are_taken_apart_with_care() {
-        assert_eq!(sequence("0-7-123"), 123);
-        assert_eq!(sequence("1-2-9,0-4-5"), 5);
-        assert_eq!((sequence(""), sequence("1-2-9"), sequence("0-x")), (0, 0, 0));
+    fn parses_gtid_positions_and_validates_literals() {
+        assert_eq!(gtid_sequence("0-7-123"), 123);
+        assert_eq!(gtid_sequence("1-2-9,0-4-5"), 5);
+        assert_eq!((gtid_sequence(""), gtid_sequence("1-2-9"), gtid_sequence("0-x")), (0, 0, 0));
         assert!(quoted("a'b").is_err() && quoted("").is_err() && quoted("a\\").is_err());
         assert_eq!(quoted("n1/data-server").unwrap(), "'n1/data-server'");
-        assert_ne!(replica_id(5), primary_id(5));
+        assert_ne!(replica_server_id(5), primary_server_id(5));
     }
 }

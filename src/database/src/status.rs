@@ -1,93 +1,104 @@
 //! Queries the status of the database server.
 
 use crate::Error;
-use crate::sql::{REPLICA, SERVER, STUCK, Sql, WAITING, sequence, text};
-use elpis_cluster::database::Local;
+use crate::sql::{
+    AdminConnection, COUNT_STUCK_COMMITS, COUNT_WAITING_COMMITS, SELECT_SERVER_STATE, SHOW_REPLICA_STATUS,
+    column_text, gtid_sequence,
+};
+use elpis_cluster::database::ServerStatus;
 use elpis_node_api::NodeId;
 
 /// Error 1236: the source does not have this replica's position, or the replica is ahead of the source.
-const DIVERGED: &str = "1236";
+const DIVERGED_ERRNO: &str = "1236";
 
 /// Errors that stop the SQL thread on a full disk: `ENOSPC`, `ER_DISK_FULL`, `ER_ERROR_ON_WRITE`,
 /// `ER_GET_ERRNO` and `ER_RECORD_FILE_FULL`.
-const NO_ROOM: [&str; 5] = ["28", "1021", "1026", "1030", "1114"];
+const DISK_FULL_ERRNOS: [&str; 5] = ["28", "1021", "1026", "1030", "1114"];
 
 /// The optional status queries to run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct StatusOptions {
     /// Whether to query the replication status, because the server may have a source.
     pub(crate) replica: bool,
     /// Whether to check for commits that are waiting for an acknowledgement, because a write did not complete
     /// in time.
-    pub(crate) waits: bool,
+    pub(crate) waiting_commits: bool,
 }
 
 /// Status details that only the supervisor needs.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Aside {
+pub(crate) struct StatusDetails {
     /// Whether a commit is waiting for an acknowledgement.
-    pub(crate) waits: bool,
+    pub(crate) waiting_commits: bool,
     /// Whether a commit is waiting for an acknowledgement that will never arrive.
     pub(crate) stuck: bool,
     /// Whether a replication source is configured, regardless of who configured it.
-    pub(crate) follows: bool,
+    pub(crate) has_source: bool,
     /// Whether the SQL thread stopped because it could not write to disk.
-    pub(crate) no_room: bool,
+    pub(crate) disk_full: bool,
     /// The port on which the replica connects to its source.
-    pub(crate) port: u16,
+    pub(crate) source_port: u16,
 }
 
 /// Queries a running server. `source` is the node to report as its source if it is replicating. The caller
 /// fills in the results of the write probe and of the comparison with the primary.
-pub(crate) async fn look(
-    sql: &mut Sql,
+pub(crate) async fn query_status(
+    sql: &mut AdminConnection,
     instance: u64,
     source: Option<NodeId>,
-    wanted: Wanted,
-) -> Result<(Local, Aside), Error> {
-    let server = sql.ask("reading server variables", SERVER).await?;
+    options: StatusOptions,
+) -> Result<(ServerStatus, StatusDetails), Error> {
+    let server = sql.query("reading server variables", SELECT_SERVER_STATE).await?;
     let server =
         server.first().ok_or_else(|| Error::Other("MariaDB returned no server variables".to_owned()))?;
-    let replica =
-        if wanted.replica { sql.ask("reading the replication status", REPLICA).await? } else { Vec::new() };
-    let waits = wanted.waits && count(sql, "counting waiting commits", WAITING).await? > 0;
-    let stuck = waits && count(sql, "counting stuck commits", STUCK).await? > 0;
-    let on = |column: &str| text(server, column) == "1";
-    let applied_seq = sequence(&text(server, "slave_pos"));
+    let replica = if options.replica {
+        sql.query("reading the replication status", SHOW_REPLICA_STATUS).await?
+    } else {
+        Vec::new()
+    };
+    let waiting_commits =
+        options.waiting_commits && count(sql, "counting waiting commits", COUNT_WAITING_COMMITS).await? > 0;
+    let stuck = waiting_commits && count(sql, "counting stuck commits", COUNT_STUCK_COMMITS).await? > 0;
+    let on = |column: &str| column_text(server, column) == "1";
+    let applied_seq = gtid_sequence(&column_text(server, "slave_pos"));
     // With `log_slave_updates`, every applied transaction is in the binary log, except on a new copy that
     // came without one.
-    let binlog_seq = sequence(&text(server, "binlog_pos")).max(applied_seq);
-    let mut local = Local {
+    let binlog_seq = gtid_sequence(&column_text(server, "binlog_pos")).max(applied_seq);
+    let mut local = ServerStatus {
         up: true,
-        answers: true,
+        responsive: true,
         instance,
         read_only: on("read_only"),
         semi_master: on("semi_master"),
         acks: on("semi_slave"),
         applied_seq,
         binlog_seq,
-        ..Local::default()
+        ..ServerStatus::default()
     };
-    let mut aside = Aside { waits, stuck, ..Aside::default() };
+    let mut details = StatusDetails { waiting_commits, stuck, ..StatusDetails::default() };
     if let Some(replica) = replica.first() {
-        aside.follows = true;
-        let shown = |column: &str| text(replica, column);
-        let (io, io_errno) = (shown("Slave_IO_Running"), shown("Last_IO_Errno"));
-        aside.port = shown("Master_Port").parse().unwrap_or(0);
+        details.has_source = true;
+        let field = |column: &str| column_text(replica, column);
+        let (io, io_errno) = (field("Slave_IO_Running"), field("Last_IO_Errno"));
+        details.source_port = field("Master_Port").parse().unwrap_or(0);
         local.source = source;
         local.io = io != "No";
         local.connected = io == "Yes";
-        local.sql = shown("Slave_SQL_Running") == "Yes";
-        let sql_errno = shown("Last_SQL_Errno");
-        aside.no_room = !local.sql && NO_ROOM.contains(&sql_errno.as_str());
-        local.broken = io_errno == DIVERGED || (!local.sql && sql_errno != "0" && !aside.no_room);
-        local.io_seq = sequence(&shown("Gtid_IO_Pos"));
+        local.sql = field("Slave_SQL_Running") == "Yes";
+        let sql_errno = field("Last_SQL_Errno");
+        details.disk_full = !local.sql && DISK_FULL_ERRNOS.contains(&sql_errno.as_str());
+        local.broken = io_errno == DIVERGED_ERRNO || (!local.sql && sql_errno != "0" && !details.disk_full);
+        local.io_seq = gtid_sequence(&field("Gtid_IO_Pos"));
     }
-    Ok((local, aside))
+    Ok((local, details))
 }
 
 /// Runs a query that returns a count. Returns 0 if there is no result.
-async fn count(sql: &mut Sql, doing: &'static str, question: &'static str) -> Result<u64, Error> {
-    let rows = sql.ask(doing, question).await?;
-    Ok(rows.first().and_then(|row| text(row, "n").parse().ok()).unwrap_or(0))
+async fn count(
+    sql: &mut AdminConnection,
+    operation: &'static str,
+    query: &'static str,
+) -> Result<u64, Error> {
+    let rows = sql.query(operation, query).await?;
+    Ok(rows.first().and_then(|row| column_text(row, "n").parse().ok()).unwrap_or(0))
 }

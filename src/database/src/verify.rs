@@ -3,7 +3,7 @@
 //! row.
 
 use crate::Error;
-use crate::sql::{Sql, connect, sequence, text};
+use crate::sql::{AdminConnection, column_text, connect, gtid_sequence};
 use elpis_cluster::daemon::database::Login;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor};
@@ -13,15 +13,15 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum number of rows compared per table. In larger tables, the rows with the highest primary keys are
 /// compared.
-const ROWS: u32 = 20_000;
+const MAX_COMPARED_ROWS: u32 = 20_000;
 /// Timeout for the whole comparison. `CATCH_UP_TIMEOUT` limits the wait for the replica to reach the
 /// primary's position.
-const LIMIT: Duration = Duration::from_secs(120);
-const REACH: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(20);
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(120);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Selects the tables of the current schema, each with ordered lists of its columns and primary key columns.
-const TABLES: &str = "SELECT c.TABLE_NAME AS name, \
+const SELECT_TABLES: &str = "SELECT c.TABLE_NAME AS name, \
     GROUP_CONCAT(CONCAT('COALESCE(CAST(`', c.COLUMN_NAME, '` AS BINARY),''~'')') ORDER BY c.ORDINAL_POSITION) AS columns, \
     (SELECT GROUP_CONCAT(CONCAT('`', k.COLUMN_NAME, '` DESC') ORDER BY k.ORDINAL_POSITION) \
     FROM information_schema.KEY_COLUMN_USAGE k WHERE k.TABLE_SCHEMA=DATABASE() AND k.TABLE_NAME=c.TABLE_NAME \
@@ -34,44 +34,48 @@ const TABLES: &str = "SELECT c.TABLE_NAME AS name, \
 /// replication. Returns the names of the tables that differ.
 pub(crate) async fn verify(
     socket: PathBuf,
-    gate: PathBuf,
+    proxy_socket: PathBuf,
     admin: Login,
     schema: &'static str,
 ) -> Result<Vec<String>, Error> {
-    let mut local = Sql::new(socket.clone());
-    let compared = timeout(LIMIT, compare(&mut local, socket, gate, admin, schema)).await;
+    let mut local = AdminConnection::new(socket.clone());
+    let compared = timeout(COMPARE_TIMEOUT, compare(&mut local, socket, proxy_socket, admin, schema)).await;
     // Resume replication regardless of the result.
-    local.run("resuming replication", "START SLAVE").await?;
-    compared.unwrap_or_else(|_| Err(Error::Silent(LIMIT.as_millis(), "comparing rows with the primary")))
+    local.execute("resuming replication", "START SLAVE").await?;
+    compared.unwrap_or_else(|_| {
+        Err(Error::Timeout(COMPARE_TIMEOUT.as_millis(), "comparing rows with the primary"))
+    })
 }
 
 async fn compare(
-    local: &mut Sql,
+    local: &mut AdminConnection,
     socket: PathBuf,
-    gate: PathBuf,
+    proxy_socket: PathBuf,
     admin: Login,
     schema: &'static str,
 ) -> Result<Vec<String>, Error> {
     let failed = |error| Error::Sql("reading the primary's rows", error);
     let begin = Instant::now();
-    let options = MySqlConnectOptions::new().socket(gate).username(&admin.user).password(&admin.password.0);
+    let options =
+        MySqlConnectOptions::new().socket(proxy_socket).username(&admin.user).password(&admin.password.0);
     let mut primary = options.database(schema).disable_statement_logging().connect().await.map_err(failed)?;
     // Stop the replica first, so that the primary's snapshot cannot be behind it.
-    local.run("stopping replication", "STOP SLAVE").await?;
+    local.execute("stopping replication", "STOP SLAVE").await?;
     primary.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await.map_err(failed)?;
     primary.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT").await.map_err(failed)?;
-    let position = snapshot(&mut primary).await?;
+    let position = snapshot_gtid(&mut primary).await?;
     let until = format!("START SLAVE UNTIL MASTER_GTID_POS='{position}'");
-    local.run_made("catching up with the primary", until).await?;
-    stands_at(local, sequence(&position)).await?;
+    local.execute_dynamic("catching up with the primary", until).await?;
+    wait_for_stop_at(local, gtid_sequence(&position)).await?;
     let reached_ms = begin.elapsed().as_millis();
-    let mut here = connect(socket).await?;
-    here.execute(AssertSqlSafe(format!("USE `{schema}`"))).await.map_err(failed)?;
+    let mut replica = connect(socket).await?;
+    replica.execute(AssertSqlSafe(format!("USE `{schema}`"))).await.map_err(failed)?;
     let mut differ = Vec::new();
-    let questions = questions(&mut primary, Some(ROWS)).await?;
+    let queries = checksum_queries(&mut primary, Some(MAX_COMPARED_ROWS)).await?;
     let tables_ms = begin.elapsed().as_millis();
-    for (name, question) in questions {
-        let (theirs, ours) = tokio::try_join!(sum(&mut primary, &question), sum(&mut here, &question))?;
+    for (name, query) in queries {
+        let (theirs, ours) =
+            tokio::try_join!(query_checksum(&mut primary, &query), query_checksum(&mut replica, &query))?;
         if theirs != ours {
             differ.push(name);
         }
@@ -80,38 +84,38 @@ async fn compare(
     let rows_ms = begin.elapsed().as_millis();
     tracing::info!(%position, reached_ms, tables_ms, rows_ms, ?differ, "compared rows with the primary");
     let _ = primary.close().await;
-    let _ = here.close().await;
+    let _ = replica.close().await;
     Ok(differ)
 }
 
 /// Returns the binary log file and offset of the current transaction's snapshot.
-pub(crate) async fn coordinates(primary: &mut MySqlConnection) -> Result<(String, u64), Error> {
+pub(crate) async fn snapshot_coordinates(primary: &mut MySqlConnection) -> Result<(String, u64), Error> {
     let failed = |error| Error::Sql("reading the snapshot position", error);
     let rows = sqlx::raw_sql("SHOW STATUS LIKE 'binlog_snapshot_%'")
         .fetch_all(&mut *primary)
         .await
         .map_err(failed)?;
     let of = |name: &str| {
-        let row = rows.iter().find(|row| text(row, "Variable_name").eq_ignore_ascii_case(name));
-        row.map(|row| text(row, "Value")).unwrap_or_default()
+        let row = rows.iter().find(|row| column_text(row, "Variable_name").eq_ignore_ascii_case(name));
+        row.map(|row| column_text(row, "Value")).unwrap_or_default()
     };
     let (file, at) = (of("binlog_snapshot_file"), of("binlog_snapshot_position"));
-    let plain = file.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-');
+    let is_valid = file.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-');
     let at: u64 =
         at.parse().map_err(|_| Error::Other("the server reported no snapshot position".to_owned()))?;
-    if !plain {
+    if !is_valid {
         return Err(Error::Other(format!("the server reported an invalid binary log name: {file:?}")));
     }
     Ok((file, at))
 }
 
 /// Returns the GTID position of the current transaction's snapshot.
-async fn snapshot(primary: &mut MySqlConnection) -> Result<String, Error> {
+async fn snapshot_gtid(primary: &mut MySqlConnection) -> Result<String, Error> {
     let failed = |error| Error::Sql("reading the primary's GTID position", error);
-    let (file, at) = coordinates(primary).await?;
-    let question = format!("SELECT BINLOG_GTID_POS('{file}', {at}) AS position");
-    let row = sqlx::raw_sql(AssertSqlSafe(question)).fetch_one(primary).await.map_err(failed)?;
-    let position = text(&row, "position");
+    let (file, at) = snapshot_coordinates(primary).await?;
+    let query = format!("SELECT BINLOG_GTID_POS('{file}', {at}) AS position");
+    let row = sqlx::raw_sql(AssertSqlSafe(query)).fetch_one(primary).await.map_err(failed)?;
+    let position = column_text(&row, "position");
     match position.chars().all(|c| c.is_ascii_digit() || c == '-' || c == ',') && !position.is_empty() {
         true => Ok(position),
         false => Err(Error::Other("the primary's position is no longer in its binary logs".to_owned())),
@@ -119,16 +123,17 @@ async fn snapshot(primary: &mut MySqlConnection) -> Result<String, Error> {
 }
 
 /// Waits until the replica has stopped applying, and checks that it stopped exactly at `seq`.
-async fn stands_at(local: &mut Sql, seq: u64) -> Result<(), Error> {
+async fn wait_for_stop_at(local: &mut AdminConnection, seq: u64) -> Result<(), Error> {
     let begin = Instant::now();
     loop {
-        let rows = local.ask("reading the replication status", crate::sql::REPLICA).await?;
+        let rows = local.query("reading the replication status", crate::sql::SHOW_REPLICA_STATUS).await?;
         let row =
             rows.first().ok_or_else(|| Error::Other("this replica has no replication source".to_owned()))?;
-        if text(row, "Slave_SQL_Running") == "No" {
-            let position =
-                local.ask("reading the replication position", "SELECT @@gtid_slave_pos AS position").await?;
-            let at = position.first().map(|row| sequence(&text(row, "position"))).unwrap_or(0);
+        if column_text(row, "Slave_SQL_Running") == "No" {
+            let position = local
+                .query("reading the replication position", "SELECT @@gtid_slave_pos AS position")
+                .await?;
+            let at = position.first().map(|row| gtid_sequence(&column_text(row, "position"))).unwrap_or(0);
             return match at == seq {
                 true => Ok(()),
                 false => Err(Error::Other(format!(
@@ -136,41 +141,45 @@ async fn stands_at(local: &mut Sql, seq: u64) -> Result<(), Error> {
                 ))),
             };
         }
-        if begin.elapsed() > REACH {
-            return Err(Error::Silent(REACH.as_millis(), "catching up with the primary"));
+        if begin.elapsed() > CATCH_UP_TIMEOUT {
+            return Err(Error::Timeout(CATCH_UP_TIMEOUT.as_millis(), "catching up with the primary"));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns each table's name and a query for its row count and checksum. `max_rows` limits each query to the
 /// newest rows.
-pub(crate) async fn questions(
+pub(crate) async fn checksum_queries(
     primary: &mut MySqlConnection,
-    newest: Option<u32>,
+    max_rows: Option<u32>,
 ) -> Result<Vec<(String, String)>, Error> {
     let failed = |error| Error::Sql("listing tables", error);
     primary.execute("SET SESSION group_concat_max_len=1000000").await.map_err(failed)?;
-    let rows = sqlx::raw_sql(TABLES).fetch_all(primary).await.map_err(failed)?;
+    let rows = sqlx::raw_sql(SELECT_TABLES).fetch_all(primary).await.map_err(failed)?;
     let of = |row: &sqlx::mysql::MySqlRow| {
-        let (name, columns, keys) = (text(row, "name"), text(row, "columns"), text(row, "keys_desc"));
+        let (name, columns, keys) =
+            (column_text(row, "name"), column_text(row, "columns"), column_text(row, "keys_desc"));
         let order = if keys.is_empty() { String::new() } else { format!(" ORDER BY {keys}") };
         // Read small tables in full, because selecting the newest rows requires a temporary table.
-        let small = |most: &u32| text(row, "about").parse().is_ok_and(|about: u32| about < most / 2);
-        let rows = match newest.filter(|most| !small(most)) {
+        let small =
+            |limit: &u32| column_text(row, "about").parse().is_ok_and(|estimate: u32| estimate < limit / 2);
+        let rows = match max_rows.filter(|limit| !small(limit)) {
             None => format!("`{name}`"),
-            Some(most) => format!("(SELECT * FROM `{name}`{order} LIMIT {most}) AS newest"),
+            Some(limit) => format!("(SELECT * FROM `{name}`{order} LIMIT {limit}) AS newest"),
         };
-        let question = format!(
+        let query = format!(
             "SELECT CONCAT(COUNT(*), ' ', COALESCE(BIT_XOR(CRC32(CONCAT_WS('#', {columns}))), 0)) AS sum FROM {rows}"
         );
-        (name, question)
+        (name, query)
     };
     Ok(rows.iter().map(of).collect())
 }
 
 /// Runs a checksum query. Returns the row count and the checksum, separated by a space.
-pub(crate) async fn sum(conn: &mut MySqlConnection, question: &str) -> Result<String, Error> {
-    let asked = sqlx::raw_sql(AssertSqlSafe(question.to_owned())).fetch_one(conn).await;
-    asked.map(|row| text(&row, "sum")).map_err(|error| Error::Sql("computing a table checksum", error))
+pub(crate) async fn query_checksum(conn: &mut MySqlConnection, query: &str) -> Result<String, Error> {
+    let result = sqlx::raw_sql(AssertSqlSafe(query.to_owned())).fetch_one(conn).await;
+    result
+        .map(|row| column_text(&row, "sum"))
+        .map_err(|error| Error::Sql("computing a table checksum", error))
 }

@@ -1,50 +1,52 @@
 //! Connects the node daemon, which decides which database accounts exist, to the store, which has the SQL to
 //! manage them.
 
-use elpis_cluster::daemon::accounts::{self, Admin, Maker, Order};
+use elpis_cluster::daemon::accounts::{self, AdminCredentials, ProvisionRequest, Provisioner};
 use elpis_node_api::Role;
-use elpis_store::{AccessRole, Account, Endpoint, Secret, complete_access, provide_access};
+use elpis_store::{DbAccount, DbRole, Endpoint, Secret, provision_accounts, upgrade_accounts};
 
 /// Returns the callback with which the node daemon migrates the schema and creates, updates and drops
 /// database accounts.
-pub(crate) fn maker() -> Maker {
-    Maker::new(|order| async move {
-        let Order { url, user, password, migrate, make, drop, standing } = order;
+pub(crate) fn provisioner() -> Provisioner {
+    Provisioner::new(|request| async move {
+        let ProvisionRequest { url, user, password, migrate, create: make, drop, existing } = request;
         let admin = Endpoint { epoch: 0, url, user, password: Secret::new(password.0) };
         if migrate {
-            let done = elpis_store::migrate(&admin).await.map_err(|error| error.to_string())?;
-            if done.from != Some(done.to) {
-                tracing::info!(from = done.from, to = done.to, "migrated the database schema");
+            let migration = elpis_store::migrate(&admin).await.map_err(|error| error.to_string())?;
+            if migration.from != Some(migration.to) {
+                tracing::info!(from = migration.from, to = migration.to, "migrated the database schema");
             }
         }
-        if !standing.is_empty() {
-            complete_access(&admin, &accounts(standing)).await.map_err(|error| error.to_string())?;
+        if !existing.is_empty() {
+            upgrade_accounts(&admin, &to_store_accounts(existing))
+                .await
+                .map_err(|error| error.to_string())?;
         }
-        provide_access(&admin, &accounts(make), &drop).await.map_err(|error| error.to_string())
+        provision_accounts(&admin, &to_store_accounts(make), &drop).await.map_err(|error| error.to_string())
     })
 }
 
-fn accounts(named: Vec<accounts::Account>) -> Vec<Account> {
-    let account = |one: accounts::Account| {
-        let (user, password) = (one.user, Secret::new(one.password.0));
-        role(one.role).map(|role| Account { user, role, password })
+fn to_store_accounts(node_accounts: Vec<accounts::Account>) -> Vec<DbAccount> {
+    let account = |node_account: accounts::Account| {
+        let (user, password) = (node_account.user, Secret::new(node_account.password.0));
+        role(node_account.role).map(|role| DbAccount { user, role, password })
     };
-    named.into_iter().filter_map(account).collect()
+    node_accounts.into_iter().filter_map(account).collect()
 }
 
 /// Returns the number of agents in the database that `admin` administers.
-pub(crate) async fn agents(admin: Admin) -> Result<u64, String> {
-    let Admin { url, user, password } = admin;
+pub(crate) async fn count_agents(admin: AdminCredentials) -> Result<u64, String> {
+    let AdminCredentials { url, user, password } = admin;
     let admin = Endpoint { epoch: 0, url, user, password: Secret::new(password.0) };
     elpis_store::count_agents(&admin).await.map_err(|error| error.to_string())
 }
 
-fn role(role: Role) -> Option<AccessRole> {
+fn role(role: Role) -> Option<DbRole> {
     match role {
-        Role::DataServer => Some(AccessRole::Data),
-        Role::NetworkServer => Some(AccessRole::Network),
-        Role::Worker => Some(AccessRole::Worker),
-        Role::Console => Some(AccessRole::Console),
+        Role::DataServer => Some(DbRole::Data),
+        Role::NetworkServer => Some(DbRole::Network),
+        Role::Worker => Some(DbRole::Worker),
+        Role::Console => Some(DbRole::Console),
         Role::TentacleServer | Role::DbGate | Role::AddressKeeper => None,
     }
 }
@@ -54,8 +56,8 @@ mod tests {
     use elpis_node_api::Role;
 
     #[test]
-    fn every_role_that_uses_the_database_has_its_privileges() {
+    fn every_database_role_has_an_access_role() {
         let all: Vec<_> = Role::with_account().filter_map(super::role).collect();
-        assert_eq!(all, elpis_store::AccessRole::ALL);
+        assert_eq!(all, elpis_store::DbRole::ALL);
     }
 }

@@ -9,17 +9,17 @@ mod machine;
 mod nodes;
 mod redact;
 
-use crate::cli::{Scope, SupportBundle};
-use crate::locate::Cluster;
+use crate::cli::{GlobalOptions, SupportBundle};
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result};
-use archive::{Archive, Done};
+use archive::{Archive, BundleSummary};
 use jiff::Timestamp;
 use redact::Redactor;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
-const ABOUT: &str = "\
+const README: &str = "\
 Elpis support bundle. It contains none of the cluster's passwords, keys or tokens: files that hold them are omitted,
 and any that appear in a log are replaced with [removed]. It does contain host, node and agent names, IP addresses
 and sizes, so review it before you share it.
@@ -30,8 +30,8 @@ nodes/     each local node: status, metrics, log levels, database diagnostics, p
 ";
 
 /// Creates the bundle and prints its contents.
-pub(crate) async fn make(scope: &Scope, options: &SupportBundle) -> Result<()> {
-    let (cluster, absent) = match Cluster::find(scope) {
+pub(crate) async fn create(scope: &GlobalOptions, options: &SupportBundle) -> Result<()> {
+    let (cluster, cluster_error) = match ClusterClient::locate(scope) {
         Ok(cluster) => (Some(cluster), None),
         Err(error) if scope.dir.is_some() => return Err(error),
         Err(error) => (None, Some(format!("cluster information: {error:#}"))),
@@ -39,28 +39,28 @@ pub(crate) async fn make(scope: &Scope, options: &SupportBundle) -> Result<()> {
     let now = Timestamp::now();
     let name = format!("elpis-support-{}", now.strftime("%Y%m%dT%H%M%SZ"));
     let out = options.out.clone().unwrap_or_else(|| PathBuf::from(format!("{name}.tar.gz")));
-    let layout = cluster.as_ref().and_then(Cluster::layout);
-    let redactor = layout.map_or_else(Redactor::default, |layout| Redactor::of_folder(&layout.dir));
+    let layout = cluster.as_ref().and_then(ClusterClient::layout);
+    let redactor = layout.map_or_else(Redactor::default, |layout| Redactor::from_dir(&layout.dir));
     let mut archive = Archive::create(&out, &name, now.as_second(), redactor)?;
     let folders: Vec<PathBuf> = layout.map(|layout| layout.dir.clone()).into_iter().collect();
-    archive.json("version.json", &version(now))?;
+    archive.add_json("version.json", &version_info(now))?;
     machine::add(&mut archive, &folders)?;
     if let Some(cluster) = &cluster {
         nodes::add(&mut archive, cluster, u64::from(options.log_mib) << 20).await?;
     }
-    if let Some(absent) = absent {
-        archive.missing(absent);
+    if let Some(cluster_error) = cluster_error {
+        archive.missing(cluster_error);
     }
-    let done = archive.finish(ABOUT).with_context(|| format!("cannot write {}", out.display()))?;
+    let summary = archive.finish(README).with_context(|| format!("cannot write {}", out.display()))?;
     if scope.json {
-        output::json(&as_json(&out, &done));
+        output::print_json(&summary_json(&out, &summary));
     } else {
-        output::print(&as_text(&out, &done));
+        output::print(&format_summary(&out, &summary));
     }
     Ok(())
 }
 
-fn version(now: Timestamp) -> serde_json::Value {
+fn version_info(now: Timestamp) -> serde_json::Value {
     json!({
         "program": env!("CARGO_PKG_VERSION"),
         "build": if cfg!(debug_assertions) { "debug" } else { "release" },
@@ -70,25 +70,25 @@ fn version(now: Timestamp) -> serde_json::Value {
     })
 }
 
-fn as_json(out: &Path, done: &Done) -> serde_json::Value {
+fn summary_json(out: &Path, summary: &BundleSummary) -> serde_json::Value {
     let files: Vec<_> =
-        done.files.iter().map(|(name, bytes)| json!({ "name": name, "bytes": bytes })).collect();
-    json!({ "path": out, "bytes": done.bytes, "files": files, "missing": done.missing })
+        summary.files.iter().map(|(name, bytes)| json!({ "name": name, "bytes": bytes })).collect();
+    json!({ "path": out, "bytes": summary.bytes, "files": files, "missing": summary.missing })
 }
 
-fn as_text(out: &Path, done: &Done) -> String {
+fn format_summary(out: &Path, summary: &BundleSummary) -> String {
     let rows: Vec<Vec<String>> =
-        done.files.iter().map(|(name, bytes)| vec![bytes.to_string(), output::safe(name)]).collect();
+        summary.files.iter().map(|(name, bytes)| vec![bytes.to_string(), output::sanitize(name)]).collect();
     let mut text = output::table(&["bytes", "file"], &rows, "nothing");
-    for what in &done.missing {
-        text.push_str(&format!("not included: {}\n", output::safe(what)));
+    for item in &summary.missing {
+        text.push_str(&format!("not included: {}\n", output::sanitize(item)));
     }
     text.push_str(&format!(
         "\nCreated {} ({} bytes, {} files). It contains no passwords, keys or tokens, but it does \
          contain names and addresses, so review it before you share it.\n",
         out.display(),
-        done.bytes,
-        done.files.len()
+        summary.bytes,
+        summary.files.len()
     ));
     text
 }

@@ -13,12 +13,14 @@ mod monitor;
 mod released;
 mod settings;
 
-pub(crate) use alerts::{Alert, AlertCompound, AlertMessage, AlertRule, AlertWay, Downtime, Problem};
+pub(crate) use alerts::{
+    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, Problem,
+};
 pub(crate) use appliance::Appliance;
-pub(crate) use backup::{Backup, Opens};
+pub(crate) use backup::{Backup, RemoteCredentials};
 pub(crate) use cluster::{
-    AddressOrder, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, Keep, LogLevel,
-    NodeCommand, NodeOrder, Purge, Recover, Update, User,
+    AddressAction, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, LogLevel, NodeAction,
+    NodeCommand, Purge, Recover, Retention, Update, User,
 };
 pub(crate) use daemons::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
@@ -26,8 +28,10 @@ pub(crate) use daemons::{
 };
 pub(crate) use dev::{Demo, Dev, Feed, Up};
 pub(crate) use history::History;
-pub(crate) use housekeeping::{Maintain, Maintenance, PandoraDb};
-pub(crate) use monitor::{Agent, Audit, Check, CheckAdd, Config, Event, General, Group, Job, Ledger, Module};
+pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
+pub(crate) use monitor::{
+    Agent, Audit, Check, CheckAdd, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
+};
 pub(crate) use settings::Settings;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
@@ -47,14 +51,14 @@ this machine's node (/run/elpis), otherwise to the development cluster in ./.elp
 #[command(name = "elpis", version, after_help = EXIT_CODES)]
 pub(crate) struct Cli {
     #[command(flatten)]
-    pub(crate) scope: Scope,
+    pub(crate) globals: GlobalOptions,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
 /// Options that every command accepts.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Scope {
+pub(crate) struct GlobalOptions {
     /// Directory of a development cluster
     #[arg(long, global = true, env = "ELPIS_DEV_DIR", value_name = "DIR", help_heading = "Global options")]
     pub(crate) dir: Option<PathBuf>,
@@ -113,7 +117,7 @@ pub(crate) enum Command {
     /// Show or change cluster-wide settings, such as the time zone and the agent password
     Settings {
         #[command(subcommand)]
-        order: Option<General>,
+        subcommand: Option<SettingsAction>,
     },
     /// Export or apply the monitoring configuration as YAML
     #[command(subcommand)]
@@ -135,13 +139,13 @@ pub(crate) enum Command {
     Event(Event),
     /// Count scheduled check runs that completed, were missed or ran twice
     #[command(subcommand)]
-    Ledger(Ledger),
+    RunHistory(RunHistory),
     /// List and run cluster-wide background jobs
     #[command(subcommand)]
     Job(Job),
     /// Delete expired data and downsample old samples now, instead of at the next hourly run
     #[command(subcommand)]
-    Maintenance(Maintenance),
+    Housekeeping(Housekeeping),
     /// Manage console users
     #[command(subcommand)]
     User(User),
@@ -157,12 +161,12 @@ pub(crate) enum Command {
     /// Run a rolling update of all appliances. Without a subcommand: show its progress
     Update {
         #[command(subcommand)]
-        order: Option<Update>,
+        subcommand: Option<Update>,
     },
     /// Manage this node's TLS certificate. Without a subcommand: show it
     Certificate {
         #[command(subcommand)]
-        order: Option<Certificate>,
+        subcommand: Option<Certificate>,
     },
     /// Send and fetch files over Tentacle
     #[command(subcommand)]
@@ -242,9 +246,9 @@ impl Command {
     pub(crate) fn changes_this_machine(&self) -> bool {
         match self {
             Command::Join(_) | Command::Appliance(_) | Command::Dev(_) => true,
-            Command::Update { order } => matches!(order, Some(Update::Take { .. })),
-            Command::Backup(order) => !matches!(order, Backup::List { .. }),
-            Command::Database(order) => matches!(order, Database::Migrate(_)),
+            Command::Update { subcommand } => matches!(subcommand, Some(Update::Upload { .. })),
+            Command::Backup(subcommand) => !matches!(subcommand, Backup::List { .. }),
+            Command::Database(subcommand) => matches!(subcommand, Database::Migrate(_)),
             _ => false,
         }
     }
@@ -255,12 +259,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_definition_is_sound() {
+    fn command_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn node_is_the_daemon_or_an_order() {
+    fn node_runs_daemon_or_subcommand() {
         let daemon = "elpis node --data /d --name n1 --listen 127.0.0.1:1 --spool-address 127.0.0.1:2 \
                       --console-address 127.0.0.1:3";
         let cli = Cli::try_parse_from(daemon.split_whitespace()).unwrap();
@@ -268,13 +272,13 @@ mod tests {
         let cli = Cli::try_parse_from(["elpis", "node", "drain", "n2"]).unwrap();
         assert!(matches!(
             cli.command,
-            Command::Node(NodeCommand { command: Some(NodeOrder::Drain { .. }), .. })
+            Command::Node(NodeCommand { command: Some(NodeAction::Drain { .. }), .. })
         ));
         assert!(Cli::try_parse_from(["elpis", "node", "--data", "/d"]).is_err());
     }
 
     #[test]
-    fn a_cluster_needs_no_database_of_somebody_s_own() {
+    fn external_database_is_optional() {
         let init = |line: &str| match Cli::try_parse_from(line.split_whitespace()).unwrap().command {
             Command::Cluster(Cluster::Init(init)) => init.database.map(|database| database.url),
             _ => panic!("{line}"),

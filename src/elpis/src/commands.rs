@@ -19,14 +19,14 @@ mod update;
 mod users;
 mod yaml;
 
-use crate::cli::{self, Scope};
-use crate::locate::Cluster;
+use crate::cli::{self, GlobalOptions};
+use crate::locate::ClusterClient;
 use anyhow::Result;
 use std::process::ExitCode;
 
 /// A parsed administration command.
-pub(crate) enum Order {
-    Node(cli::NodeOrder),
+pub(crate) enum AdminCommand {
+    Node(cli::NodeAction),
     Cluster(cli::Cluster),
     Join(cli::Join),
     Agent(cli::Agent),
@@ -38,15 +38,15 @@ pub(crate) enum Order {
     Downtime(cli::Downtime),
     History(cli::History),
     Group(cli::Group),
-    General(Option<cli::General>),
+    Settings(Option<cli::SettingsAction>),
     Config(cli::Config),
     Audit(cli::Audit),
     Job(cli::Job),
-    Maintenance(cli::Maintain),
+    Housekeeping(cli::HousekeepingOptions),
     User(cli::User),
     Update(Option<cli::Update>),
     Certificate(Option<cli::Certificate>),
-    Ledger(cli::Ledger),
+    RunHistory(cli::RunHistory),
     Database(cli::Database),
     Backup(cli::Backup),
     TentacleClient(cli::TentacleClient),
@@ -54,57 +54,85 @@ pub(crate) enum Order {
 }
 
 /// Runs a command, and prints any error to standard error.
-pub(crate) fn main(scope: &Scope, order: Order) -> ExitCode {
-    let work = || crate::run::small_runtime()?.block_on(run(scope, order));
+pub(crate) fn main(scope: &GlobalOptions, command: AdminCommand) -> ExitCode {
+    let work = || crate::run::single_thread_runtime()?.block_on(run(scope, command));
     match work() {
         Ok(code) => code,
         Err(e) => {
-            crate::output::error_line(&format!("elpis: {e:#}"));
+            crate::output::print_error(&format!("elpis: {e:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
-async fn run(scope: &Scope, order: Order) -> Result<ExitCode> {
-    match order {
-        Order::Node(order) => cluster::node(&Cluster::find(scope)?, scope, order).await?,
-        Order::Cluster(order) => cluster::cluster(&Cluster::find(scope)?, scope, order).await?,
-        Order::Join(join) => cluster::join(&Cluster::find(scope)?, scope, join).await?,
-        Order::Agent(order) => monitor::agent(&Cluster::find(scope)?, scope, order).await?,
-        Order::Module(order) => monitor::module(&Cluster::find(scope)?, scope, order).await?,
-        Order::Check(order) => monitor::check(&Cluster::find(scope)?, scope, order).await?,
-        Order::Update(order) => update::order(&Cluster::find(scope)?, scope, order).await?,
-        Order::Certificate(order) => certificate::order(&Cluster::find(scope)?, scope, order).await?,
-        Order::Group(order) => edit::group(&Cluster::find(scope)?, scope, order).await?,
-        Order::General(order) => edit::general(&Cluster::find(scope)?, scope, order).await?,
-        Order::Config(order) => edit::config(&Cluster::find(scope)?, scope, order).await?,
-        Order::Audit(order) => edit::audit(&Cluster::find(scope)?, scope, order).await?,
-        Order::Job(order) => monitor::job(&Cluster::find(scope)?, scope, order).await?,
-        Order::Maintenance(order) => housekeeping::run(&Cluster::find(scope)?, scope, order).await?,
-        Order::User(order) => users::user(&Cluster::find(scope)?, scope, order).await?,
-        Order::Problem(order) => alerts::problem(&Cluster::find(scope)?, scope, order).await?,
-        Order::Alert(order) => alerts::alert(&Cluster::find(scope)?, scope, order).await?,
-        Order::Downtime(order) => alerts::downtime(&Cluster::find(scope)?, scope, order).await?,
-        Order::History(order) => history::order(&Cluster::find(scope)?, scope, order).await?,
-        Order::Event(order) => monitor::event(&Cluster::find(scope)?, scope, order).await?,
-        Order::Ledger(order) => return monitor::ledger(&Cluster::find(scope)?, scope, order).await,
-        Order::Database(cli::Database::Migrate(to)) => database::order(&to, scope.json).await?,
-        Order::Database(cli::Database::Show) => database::show(&Cluster::find(scope)?, scope).await?,
-        Order::Database(cli::Database::Switchover { node }) => {
-            cluster::switchover(&Cluster::find(scope)?, scope, &node).await?;
+async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
+    match command {
+        AdminCommand::Node(command) => cluster::node(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Cluster(command) => {
+            cluster::cluster(&ClusterClient::locate(scope)?, scope, command).await?
         }
-        Order::Database(cli::Database::Adopt(adopt)) => {
-            recover::adopt(&Cluster::find(scope)?, scope, adopt).await?;
+        AdminCommand::Join(join) => cluster::join(&ClusterClient::locate(scope)?, scope, join).await?,
+        AdminCommand::Agent(command) => {
+            monitor::agent(&ClusterClient::locate(scope)?, scope, command).await?
         }
-        Order::Database(cli::Database::Keep(keep)) => {
-            monitor::keep(&Cluster::find(scope)?, scope, &keep).await?;
+        AdminCommand::Module(command) => {
+            monitor::module(&ClusterClient::locate(scope)?, scope, command).await?
         }
-        Order::Database(cli::Database::Purge(purge)) => {
-            database::purge(&Cluster::find(scope)?, scope, &purge).await?;
+        AdminCommand::Check(command) => {
+            monitor::check(&ClusterClient::locate(scope)?, scope, command).await?
         }
-        Order::Backup(order) => backup::run(scope, order).await?,
-        Order::TentacleClient(order) => tentacle::run(scope, order).await?,
-        Order::SupportBundle(options) => crate::bundle::make(scope, &options).await?,
+        AdminCommand::Update(command) => update::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Certificate(command) => {
+            certificate::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Group(command) => edit::group(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Settings(command) => {
+            edit::global_settings(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Config(command) => edit::config(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Audit(command) => edit::audit(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Job(command) => monitor::job(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Housekeeping(command) => {
+            housekeeping::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::User(command) => users::user(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Problem(command) => {
+            alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Alert(command) => alerts::alert(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Downtime(command) => {
+            alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::History(command) => {
+            history::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Event(command) => {
+            monitor::event(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::RunHistory(command) => {
+            return monitor::run_history(&ClusterClient::locate(scope)?, scope, command).await;
+        }
+        AdminCommand::Database(cli::Database::Migrate(database_args)) => {
+            database::run_migrate(&database_args, scope.json).await?
+        }
+        AdminCommand::Database(cli::Database::Show) => {
+            database::show(&ClusterClient::locate(scope)?, scope).await?
+        }
+        AdminCommand::Database(cli::Database::Switchover { node }) => {
+            cluster::switchover(&ClusterClient::locate(scope)?, scope, &node).await?;
+        }
+        AdminCommand::Database(cli::Database::Adopt(adopt)) => {
+            recover::adopt(&ClusterClient::locate(scope)?, scope, adopt).await?;
+        }
+        AdminCommand::Database(cli::Database::Retention(retention)) => {
+            monitor::retention(&ClusterClient::locate(scope)?, scope, &retention).await?;
+        }
+        AdminCommand::Database(cli::Database::Purge(purge)) => {
+            database::purge(&ClusterClient::locate(scope)?, scope, &purge).await?;
+        }
+        AdminCommand::Backup(command) => backup::run(scope, command).await?,
+        AdminCommand::TentacleClient(command) => tentacle::run(scope, command).await?,
+        AdminCommand::SupportBundle(options) => crate::bundle::create(scope, &options).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -11,35 +11,35 @@ mod status;
 mod supervisor;
 mod up;
 
-pub(crate) use supervisor::own_program;
+pub(crate) use supervisor::current_executable;
 
-use crate::cli::{Dev, Scope};
-use crate::locate::HERE;
+use crate::cli::{Dev, GlobalOptions};
+use crate::locate::DEFAULT_DEV_DIR;
 use anyhow::Result;
 use layout::Layout;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 use std::process::ExitCode;
 
-pub(crate) fn main(scope: &Scope, order: Dev) -> ExitCode {
-    let done = match order {
+pub(crate) fn main(scope: &GlobalOptions, command: Dev) -> ExitCode {
+    let result = match command {
         Dev::Demo(options) => demo::demo(scope, &options),
-        order => run(scope, order).map(|()| ExitCode::SUCCESS),
+        command => run(scope, command).map(|()| ExitCode::SUCCESS),
     };
-    done.unwrap_or_else(|e| {
-        crate::output::error_line(&format!("elpis: {e:#}"));
+    result.unwrap_or_else(|e| {
+        crate::output::print_error(&format!("elpis: {e:#}"));
         ExitCode::FAILURE
     })
 }
 
 /// Returns the cluster directory selected by `--dir`, or the default.
-fn folder(scope: &Scope) -> &Path {
-    scope.dir.as_deref().unwrap_or_else(|| Path::new(HERE))
+fn cluster_dir(scope: &GlobalOptions) -> &Path {
+    scope.dir.as_deref().unwrap_or_else(|| Path::new(DEFAULT_DEV_DIR))
 }
 
-fn run(scope: &Scope, order: Dev) -> Result<()> {
-    let dir = folder(scope);
-    match order {
+fn run(scope: &GlobalOptions, command: Dev) -> Result<()> {
+    let dir = cluster_dir(scope);
+    match command {
         Dev::Up(options) => up::up(&Layout::create(dir)?, &options),
         Dev::Down => control::down(&Layout::open(dir)?),
         Dev::Remove => remove::remove(dir),
@@ -48,14 +48,16 @@ fn run(scope: &Scope, order: Dev) -> Result<()> {
         Dev::Pause(node) => control::pause(&Layout::open(dir)?, &node.node),
         Dev::Resume(node) => control::resume(&Layout::open(dir)?, &node.node),
         Dev::Start(node) => control::start(&Layout::open(dir)?, &node.node),
-        Dev::Status => status::status(&Layout::open(dir)?, scope.json),
-        Dev::Env => status::env(&Layout::open(dir)?),
-        Dev::Feed(options) => crate::run::small_runtime()?.block_on(feed::run(&Layout::open(dir)?, &options)),
+        Dev::Status => status::print_status(&Layout::open(dir)?, scope.json),
+        Dev::Env => status::print_env(&Layout::open(dir)?),
+        Dev::Feed(options) => {
+            crate::run::single_thread_runtime()?.block_on(feed::run(&Layout::open(dir)?, &options))
+        }
         Dev::Demo(_) => Ok(()), // handled in `main`, because it has its own exit codes
         Dev::Supervise => {
-            crate::log::to_stderr();
+            crate::log::init();
             let layout = Layout::open(dir)?;
-            crate::run::small_runtime()?.block_on(supervisor::run(layout))
+            crate::run::single_thread_runtime()?.block_on(supervisor::run(layout))
         }
     }
 }

@@ -1,99 +1,101 @@
 //! Locates the cluster that a command applies to, and sends requests to its nodes through their local
 //! sockets.
 
-use crate::cli::Scope;
+use crate::cli::GlobalOptions;
 use crate::dev::layout::Layout;
-use crate::dev::process::{self, Condition};
+use crate::dev::process::{self, ProcessState};
 use anyhow::{Context, Result, bail, ensure};
-use elpis_node_api::{LinkError, Method};
+use elpis_node_api::{Method, NodeApiError};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Directory with the sockets of the node installed on this machine.
-const SYSTEM: &str = "/run/elpis";
+const RUN_DIR: &str = "/run/elpis";
 /// API socket for users with read-only access.
-const READERS: &str = "/run/elpis-read/api.sock";
+const READ_ONLY_SOCKET: &str = "/run/elpis-read/api.sock";
 /// Default directory of a development cluster, relative to the working directory.
-pub(crate) const HERE: &str = ".elpis-dev";
+pub(crate) const DEFAULT_DEV_DIR: &str = ".elpis-dev";
 /// Timeout for a read request, after which the next node is tried.
-const QUESTION: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a write request, which may wait for a Raft commit or a database transaction.
-const ORDER: Duration = Duration::from_secs(35);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(35);
 /// Timeout for applying a configuration file. A large one takes many transactions.
-const APPLY_CONFIG: Duration = Duration::from_secs(600);
+const APPLY_CONFIG_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a write request waits for a master. An election takes a second or two, or longer on a loaded
 /// machine.
-const ELECTION: Duration = Duration::from_secs(10);
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const ELECTION_WAIT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The socket of a node that a request is sent to.
 #[derive(Clone, Copy)]
-enum Door {
+enum SocketKind {
     Node,
     Api,
 }
 
 /// Outcome of trying every node once.
-enum Asked {
-    Answer(Value),
+enum RequestOutcome {
+    Response(Value),
     /// The request had no effect, and a node reported that it is temporarily unavailable, as during an
     /// election.
-    NotNow(String),
-    Nobody(String),
+    Unavailable(String),
+    Unreachable(String),
 }
 
 /// A node on this machine, with its socket paths.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct LocalNode {
     pub(crate) name: String,
     pub(crate) node_socket: PathBuf,
     pub(crate) api_socket: PathBuf,
     /// The node's data directory, if known.
-    pub(crate) folder: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
 }
 
 /// Client for a cluster, optionally restricted to one of its nodes.
 #[derive(Debug)]
-pub(crate) struct Cluster {
+pub(crate) struct ClusterClient {
     /// Layout of the development cluster, or `None` for the node installed on this machine.
     dev: Option<Layout>,
-    on: Option<String>,
+    selected_node: Option<String>,
     /// Whether requests use the read-only socket, which rejects all changes.
     read_only: bool,
 }
 
 /// Returns whether the current user lacks permission to access `path`.
-fn is_closed(path: &Path) -> bool {
+fn is_permission_denied(path: &Path) -> bool {
     path.try_exists().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
-impl Cluster {
+impl ClusterClient {
     /// Locates the cluster, in this order: `--dir` or `ELPIS_DEV_DIR`, the node installed on this machine,
     /// the development cluster in the working directory.
-    pub(crate) fn find(scope: &Scope) -> Result<Cluster> {
+    pub(crate) fn locate(scope: &GlobalOptions) -> Result<ClusterClient> {
         let dev = match &scope.dir {
             Some(dir) => Some(Layout::open(dir)?),
-            None if Path::new(SYSTEM).join("node.sock").exists() => None,
-            None if Path::new(READERS).exists() => None,
-            None if Path::new(HERE).join("ports.json").exists() => Some(Layout::open(Path::new(HERE))?),
-            None if is_closed(&Path::new(SYSTEM).join("node.sock")) => {
+            None if Path::new(RUN_DIR).join("node.sock").exists() => None,
+            None if Path::new(READ_ONLY_SOCKET).exists() => None,
+            None if Path::new(DEFAULT_DEV_DIR).join("ports.json").exists() => {
+                Some(Layout::open(Path::new(DEFAULT_DEV_DIR))?)
+            }
+            None if is_permission_denied(&Path::new(RUN_DIR).join("node.sock")) => {
                 bail!(
                     "permission denied for the node on this machine: run the command as root (sudo), \
                      or join the elpis-readers group for read-only access"
                 )
             }
             None => bail!(
-                "no cluster found: no node is running on this machine ({SYSTEM}/node.sock does not \
+                "no cluster found: no node is running on this machine ({RUN_DIR}/node.sock does not \
                  exist); for a development cluster, specify its directory with --dir or ELPIS_DEV_DIR"
             ),
         };
-        if let (Some(on), Some(layout)) = (&scope.on, &dev) {
+        if let (Some(selected_node), Some(layout)) = (&scope.on, &dev) {
             let nodes = layout.ports()?.nodes;
             let names: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
             ensure!(
-                names.contains(&on.as_str()),
-                "node {on} does not exist in {}; available nodes: {}",
+                names.contains(&selected_node.as_str()),
+                "node {selected_node} does not exist in {}; available nodes: {}",
                 layout.dir.display(),
                 names.join(", ")
             );
@@ -102,72 +104,80 @@ impl Cluster {
             scope.on.is_none() || dev.is_some(),
             "--on selects a node of a development cluster; add --dir"
         );
-        let is_reader = dev.is_none() && is_closed(&Path::new(SYSTEM).join("node.sock"));
-        Ok(Cluster { dev, on: scope.on.clone(), read_only: scope.read_only || is_reader })
+        let is_viewer = dev.is_none() && is_permission_denied(&Path::new(RUN_DIR).join("node.sock"));
+        Ok(ClusterClient { dev, selected_node: scope.on.clone(), read_only: scope.read_only || is_viewer })
     }
 
     /// Returns a client for the node installed on this machine, which need not be running yet.
-    pub(crate) fn of_machine() -> Cluster {
-        Cluster { dev: None, on: None, read_only: false }
+    pub(crate) fn for_system_node() -> ClusterClient {
+        ClusterClient { dev: None, selected_node: None, read_only: false }
     }
 
     /// Returns a client for a development cluster that is known to exist.
-    pub(crate) fn of(layout: Layout, on: Option<String>) -> Cluster {
-        Cluster { dev: Some(layout), on, read_only: false }
+    pub(crate) fn for_dev_cluster(layout: Layout, selected_node: Option<String>) -> ClusterClient {
+        ClusterClient { dev: Some(layout), selected_node, read_only: false }
     }
 
     /// Restricts the client to one node.
-    pub(crate) fn only(self, node: &str) -> Cluster {
-        let on = self.dev.is_some().then(|| node.to_owned());
-        Cluster { on, ..self }
+    pub(crate) fn with_node(self, node: &str) -> ClusterClient {
+        let selected_node = self.dev.is_some().then(|| node.to_owned());
+        ClusterClient { selected_node, ..self }
     }
 
     /// Returns whether this client is for the node installed on this machine rather than a development
     /// cluster.
-    pub(crate) fn is_of_machine(&self) -> bool {
+    pub(crate) fn is_system_node(&self) -> bool {
         self.dev.is_none()
     }
 
     /// Returns whether a node-specific command still needs `--on`, because a development cluster has several
     /// nodes on this machine.
-    pub(crate) fn is_ambiguous(&self) -> bool {
-        self.dev.is_some() && self.on.is_none()
+    pub(crate) fn needs_node_selection(&self) -> bool {
+        self.dev.is_some() && self.selected_node.is_none()
     }
 
     /// Sends a request to the first node daemon that responds.
-    pub(crate) async fn node(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        self.ask(Door::Node, method, path, body).await
+    pub(crate) async fn call_node(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+        self.call(SocketKind::Node, method, path, body).await
     }
 
     /// Sends a request to the API of the first node that responds.
-    pub(crate) async fn api(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        self.ask(Door::Api, method, path, body).await
+    pub(crate) async fn call_api(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+        self.call(SocketKind::Api, method, path, body).await
     }
 
     /// Sends a request. Write requests are retried while the nodes report that there is no master, but read
     /// requests are not.
-    async fn ask(&self, door: Door, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        let begin = Instant::now();
+    async fn call(
+        &self,
+        kind: SocketKind,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value> {
+        let started = Instant::now();
         loop {
-            let failures = match self.ask_each(door, &method, path, body).await? {
-                Asked::Answer(answer) => return Ok(answer),
-                Asked::NotNow(_) if method != Method::GET && begin.elapsed() < ELECTION => {
-                    tokio::time::sleep(ASK_AGAIN).await;
+            let failures = match self.try_each_node(kind, &method, path, body).await? {
+                RequestOutcome::Response(response) => return Ok(response),
+                RequestOutcome::Unavailable(_)
+                    if method != Method::GET && started.elapsed() < ELECTION_WAIT =>
+                {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                     continue;
                 }
-                Asked::NotNow(failures) | Asked::Nobody(failures) => failures,
+                RequestOutcome::Unavailable(failures) | RequestOutcome::Unreachable(failures) => failures,
             };
-            match (&self.dev, door) {
+            match (&self.dev, kind) {
                 (Some(layout), _) => {
                     bail!(
                         "no node is responding ({failures}); see `elpis dev status --dir {}`",
                         layout.dir.display()
                     )
                 }
-                (None, Door::Node) => {
+                (None, SocketKind::Node) => {
                     bail!("the node daemon is not responding ({failures}); see `systemctl status elpis-node`")
                 }
-                (None, Door::Api) => {
+                (None, SocketKind::Api) => {
                     bail!("the console is not responding ({failures}); see `systemctl status elpis-console`")
                 }
             }
@@ -175,42 +185,55 @@ impl Cluster {
     }
 
     /// Tries each node in turn until one responds.
-    async fn ask_each(&self, door: Door, method: &Method, path: &str, body: Option<&Value>) -> Result<Asked> {
+    async fn try_each_node(
+        &self,
+        kind: SocketKind,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<RequestOutcome> {
         let mut failures = Vec::new();
-        let mut not_now = false;
-        for (name, socket) in self.sockets(door)? {
+        let mut unavailable = false;
+        for (name, socket) in self.sockets(kind)? {
             let is_quick = *method == Method::GET && !path.starts_with("/api/v1/config");
             let config = body.filter(|_| path == "/api/v1/config");
-            let limit = if is_quick { QUESTION } else { config.map_or(ORDER, |_| APPLY_CONFIG) };
-            let asked = async {
+            let timeout =
+                if is_quick { READ_TIMEOUT } else { config.map_or(WRITE_TIMEOUT, |_| APPLY_CONFIG_TIMEOUT) };
+            let request = async {
                 match config {
-                    Some(config) => elpis_node_api::long_post::<Value>(&socket, path, config, limit).await,
+                    Some(config) => elpis_node_api::long_post::<Value>(&socket, path, config, timeout).await,
                     None => elpis_node_api::request::<Value>(&socket, method.clone(), path, body).await,
                 }
             };
-            let failure = match tokio::time::timeout(limit, asked).await {
-                Ok(Ok(answer)) => return Ok(Asked::Answer(answer)),
-                Ok(Err(LinkError::Connect { source, .. })) => source.to_string(),
-                Ok(Err(LinkError::Refused { status: 503, error })) => {
-                    not_now = true;
+            let failure = match tokio::time::timeout(timeout, request).await {
+                Ok(Ok(response)) => return Ok(RequestOutcome::Response(response)),
+                Ok(Err(NodeApiError::Connect { source, .. })) => source.to_string(),
+                Ok(Err(NodeApiError::Refused { status: 503, error })) => {
+                    unavailable = true;
                     error
                 }
-                Ok(Err(LinkError::Refused { error, .. } | LinkError::Superseded(error))) => bail!("{error}"),
+                Ok(Err(NodeApiError::Refused { error, .. } | NodeApiError::Superseded(error))) => {
+                    bail!("{error}")
+                }
                 Ok(Err(e)) if *method == Method::GET => e.to_string(),
                 Ok(Err(e)) => {
                     bail!("{name}: {e}; check whether the command took effect before you repeat it")
                 }
-                Err(_) if *method == Method::GET => format!("no response within {} s", limit.as_secs()),
+                Err(_) if *method == Method::GET => format!("no response within {} s", timeout.as_secs()),
                 Err(_) => bail!(
                     "{name} did not respond within {} s; check whether the command took effect before \
                      you repeat it",
-                    limit.as_secs()
+                    timeout.as_secs()
                 ),
             };
             failures.push(format!("{name}: {failure}"));
         }
         let failures = failures.join("; ");
-        Ok(if not_now { Asked::NotNow(failures) } else { Asked::Nobody(failures) })
+        Ok(if unavailable {
+            RequestOutcome::Unavailable(failures)
+        } else {
+            RequestOutcome::Unreachable(failures)
+        })
     }
 
     /// Returns the layout if this is a development cluster.
@@ -219,31 +242,31 @@ impl Cluster {
     }
 
     /// Returns the nodes on this machine, whether or not they are running.
-    pub(crate) fn places(&self) -> Result<Vec<Place>> {
+    pub(crate) fn local_nodes(&self) -> Result<Vec<LocalNode>> {
         let Some(layout) = &self.dev else {
-            let socket = |name: &str| Path::new(SYSTEM).join(name);
+            let socket = |name: &str| Path::new(RUN_DIR).join(name);
             let (node_socket, api_socket) = (socket("node.sock"), socket("api.sock"));
-            return Ok(vec![Place { name: "this-node".into(), node_socket, api_socket, folder: None }]);
+            return Ok(vec![LocalNode { name: "this-node".into(), node_socket, api_socket, data_dir: None }]);
         };
-        let place = |name: String| Place {
+        let local_node = |name: String| LocalNode {
             node_socket: layout.node_socket(&name),
             api_socket: layout.api_socket(&name),
-            folder: Some(layout.node(&name)),
+            data_dir: Some(layout.node_dir(&name)),
             name,
         };
-        Ok(layout.ports()?.nodes.into_iter().map(|node| place(node.name)).collect())
+        Ok(layout.ports()?.nodes.into_iter().map(|node| local_node(node.name)).collect())
     }
 
-    fn sockets(&self, door: Door) -> Result<Vec<(String, PathBuf)>> {
+    fn sockets(&self, kind: SocketKind) -> Result<Vec<(String, PathBuf)>> {
         let Some(layout) = &self.dev else {
-            let (name, path) = match door {
-                _ if self.read_only => ("api.sock", PathBuf::from(READERS)),
-                Door::Node => ("node.sock", Path::new(SYSTEM).join("node.sock")),
-                Door::Api => ("api.sock", Path::new(SYSTEM).join("api.sock")),
+            let (name, path) = match kind {
+                _ if self.read_only => ("api.sock", PathBuf::from(READ_ONLY_SOCKET)),
+                SocketKind::Node => ("node.sock", Path::new(RUN_DIR).join("node.sock")),
+                SocketKind::Api => ("api.sock", Path::new(RUN_DIR).join("api.sock")),
             };
             return Ok(vec![(name.to_owned(), path)]);
         };
-        let names = match &self.on {
+        let names = match &self.selected_node {
             Some(node) => vec![node.clone()],
             None => layout
                 .ports()
@@ -255,14 +278,14 @@ impl Cluster {
         };
         let mut sockets = Vec::new();
         for name in names {
-            let (process, socket) = match door {
-                _ if self.read_only => ("console", layout.readers_socket(&name)),
-                Door::Node => ("node", layout.node_socket(&name)),
-                Door::Api => ("console", layout.api_socket(&name)),
+            let (process, socket) = match kind {
+                _ if self.read_only => ("console", layout.read_only_socket(&name)),
+                SocketKind::Node => ("node", layout.node_socket(&name)),
+                SocketKind::Api => ("console", layout.api_socket(&name)),
             };
             // A paused process accepts the connection but never responds.
-            let found = process::find(&layout.pid_file(&name, process), &layout.node(&name));
-            if self.on.is_some() || !matches!(found, Some(p) if p.condition == Condition::Paused) {
+            let found = process::find(&layout.pid_file(&name, process), &layout.node_dir(&name));
+            if self.selected_node.is_some() || !matches!(found, Some(p) if p.state == ProcessState::Paused) {
                 sockets.push((name, socket));
             }
         }

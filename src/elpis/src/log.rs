@@ -1,7 +1,7 @@
 //! Logging to standard error, with a log level that an operator can override temporarily.
 
 use crate::escape;
-use elpis_node_api::log::{LogOrder, wanted};
+use elpis_node_api::log::{LogOverride, subscribe};
 use std::io::{IsTerminal, Write};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
@@ -20,37 +20,38 @@ use tracing_subscriber::{EnvFilter, Registry, fmt};
 ///   master already records the failure and its time once, as a failover.
 /// - The SNMP library logs an error for every unresponsive target, which the check's result already reports.
 /// - sqlx logs the full text of slow statements, up to 50 KB for a batch, just when the disk is busy.
-const USUAL: &str = "info,openraft=warn,openraft::core::heartbeat=error,async_snmp=off,sqlx::query=error";
+const DEFAULT_FILTER: &str =
+    "info,openraft=warn,openraft::core::heartbeat=error,async_snmp=off,sqlx::query=error";
 /// Maximum time between checks of an override's expiry, because the timer does not advance while the machine
 /// is suspended.
-const LOOK: Duration = Duration::from_secs(60);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Handle for changing this process's log filter.
-pub(crate) struct Log {
-    start: String,
+pub(crate) struct LogHandle {
+    initial_filter: String,
     filter: Handle<EnvFilter, Registry>,
 }
 
 /// Initializes logging to standard error. `ELPIS_LOG` sets the filter (e.g. `debug` or
 /// `info,elpis_probe=trace`).
-pub(crate) fn to_stderr() -> Log {
-    let given = std::env::var("ELPIS_LOG").ok().filter(|text| !text.is_empty());
-    let start = given.clone().unwrap_or_else(|| USUAL.to_owned());
-    let (start, filter, wrong) = match EnvFilter::builder().parse(&start) {
-        Ok(filter) => (start, filter, None),
-        Err(error) => (USUAL.to_owned(), EnvFilter::new(USUAL), Some(error)),
+pub(crate) fn init() -> LogHandle {
+    let from_env = std::env::var("ELPIS_LOG").ok().filter(|text| !text.is_empty());
+    let initial_filter = from_env.clone().unwrap_or_else(|| DEFAULT_FILTER.to_owned());
+    let (initial_filter, filter, parse_error) = match EnvFilter::builder().parse(&initial_filter) {
+        Ok(filter) => (initial_filter, filter, None),
+        Err(error) => (DEFAULT_FILTER.to_owned(), EnvFilter::new(DEFAULT_FILTER), Some(error)),
     };
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer().fmt_fields(EscapedFields).with_ansi(std::io::stderr().is_terminal());
     let registry = tracing_subscriber::registry().with(filter);
     match is_journal() {
-        true => registry.with(lines.with_writer(Journal)).init(),
+        true => registry.with(lines.with_writer(JournalMakeWriter)).init(),
         false => registry.with(lines.with_writer(std::io::stderr)).init(),
     }
-    if let Some(error) = wrong {
+    if let Some(error) = parse_error {
         tracing::warn!(%error, "ignoring invalid ELPIS_LOG; example: ELPIS_LOG=info,elpis_probe=trace");
     }
-    Log { start, filter: handle }
+    LogHandle { initial_filter, filter: handle }
 }
 
 /// Messages and fields may contain text from agents, which must neither control a terminal nor forge a log line.
@@ -67,29 +68,30 @@ impl<'w> FormatFields<'w> for EscapedFields {
 /// Returns whether standard error is connected to the systemd journal. Child processes inherit
 /// `JOURNAL_STREAM`, so it must be compared with the actual stream.
 fn is_journal() -> bool {
-    let (Ok(named), Ok(stderr)) = (std::env::var("JOURNAL_STREAM"), std::fs::metadata("/proc/self/fd/2"))
+    let (Ok(journal_stream), Ok(stderr)) =
+        (std::env::var("JOURNAL_STREAM"), std::fs::metadata("/proc/self/fd/2"))
     else {
         return false;
     };
-    named == format!("{}:{}", stderr.dev(), stderr.ino())
+    journal_stream == format!("{}:{}", stderr.dev(), stderr.ino())
 }
 
 /// Writer factory for the journal. It prefixes each line with its priority, so that the journal can filter
 /// for warnings.
-struct Journal;
+struct JournalMakeWriter;
 
 /// Writer that prefixes each line of one log event with its priority.
-struct Lines<W> {
+struct PriorityWriter<W> {
     /// Syslog priority.
     priority: u8,
-    to: W,
+    inner: W,
 }
 
-impl<'a> MakeWriter<'a> for Journal {
-    type Writer = Lines<std::io::Stderr>;
+impl<'a> MakeWriter<'a> for JournalMakeWriter {
+    type Writer = PriorityWriter<std::io::Stderr>;
 
     fn make_writer(&'a self) -> Self::Writer {
-        Lines { priority: 6, to: std::io::stderr() }
+        PriorityWriter { priority: 6, inner: std::io::stderr() }
     }
 
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> Self::Writer {
@@ -99,57 +101,67 @@ impl<'a> MakeWriter<'a> for Journal {
             Level::INFO => 6,
             _ => 7,
         };
-        Lines { priority, ..self.make_writer() }
+        PriorityWriter { priority, ..self.make_writer() }
     }
 }
 
-impl<W: Write> Write for Lines<W> {
+impl<W: Write> Write for PriorityWriter<W> {
     fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
         let mut text = Vec::with_capacity(event.len() + 3);
         for line in event.split_inclusive(|byte| *byte == b'\n') {
             text.extend([b'<', b'0' + self.priority, b'>']);
             text.extend(line);
         }
-        self.to.write_all(&text)?;
+        self.inner.write_all(&text)?;
         Ok(event.len())
     }
 
     fn flush(&mut self) -> std::io::Result<()> {
-        self.to.flush()
+        self.inner.flush()
     }
 }
 
-impl Log {
+impl LogHandle {
     /// Applies the log level overrides that the node daemon sends. An override expires by the local clock,
     /// even without the node daemon.
-    pub(crate) async fn follow(self) {
-        let mut orders = wanted();
-        let mut held = None;
+    pub(crate) async fn follow_overrides(self) {
+        let mut overrides = subscribe();
+        let mut active = None;
         loop {
-            let order = orders.borrow_and_update().clone().filter(|order| order.ms_left() > 0);
-            if order != held {
-                self.apply(order.as_ref());
-                held.clone_from(&order);
+            let level_override =
+                overrides.borrow_and_update().clone().filter(|level_override| level_override.ms_left() > 0);
+            if level_override != active {
+                self.apply(level_override.as_ref());
+                active.clone_from(&level_override);
             }
-            let left = held.as_ref().map_or(LOOK, |order| Duration::from_millis(order.ms_left()).min(LOOK));
+            let remaining = active.as_ref().map_or(EXPIRY_CHECK_INTERVAL, |level_override| {
+                Duration::from_millis(level_override.ms_left()).min(EXPIRY_CHECK_INTERVAL)
+            });
             tokio::select! {
-                changed = orders.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(left), if held.is_some() => {}
+                changed = overrides.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(remaining), if active.is_some() => {}
             }
         }
     }
 
-    fn apply(&self, order: Option<&LogOrder>) {
-        let text = order.map_or_else(|| self.start.clone(), |order| whole(&order.directives));
-        let done = EnvFilter::builder().parse(&text).map_err(|error| error.to_string());
-        if let Err(error) = done.and_then(|filter| self.filter.reload(filter).map_err(|e| e.to_string())) {
+    fn apply(&self, level_override: Option<&LogOverride>) {
+        let text = level_override.map_or_else(
+            || self.initial_filter.clone(),
+            |level_override| expand_directives(&level_override.directives),
+        );
+        let parsed = EnvFilter::builder().parse(&text).map_err(|error| error.to_string());
+        if let Err(error) = parsed.and_then(|filter| self.filter.reload(filter).map_err(|e| e.to_string())) {
             tracing::warn!(error, directives = text, "cannot change the log level");
             return;
         }
-        match order {
-            Some(order) => {
-                let seconds = order.ms_left().div_ceil(1000);
-                tracing::info!(directives = order.directives, seconds, "log level changed temporarily");
+        match level_override {
+            Some(level_override) => {
+                let seconds = level_override.ms_left().div_ceil(1000);
+                tracing::info!(
+                    directives = level_override.directives,
+                    seconds,
+                    "log level changed temporarily"
+                );
             }
             None => tracing::info!(directives = text, "log level restored to its initial value"),
         }
@@ -158,8 +170,8 @@ impl Log {
 
 /// Expands an override into a complete filter. A bare level applies only to Elpis's own crates, because
 /// libraries are very verbose at `debug`. They can still be enabled by name.
-fn whole(directives: &str) -> String {
-    let mut text = USUAL.to_owned();
+fn expand_directives(directives: &str) -> String {
+    let mut text = DEFAULT_FILTER.to_owned();
     for part in directives.split(',').map(str::trim) {
         text.push_str(if part.contains('=') { "," } else { ",elpis=" });
         text.push_str(part);
@@ -172,10 +184,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_journal_is_told_how_important_a_line_is() {
-        let mut lines = Lines { priority: 4, to: Vec::new() };
+    fn journal_lines_have_a_priority_prefix() {
+        let mut lines = PriorityWriter { priority: 4, inner: Vec::new() };
         lines.write_all(b"WARN one\ntwo\n").unwrap();
-        assert_eq!(lines.to, b"<4>WARN one\n<4>two\n");
+        assert_eq!(lines.inner, b"<4>WARN one\n<4>two\n");
     }
 
     #[test]
@@ -191,10 +203,15 @@ mod tests {
     }
 
     #[test]
-    fn a_level_alone_is_for_our_own_code() {
-        assert_eq!(whole("debug"), format!("{USUAL},elpis=debug"));
-        assert_eq!(whole("warn, openraft=info"), format!("{USUAL},elpis=warn,openraft=info"));
-        for text in [whole("trace"), whole("off,sqlx=trace"), USUAL.to_owned()] {
+    fn bare_level_applies_only_to_elpis_crates() {
+        assert_eq!(expand_directives("debug"), format!("{DEFAULT_FILTER},elpis=debug"));
+        assert_eq!(
+            expand_directives("warn, openraft=info"),
+            format!("{DEFAULT_FILTER},elpis=warn,openraft=info")
+        );
+        for text in
+            [expand_directives("trace"), expand_directives("off,sqlx=trace"), DEFAULT_FILTER.to_owned()]
+        {
             EnvFilter::builder().parse(&text).unwrap();
         }
     }

@@ -18,7 +18,7 @@ mod run;
 mod sd_notify;
 
 use clap::Parser;
-use cli::{Cli, Command, Maintenance, PandoraDb};
+use cli::{Cli, Command, Housekeeping, PandoraDb};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -31,13 +31,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PANDORA_DB: &str = "pandora_db";
 
 fn main() -> ExitCode {
-    let called = std::env::args_os().next().unwrap_or_default();
-    if Path::new(&called).file_name().is_some_and(|name| name == PANDORA_DB) {
-        let PandoraDb { maintain, scope, .. } = PandoraDb::parse();
-        return commands::main(&scope, commands::Order::Maintenance(maintain));
+    let invoked_as = std::env::args_os().next().unwrap_or_default();
+    if Path::new(&invoked_as).file_name().is_some_and(|name| name == PANDORA_DB) {
+        let PandoraDb { options: maintain, globals: scope, .. } = PandoraDb::parse();
+        return commands::main(&scope, commands::AdminCommand::Housekeeping(maintain));
     }
     let cli = Cli::parse();
-    if cli.scope.read_only && cli.command.changes_this_machine() {
+    if cli.globals.read_only && cli.command.changes_this_machine() {
         eprintln!(
             "elpis: this command changes this machine, which --read-only does not allow; omit the option \
          to run it"
@@ -47,45 +47,73 @@ fn main() -> ExitCode {
     match cli.command {
         Command::Node(node) => match node.command {
             None => run::node(node.daemon),
-            Some(order) => commands::main(&cli.scope, commands::Order::Node(order)),
+            Some(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Node(subcommand)),
         },
-        Command::AddressKeeper(options) => run::address_keeper(options),
+        Command::AddressKeeper(options) => run::vip_manager(options),
         Command::LogForwarder(options) => run::log_forwarder(options),
-        Command::DbGate(options) => run::db_gate(options),
+        Command::DbGate(options) => run::db_proxy(options),
         Command::TentacleServer(options) => run::tentacle_server(options),
         Command::DataServer(options) => run::data_server(options),
         Command::NetworkServer(options) => run::network_server(options),
         Command::Worker(options) => run::worker(options),
         Command::Runner(options) => run::run_command(options),
         Command::Console(options) => run::console(options),
-        Command::Cluster(order) => commands::main(&cli.scope, commands::Order::Cluster(order)),
-        Command::Join(join) => commands::main(&cli.scope, commands::Order::Join(join)),
-        Command::Agent(order) => commands::main(&cli.scope, commands::Order::Agent(order)),
-        Command::Module(order) => commands::main(&cli.scope, commands::Order::Module(order)),
-        Command::Check(order) => commands::main(&cli.scope, commands::Order::Check(order)),
-        Command::Group(order) => commands::main(&cli.scope, commands::Order::Group(order)),
-        Command::Settings { order } => commands::main(&cli.scope, commands::Order::General(order)),
-        Command::Config(order) => commands::main(&cli.scope, commands::Order::Config(order)),
-        Command::Audit(order) => commands::main(&cli.scope, commands::Order::Audit(order)),
-        Command::Problem(order) => commands::main(&cli.scope, commands::Order::Problem(order)),
-        Command::Alert(order) => commands::main(&cli.scope, commands::Order::Alert(order)),
-        Command::History(order) => commands::main(&cli.scope, commands::Order::History(order)),
-        Command::Downtime(order) => commands::main(&cli.scope, commands::Order::Downtime(order)),
-        Command::Event(order) => commands::main(&cli.scope, commands::Order::Event(order)),
-        Command::Job(order) => commands::main(&cli.scope, commands::Order::Job(order)),
-        Command::Maintenance(Maintenance::Run(order)) => {
-            commands::main(&cli.scope, commands::Order::Maintenance(order))
+        Command::Cluster(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Cluster(subcommand))
         }
-        Command::User(order) => commands::main(&cli.scope, commands::Order::User(order)),
-        Command::Certificate { order } => commands::main(&cli.scope, commands::Order::Certificate(order)),
-        Command::Update { order } => commands::main(&cli.scope, commands::Order::Update(order)),
-        Command::Ledger(order) => commands::main(&cli.scope, commands::Order::Ledger(order)),
-        Command::Database(order) => commands::main(&cli.scope, commands::Order::Database(order)),
-        Command::Backup(order) => commands::main(&cli.scope, commands::Order::Backup(order)),
-        Command::TentacleClient(order) => commands::main(&cli.scope, commands::Order::TentacleClient(order)),
-        Command::SupportBundle(order) => commands::main(&cli.scope, commands::Order::SupportBundle(order)),
-        Command::Appliance(order) => appliance::main(&order),
-        Command::Dev(order) => dev::main(&cli.scope, order),
+        Command::Join(join) => commands::main(&cli.globals, commands::AdminCommand::Join(join)),
+        Command::Agent(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Agent(subcommand)),
+        Command::Module(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Module(subcommand))
+        }
+        Command::Check(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Check(subcommand)),
+        Command::Group(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Group(subcommand)),
+        Command::Settings { subcommand } => {
+            commands::main(&cli.globals, commands::AdminCommand::Settings(subcommand))
+        }
+        Command::Config(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Config(subcommand))
+        }
+        Command::Audit(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Audit(subcommand)),
+        Command::Problem(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Problem(subcommand))
+        }
+        Command::Alert(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Alert(subcommand)),
+        Command::History(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::History(subcommand))
+        }
+        Command::Downtime(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Downtime(subcommand))
+        }
+        Command::Event(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Event(subcommand)),
+        Command::Job(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Job(subcommand)),
+        Command::Housekeeping(Housekeeping::Run(subcommand)) => {
+            commands::main(&cli.globals, commands::AdminCommand::Housekeeping(subcommand))
+        }
+        Command::User(subcommand) => commands::main(&cli.globals, commands::AdminCommand::User(subcommand)),
+        Command::Certificate { subcommand } => {
+            commands::main(&cli.globals, commands::AdminCommand::Certificate(subcommand))
+        }
+        Command::Update { subcommand } => {
+            commands::main(&cli.globals, commands::AdminCommand::Update(subcommand))
+        }
+        Command::RunHistory(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::RunHistory(subcommand))
+        }
+        Command::Database(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Database(subcommand))
+        }
+        Command::Backup(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Backup(subcommand))
+        }
+        Command::TentacleClient(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::TentacleClient(subcommand))
+        }
+        Command::SupportBundle(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::SupportBundle(subcommand))
+        }
+        Command::Appliance(subcommand) => appliance::main(&subcommand),
+        Command::Dev(subcommand) => dev::main(&cli.globals, subcommand),
         Command::Completion { shell } => cli::completion(shell),
     }
 }

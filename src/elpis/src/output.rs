@@ -15,12 +15,12 @@ pub(crate) fn print(text: &str) {
 }
 
 /// Sends a control sequence to the terminal.
-pub(crate) fn control(sequence: &'static str) {
+pub(crate) fn print_control(sequence: &'static str) {
     write(sequence);
 }
 
 /// Prints a line to standard error, escaped like [`print()`].
-pub(crate) fn error_line(text: &str) {
+pub(crate) fn print_error(text: &str) {
     eprintln!("{}", escape::multi_line(text));
 }
 
@@ -38,33 +38,34 @@ pub(crate) fn is_terminal() -> bool {
 }
 
 /// Prints one line.
-pub(crate) fn line(text: &str) {
+pub(crate) fn print_line(text: &str) {
     print(&format!("{text}\n"));
 }
 
 /// Prints a value as indented JSON.
-pub(crate) fn json(value: &Value) {
-    line(&format!("{value:#}"));
+pub(crate) fn print_json(value: &Value) {
+    print_line(&format!("{value:#}"));
 }
 
 /// Formats a table with aligned columns, or returns `if_empty` if there are no rows. The last column is not
 /// padded.
-pub(crate) fn table(head: &[&str], rows: &[Vec<String>], nothing: &str) -> String {
+pub(crate) fn table(header: &[&str], rows: &[Vec<String>], if_empty: &str) -> String {
     if rows.is_empty() {
-        return format!("{nothing}\n");
+        return format!("{if_empty}\n");
     }
-    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| safe(cell)).collect()).collect();
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| sanitize(cell)).collect()).collect();
     let rows = &rows;
-    let mut widths: Vec<usize> = head.iter().map(|h| h.chars().count()).collect();
+    let mut widths: Vec<usize> = header.iter().map(|h| h.chars().count()).collect();
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.chars().count());
         }
     }
     let mut text = String::new();
-    let head: Vec<String> = head.iter().map(|h| h.to_uppercase()).collect();
-    for row in std::iter::once(&head).chain(rows) {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)).collect();
+    let header: Vec<String> = header.iter().map(|h| h.to_uppercase()).collect();
+    for row in std::iter::once(&header).chain(rows) {
+        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width)).collect();
         text.push_str(cells.join("  ").trim_end());
         text.push('\n');
     }
@@ -72,7 +73,7 @@ pub(crate) fn table(head: &[&str], rows: &[Vec<String>], nothing: &str) -> Strin
 }
 
 /// Pads text with spaces. A format width would not work, because it is limited to 65,535.
-fn padded(text: &str, width: usize) -> String {
+fn pad(text: &str, width: usize) -> String {
     format!("{text}{}", " ".repeat(width.saturating_sub(text.chars().count())))
 }
 
@@ -84,11 +85,11 @@ pub(crate) fn cell(row: &Value, field: &str) -> String {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     };
-    safe(&text)
+    sanitize(&text)
 }
 
 /// Escapes control and bidirectional characters in text that must stay on one line.
-pub(crate) fn safe(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     escape::single_line(text)
 }
 
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_align_and_the_terminal_is_safe() {
+    fn table_aligns_columns_and_escapes_control_characters() {
         let rows = vec![vec!["1".into(), "web".into()], vec!["20".into(), "a\u{1b}[2J".into()]];
         assert_eq!(table(&["id", "name"], &rows, "none"), "ID  NAME\n1   web\n20  a\\u{1b}[2J\n");
         assert_eq!(table(&["id"], &[], "none"), "none\n");

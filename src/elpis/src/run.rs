@@ -10,22 +10,22 @@ use crate::cli::{
 };
 use anyhow::{Context, Result};
 use elpis_appliance::boot_config::LogServer;
-use elpis_cluster::daemon::addresses::Cards;
-use elpis_cluster::daemon::database::Hand;
-use elpis_cluster::daemon::{self, AgentConfig};
+use elpis_cluster::daemon::addresses::Interfaces;
+use elpis_cluster::daemon::database::SupervisorLauncher;
+use elpis_cluster::daemon::{self, DaemonConfig};
 use elpis_cluster::{profile, raft_node};
-use elpis_command_runner::{Rules, Runner};
+use elpis_command_runner::{RunPolicy, Runner};
 use elpis_console::{ConsoleConfig, ConsoleError};
-use elpis_data_server::Ended;
+use elpis_data_server::ExitReason;
 use elpis_data_server::data::{self, DataConfig};
 use elpis_database::Config;
-use elpis_database::proxy::{self, GateConfig};
+use elpis_database::proxy::{self, ProxyConfig};
 use elpis_monitor::Shard;
-use elpis_node_api::{Link, LinkError, Role};
+use elpis_node_api::{NodeApiError, NodeClient, Role};
 use elpis_sources::network::{self, NetworkConfig};
 use elpis_tentacle::server::{self as tentacle, AgentTls, ServerConfig};
-use elpis_tls::custom_cert::AGENTS_PASSWORD;
-use elpis_vip::AddressError;
+use elpis_tls::custom_cert::AGENT_PASSWORD_FILE;
+use elpis_vip::VipError;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -38,18 +38,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// Services that a node runs by default.
-pub(crate) const BUILT: &[Role] = &Role::ALL;
+pub(crate) const DEFAULT_ROLES: &[Role] = &Role::ALL;
 /// Exit code of a service that another process has superseded.
-const SUPERSEDED: u8 = 3;
+const EXIT_SUPERSEDED: u8 = 3;
 /// Exit code for an invalid command line.
-const USAGE: u8 = 2;
+const EXIT_USAGE: u8 = 2;
 
 pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     let Some(options) = options else {
         eprintln!(
             "elpis: `elpis node` requires --data, --name and the node's addresses; see `elpis node --help`"
         );
-        return ExitCode::from(USAGE);
+        return ExitCode::from(EXIT_USAGE);
     };
     let mut roles = Vec::new();
     for name in &options.roles {
@@ -58,21 +58,21 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
             None => {
                 let known = Role::ALL.map(Role::as_str).join(", ");
                 eprintln!("elpis: unknown role {name}; valid roles: {known}");
-                return ExitCode::from(USAGE);
+                return ExitCode::from(EXIT_USAGE);
             }
         }
     }
     if roles.is_empty() {
         // The database proxy runs only if it has an address.
-        let gate = options.gate_address.is_some();
-        let runs = |role: &Role| match role {
-            Role::DbGate => gate,
+        let has_proxy = options.gate_address.is_some();
+        let is_enabled = |role: &Role| match role {
+            Role::DbGate => has_proxy,
             Role::AddressKeeper => options.virtual_addresses,
             _ => true,
         };
-        roles = BUILT.iter().copied().filter(runs).collect();
+        roles = DEFAULT_ROLES.iter().copied().filter(is_enabled).collect();
     }
-    let users = match own_users(options.own_users) {
+    let users = match service_users(options.own_users) {
         Ok(users) => users,
         Err(error) => {
             eprintln!("elpis: {error:#}");
@@ -81,27 +81,31 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     };
     // Default to the profile that demands least of a machine. It applies until latencies have been measured,
     // and in clusters that predate timing profiles.
-    let profile = options.profile.named().unwrap_or(profile::Profile::Metro);
-    let keeps = options.gate_address.is_some();
+    let profile = options.profile.selected().unwrap_or(profile::Profile::Metro);
+    let has_database = options.gate_address.is_some();
     let database = Config {
         data: options.data.clone(),
         memory_mib: options.database_memory.unwrap_or_else(quarter_of_memory_mib),
         copy_bytes_per_s: u64::from(options.database_copy_rate) << 20,
         reserve_bytes: options.database_reserve.map(|mib| u64::from(mib) << 20),
     };
-    let machine = options.update_orders.map(|orders| Arc::new(Appliance { orders }));
-    let config = AgentConfig {
-        measured: options.profile == Profile::Auto,
-        backups: keeps.then(|| crate::commands::backup::maker(options.data.clone())),
-        database: keeps.then(|| Hand::new(move |wires| elpis_database::run(database.clone(), wires))),
+    let machine = options.update_orders.map(|orders| Arc::new(Appliance { request_dir: orders }));
+    let config = DaemonConfig {
+        auto_profile: options.profile == Profile::Auto,
+        backup_runner: has_database.then(|| crate::commands::backup::backup_runner(options.data.clone())),
+        supervisor_launcher: has_database.then(|| {
+            SupervisorLauncher::new(move |channels| elpis_database::run(database.clone(), channels))
+        }),
         socket: options.data.join("run/node.sock"),
-        cards: options.follow_address.then(|| Cards(Arc::new(crate::interfaces::all))),
+        interfaces: options.follow_address.then(|| Interfaces(Arc::new(crate::interfaces::all))),
         roles,
         users,
-        accounts: crate::accounts::maker(),
+        account_provisioner: crate::accounts::provisioner(),
         // A cluster on the loopback interface has no network on which to receive beacons.
-        beacons: (!options.listen.ip().is_loopback()).then_some(elpis_cluster::beacon::GROUP),
-        newcomer: machine.clone().map(|machine| -> Arc<dyn daemon::discovery::Newcomer> { machine }),
+        beacon_group: (!options.listen.ip().is_loopback()).then_some(elpis_cluster::beacon::GROUP),
+        candidate_host: machine
+            .clone()
+            .map(|machine| -> Arc<dyn daemon::discovery::CandidateHost> { machine }),
         machine: machine.map(|machine| -> Arc<dyn daemon::update::Machine> { machine }),
         raft: raft_node::Config {
             data_dir: options.data,
@@ -119,13 +123,13 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
 
 /// Maps the UID of each service's user to its role, if `enabled`. Also clears the ambient capabilities, so
 /// that no child process inherits them: MariaDB needs none.
-fn own_users(wanted: bool) -> Result<BTreeMap<u32, Role>> {
+fn service_users(enabled: bool) -> Result<BTreeMap<u32, Role>> {
     let mut users = BTreeMap::new();
-    if !wanted {
+    if !enabled {
         return Ok(users);
     }
     rustix::thread::clear_ambient_capability_set().context("cannot clear the ambient capabilities")?;
-    for role in BUILT {
+    for role in DEFAULT_ROLES {
         let name = format!("elpis-{}", role.as_str());
         let user =
             nix::unistd::User::from_name(&name).with_context(|| format!("cannot look up user {name}"))?;
@@ -144,25 +148,25 @@ fn quarter_of_memory_mib() -> u32 {
     total.map_or(256, |kib: u64| u32::try_from(kib / 1024 / 4).unwrap_or(u32::MAX).max(128))
 }
 
-pub(crate) fn db_gate(options: DbGateOptions) -> ExitCode {
+pub(crate) fn db_proxy(options: DbGateOptions) -> ExitCode {
     serve(async move |stop| {
-        let link = Link::connect(&options.place.socket, Role::DbGate).await?;
-        let keys = options.keys.unwrap_or_else(|| options.place.data.clone());
-        let config = GateConfig { data: options.place.data, keys, listen: options.listen };
+        let link = NodeClient::connect(&options.paths.socket, Role::DbGate).await?;
+        let keys = options.keys.unwrap_or_else(|| options.paths.data.clone());
+        let config = ProxyConfig { data: options.paths.data, keys, listen: options.listen };
         until_superseded(&link, proxy::run(config, link.clone(), stop)).await
     })
 }
 
-pub(crate) fn address_keeper(options: AddressKeeperOptions) -> ExitCode {
+pub(crate) fn vip_manager(options: AddressKeeperOptions) -> ExitCode {
     serve(async move |stop| match elpis_vip::run(&options.socket, stop).await {
         // Unwrap the `LinkError`, because `serve` derives the exit code from its type.
-        Err(AddressError::Link(error)) => Err(error.into()),
-        done => Ok(done?),
+        Err(VipError::Link(error)) => Err(error.into()),
+        result => Ok(result?),
     })
 }
 
 pub(crate) fn worker(options: WorkerOptions) -> ExitCode {
-    let child = |folder| -> Result<Runner> { Ok(Runner::Child(crate::dev::own_program()?, folder)) };
+    let child = |folder| -> Result<Runner> { Ok(Runner::Child(crate::dev::current_executable()?, folder)) };
     let runner = match options.command_socket.map(Runner::Socket) {
         None => options.commands.map(child).transpose(),
         socket => Ok(socket),
@@ -174,7 +178,7 @@ pub(crate) fn worker(options: WorkerOptions) -> ExitCode {
 
 /// Runs one alert command for the client connected to standard input.
 pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
-    let done = || -> Result<()> {
+    let run = || -> Result<()> {
         let user = |name: &String| {
             let user =
                 nix::unistd::User::from_name(name).with_context(|| format!("cannot look up user {name}"))?;
@@ -183,9 +187,12 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
         let users = options.users.iter().map(user).collect::<Result<_>>()?;
         let limit = Duration::from_secs(options.limit.into());
         let stream = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
-        Ok(elpis_command_runner::serve(stream, &Rules { folder: options.folder, users, limit })?)
+        Ok(elpis_command_runner::serve(
+            stream,
+            &RunPolicy { folder: options.folder, users, time_limit: limit },
+        )?)
     };
-    match done() {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("elpis: no command was run: {error:#}");
@@ -202,9 +209,9 @@ pub(crate) fn log_forwarder(options: LogForwarderOptions) -> ExitCode {
 }
 
 pub(crate) fn data_server(options: DataServerOptions) -> ExitCode {
-    let spool = options.place.data.join("spool");
-    let config = DataConfig { socket: options.place.socket, spool, run_list: !options.no_run_list };
-    serve(async move |stop| ended(data::run(config, stop).await?))
+    let spool = options.paths.data.join("spool");
+    let config = DataConfig { socket: options.paths.socket, spool, list_executions: !options.no_run_list };
+    serve(async move |stop| exit_result(data::run(config, stop).await?))
 }
 
 pub(crate) fn network_server(options: NetworkServerOptions) -> ExitCode {
@@ -216,67 +223,70 @@ pub(crate) fn network_server(options: NetworkServerOptions) -> ExitCode {
 }
 
 pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
-    let mut config = ConsoleConfig::new(options.place.socket, options.place.data);
+    let mut config = ConsoleConfig::new(options.paths.socket, options.paths.data);
     config.listen = options.listen;
     if let Some(file) = options.admin_password {
         config.admin_password = file;
-        config.admin_password_stands = true;
+        config.admin_password_is_chosen = true;
     }
     config.certificate = options.certificate.zip(options.certificate_key);
-    if let Some(folder) = options.given.given {
-        config.given = folder;
+    if let Some(folder) = options.custom_certificate.directory {
+        config.custom_cert_dir = folder;
     }
     if let Some(folder) = options.commands {
         config.commands = folder;
     }
-    config.updates = options.updates;
-    config.readers = options.readers;
+    config.update_url = options.updates;
+    config.viewer_socket = options.readers;
     config.has_screen = options.has_screen;
     serve(async move |stop| match elpis_console::run(config, stop).await {
         // Unwrap the `LinkError`, because `serve` derives the exit code from its type.
         Err(ConsoleError::Link(error)) => Err(error.into()),
-        done => Ok(done?),
+        result => Ok(result?),
     })
 }
 
 /// Converts a service's exit reason into a result. A superseded service exits with code 3.
-fn ended(how: Ended) -> Result<()> {
-    match how {
-        Ended::Stopped => Ok(()),
-        Ended::Superseded => {
-            Err(LinkError::Superseded("another process registered for the same role".into()).into())
+fn exit_result(reason: ExitReason) -> Result<()> {
+    match reason {
+        ExitReason::Stopped => Ok(()),
+        ExitReason::Superseded => {
+            Err(NodeApiError::Superseded("another process registered for the same role".into()).into())
         }
     }
 }
 
 pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
     serve(async move |stop| {
-        let link = Link::connect(&options.place.socket, Role::TentacleServer).await?;
-        let data = &options.place.data;
+        let link = NodeClient::connect(&options.paths.socket, Role::TentacleServer).await?;
+        let data = &options.paths.data;
         let keys = options.keys.as_ref().unwrap_or(data);
         let mut config = ServerConfig::new(options.listen, data.join("spool"), keys.join("node.key"));
         config.spool_listen = Some(options.spool_listen);
-        config.judge = Some(elpis_source_api::socket_beside(&options.place.socket));
-        config.relay = Some(elpis_source_api::relay_beside(&options.place.socket));
-        config.plain_from.extend(options.plain_from);
+        config.data_server_socket = Some(elpis_source_api::data_server_socket_path(&options.paths.socket));
+        config.relay_socket = Some(elpis_source_api::relay_socket_path(&options.paths.socket));
+        config.plaintext_networks.extend(options.plain_from);
         config.password = agents_password(data, options.password_file.as_deref())?;
-        config.password_file =
-            options.given.certificate(data).parent().map(|folder| folder.join(AGENTS_PASSWORD));
+        config.password_file = options
+            .custom_certificate
+            .certificate(data)
+            .parent()
+            .map(|folder| folder.join(AGENT_PASSWORD_FILE));
         if options.tls {
-            let own = options.certificates.as_ref().unwrap_or(data);
-            let given = options.given.certificate(data);
-            let (cert, key) = (own.join("tentacle.crt"), own.join("tentacle.key"));
-            elpis_tls::make(&cert, &key, &link.welcome().name, options.listen.ip())
+            let cert_dir = options.certificates.as_ref().unwrap_or(data);
+            let custom_cert = options.custom_certificate.certificate(data);
+            let (cert, key) = (cert_dir.join("tentacle.crt"), cert_dir.join("tentacle.key"));
+            elpis_tls::ensure_self_signed(&cert, &key, &link.welcome().name, options.listen.ip())
                 .with_context(|| format!("cannot create {}", cert.display()))?;
-            config.tls = Some(AgentTls { cert, key, given: Some(given), ca: None });
+            config.tls = Some(AgentTls { cert, key, custom_cert: Some(custom_cert), ca: None });
         }
-        let (to, mut turned_away) = tokio::sync::mpsc::channel::<String>(16);
-        config.turned_away = Some(to);
+        let (sender, mut rejections) = tokio::sync::mpsc::channel::<String>(16);
+        config.rejection_notices = Some(sender);
         config.progress = link.progress();
-        let teller = link.clone();
+        let reporter = link.clone();
         tokio::spawn(async move {
-            while let Some(text) = turned_away.recv().await {
-                if let Err(error) = teller.report_event("agent turned away", &text).await {
+            while let Some(text) = rejections.recv().await {
+                if let Err(error) = reporter.report_event("agent turned away", &text).await {
                     tracing::debug!(%error, "cannot report the rejected agent to the node daemon");
                 }
             }
@@ -294,9 +304,11 @@ pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
 
 /// Returns the password that agents must send. Without an explicit file, `tentacle.password` in the data
 /// directory is used if it exists.
-fn agents_password(data: &Path, named: Option<&Path>) -> Result<Option<String>> {
-    let usual = data.join("tentacle.password");
-    let Some(file) = named.or_else(|| usual.exists().then_some(&*usual)) else { return Ok(None) };
+fn agents_password(data: &Path, explicit_file: Option<&Path>) -> Result<Option<String>> {
+    let default_file = data.join("tentacle.password");
+    let Some(file) = explicit_file.or_else(|| default_file.exists().then_some(&*default_file)) else {
+        return Ok(None);
+    };
     let password = crate::commands::secret::read(Some(file))?;
     anyhow::ensure!(
         !password.is_empty(),
@@ -307,45 +319,47 @@ fn agents_password(data: &Path, named: Option<&Path>) -> Result<Option<String>> 
 }
 
 /// Runs a service, and stops it early if another process supersedes it.
-async fn until_superseded<E>(link: &Link, work: impl Future<Output = Result<(), E>>) -> Result<()>
+async fn until_superseded<E>(link: &NodeClient, work: impl Future<Output = Result<(), E>>) -> Result<()>
 where
     E: std::error::Error + Send + Sync + 'static,
 {
     tokio::select! {
-        done = work => Ok(done?),
-        () = link.superseded() => Err(LinkError::Superseded("another process registered for the same role".into()).into()),
+        result = work => Ok(result?),
+        () = link.superseded() => Err(NodeApiError::Superseded("another process registered for the same role".into()).into()),
     }
 }
 
 /// Runs the main task of a process with logging, a runtime, signal handling and systemd notifications, and
 /// returns the exit code.
 fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
-    let log = crate::log::to_stderr();
+    let log = crate::log::init();
     let run = || -> Result<()> {
         let runtime = Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
         runtime.block_on(async {
-            tokio::spawn(log.follow());
+            tokio::spawn(log.follow_overrides());
             let stop = CancellationToken::new();
             let (mut terminate, mut interrupt) =
                 (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-            let order = stop.clone();
+            let stop_on_signal = stop.clone();
             tokio::spawn(async move {
                 tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
                 tracing::info!("stopping");
-                order.cancel();
+                stop_on_signal.cancel();
             });
             tokio::select! {
-                done = work(stop) => done,
-                never = crate::sd_notify::tell() => match never {},
+                result = work(stop) => result,
+                never = crate::sd_notify::notify_forever() => match never {},
             }
         })
     };
-    let done = run();
-    match done {
+    let result = run();
+    match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(e) if e.downcast_ref::<LinkError>().is_some_and(|e| matches!(e, LinkError::Superseded(_))) => {
+        Err(e)
+            if e.downcast_ref::<NodeApiError>().is_some_and(|e| matches!(e, NodeApiError::Superseded(_))) =>
+        {
             tracing::warn!("{e:#}");
-            ExitCode::from(SUPERSEDED)
+            ExitCode::from(EXIT_SUPERSEDED)
         }
         Err(e) => {
             tracing::error!("{e:#}");
@@ -355,7 +369,7 @@ fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
 }
 
 /// Builds a single-threaded runtime for CLI commands.
-pub(crate) fn small_runtime() -> Result<Runtime> {
+pub(crate) fn single_thread_runtime() -> Result<Runtime> {
     Builder::new_current_thread().enable_all().build().context("cannot start the runtime")
 }
 
@@ -363,10 +377,11 @@ pub(crate) fn small_runtime() -> Result<Runtime> {
 mod tests {
     /// A job that is in only one of the two lists would never run.
     #[test]
-    fn the_leader_gives_out_what_the_worker_runs() {
-        let mut runs: Vec<&str> = elpis_worker::jobs::all(None).iter().map(|job| job.assignment()).collect();
-        runs.sort_unstable();
-        runs.dedup();
-        assert_eq!(runs, elpis_cluster::leader::JOBS);
+    fn leader_and_worker_list_the_same_jobs() {
+        let mut worker_jobs: Vec<&str> =
+            elpis_worker::jobs::all(None).iter().map(|job| job.assignment()).collect();
+        worker_jobs.sort_unstable();
+        worker_jobs.dedup();
+        assert_eq!(worker_jobs, elpis_cluster::leader::JOBS);
     }
 }

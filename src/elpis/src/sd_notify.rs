@@ -7,16 +7,16 @@ use std::convert::Infallible;
 /// Poll it in the same task as the main work of the process. The watchdog pings then stop if that thread
 /// hangs or if the runtime's timers or threads stall, and systemd restarts the process.
 #[cfg(feature = "systemd")]
-pub(crate) async fn tell() -> Infallible {
+pub(crate) async fn notify_forever() -> Infallible {
     use std::time::Duration;
     use systemd::daemon::{STATE_READY, STATE_STATUS, STATE_WATCHDOG, watchdog_enabled};
 
-    let patience = watchdog_enabled().ok().filter(|us| *us > 0).map(Duration::from_micros);
+    let watchdog_timeout = watchdog_enabled().ok().filter(|us| *us > 0).map(Duration::from_micros);
     // Ping three times per watchdog period, so that two pings may be late.
-    let mut ticks = patience.map(|patience| tokio::time::interval(patience / 3));
-    let mut said = elpis_node_api::status::said();
+    let mut ticks = watchdog_timeout.map(|watchdog_timeout| tokio::time::interval(watchdog_timeout / 3));
+    let mut status = elpis_node_api::status::subscribe();
     // Also send a status that was set before this point.
-    said.mark_changed();
+    status.mark_changed();
     send(STATE_READY, "1".to_owned()).await;
     loop {
         let next = async {
@@ -27,8 +27,8 @@ pub(crate) async fn tell() -> Infallible {
         };
         tokio::select! {
             _ = next => send(STATE_WATCHDOG, "1".to_owned()).await,
-            Ok(()) = said.changed() => {
-                let text = line(&said.borrow_and_update());
+            Ok(()) = status.changed() => {
+                let text = status_line(&status.borrow_and_update());
                 send(STATE_STATUS, text).await;
             }
         }
@@ -54,16 +54,16 @@ async fn send(what: &'static str, value: String) {
 /// Converts text to a single status line. A line break would start another message to systemd, and a NUL byte
 /// would abort this process.
 #[cfg(feature = "systemd")]
-fn line(text: &str) -> String {
-    const LONGEST: usize = 1000;
-    text.chars().take(LONGEST).map(|c| if c.is_control() { ' ' } else { c }).collect()
+fn status_line(text: &str) -> String {
+    const MAX_STATUS_CHARS: usize = 1000;
+    text.chars().take(MAX_STATUS_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 #[cfg(all(test, feature = "systemd"))]
 mod tests {
     #[test]
-    fn an_error_of_several_lines_is_one_status() {
-        assert_eq!(super::line("cannot work: a\nMAINPID=1\0"), "cannot work: a MAINPID=1 ");
-        assert_eq!(super::line(&"ä".repeat(5000)).chars().count(), 1000);
+    fn multi_line_error_becomes_one_status_line() {
+        assert_eq!(super::status_line("cannot work: a\nMAINPID=1\0"), "cannot work: a MAINPID=1 ");
+        assert_eq!(super::status_line(&"ä".repeat(5000)).chars().count(), 1000);
     }
 }

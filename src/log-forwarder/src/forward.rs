@@ -1,10 +1,10 @@
 //! Connection loop: forwards the journal from the last confirmed position, and reconnects after a failure.
 
 use crate::Error;
-use crate::position::Positions;
-use crate::record::read;
+use crate::position::PositionTracker;
+use crate::record::parse_entry;
 use crate::tls::{self, Server};
-use elpis_node_api::atomic_file::write_whole;
+use elpis_node_api::atomic_file::write_atomic;
 use elpis_node_api::status;
 use futures_util::{FutureExt, StreamExt};
 use socket2::SockRef;
@@ -22,18 +22,18 @@ use tokio_util::codec::{FramedRead, LinesCodec, LinesCodecError};
 use tokio_util::sync::CancellationToken;
 
 /// Timeout for connecting, including the TLS handshake.
-const CONNECT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Approximate size of the kernel's send buffer, in bytes. It is smaller than a batch, so earlier data has
 /// left the buffer once a batch has been accepted.
-const QUEUE: usize = 32 << 10;
+const SEND_BUFFER_BYTES: usize = 32 << 10;
 /// Approximate number of bytes per write, and the maximum length of a journal entry in JSON.
-const BATCH: usize = 64 << 10;
-const LINE: usize = 1 << 20;
+const BATCH_BYTES: usize = 64 << 10;
+const MAX_LINE_BYTES: usize = 1 << 20;
 /// Journal fields that a record is built from.
 const FIELDS: &str =
     "MESSAGE,PRIORITY,SYSLOG_FACILITY,SYSLOG_IDENTIFIER,SYSLOG_PID,_PID,_COMM,_HOSTNAME,_SYSTEMD_UNIT";
 /// Version prefix of the stored position.
-const VERSION: &str = "1 ";
+const VERSION_PREFIX: &str = "1 ";
 
 /// Configuration of the forwarder.
 #[derive(Clone, Debug)]
@@ -41,58 +41,58 @@ pub struct Config {
     /// The log server.
     pub server: Server,
     /// Directory in which the journal position is stored.
-    pub data: PathBuf,
+    pub data_dir: PathBuf,
     /// File that holds the current error while forwarding fails. It does not exist otherwise.
-    pub trouble: PathBuf,
+    pub error_file: PathBuf,
     /// Program that reads the journal.
     pub journalctl: PathBuf,
     /// PEM file with the CA certificates that the machine trusts.
-    pub authorities: PathBuf,
+    pub ca_file: PathBuf,
     /// Timeouts and intervals, which tests shorten.
-    pub pace: Pace,
+    pub timing: Timing,
 }
 
 /// Timeouts and intervals of the forwarder.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct Timing {
     /// Timeout for a write, and the time after which the kernel drops a connection with unacknowledged data.
-    pub taken: Duration,
+    pub write_timeout: Duration,
     /// Time after which written data counts as delivered, because the connection would otherwise have failed.
     /// Must exceed `write_timeout`.
-    pub sure: Duration,
+    pub confirm_after: Duration,
     /// If the server closes the connection at least this long after the last record, it has read everything.
     /// Otherwise its kernel would have reset the connection.
-    pub quiet: Duration,
+    pub clean_close_after: Duration,
     /// Interval for saving the position.
-    pub keep: Duration,
+    pub save_interval: Duration,
     /// Initial delay after a failure. It doubles up to `max_backoff`.
-    pub first: Duration,
-    pub last: Duration,
+    pub min_backoff: Duration,
+    pub max_backoff: Duration,
     /// Time for which a failure must persist before it is shown on the screen.
-    pub lasts: Duration,
+    pub show_after: Duration,
 }
 
-const PACE: Pace = Pace {
-    taken: Duration::from_secs(30),
-    sure: Duration::from_secs(35),
-    quiet: Duration::from_secs(5),
-    keep: Duration::from_secs(10),
-    first: Duration::from_secs(1),
-    last: Duration::from_secs(30),
-    lasts: Duration::from_secs(60),
+const DEFAULT_TIMING: Timing = Timing {
+    write_timeout: Duration::from_secs(30),
+    confirm_after: Duration::from_secs(35),
+    clean_close_after: Duration::from_secs(5),
+    save_interval: Duration::from_secs(10),
+    min_backoff: Duration::from_secs(1),
+    max_backoff: Duration::from_secs(30),
+    show_after: Duration::from_secs(60),
 };
 
 impl Config {
     /// Creates a configuration with the default paths of Debian.
     #[must_use]
-    pub fn new(server: Server, data: PathBuf, trouble: PathBuf) -> Config {
+    pub fn new(server: Server, data_dir: PathBuf, error_file: PathBuf) -> Config {
         Config {
             server,
-            data,
-            trouble,
+            data_dir,
+            error_file,
             journalctl: "journalctl".into(),
-            authorities: elpis_tls::client::AUTHORITIES.into(),
-            pace: PACE,
+            ca_file: elpis_tls::client::SYSTEM_CA_BUNDLE.into(),
+            timing: DEFAULT_TIMING,
         }
     }
 }
@@ -103,28 +103,28 @@ impl Config {
 /// # Errors
 /// If the TLS configuration cannot be created.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
-    let pace = config.pace;
-    let mut trouble = Trouble::new(config.trouble.clone(), pace.lasts);
-    let tls = tls::config(&config.server, &config.authorities).inspect_err(|error| trouble.show(error));
+    let timing = config.timing;
+    let mut failures = FailureTracker::new(config.error_file.clone(), timing.show_after);
+    let tls = tls::config(&config.server, &config.ca_file).inspect_err(|error| failures.show(error));
     let connector = TlsConnector::from(tls?);
-    let sure_ms = u64::try_from(pace.sure.as_millis()).unwrap_or(u64::MAX);
+    let confirm_after_ms = u64::try_from(timing.confirm_after.as_millis()).unwrap_or(u64::MAX);
     let mut forwarder = Forwarder {
-        positions: Positions::from(kept(&config.data), sure_ms),
-        written: kept(&config.data),
-        trouble,
-        began: Instant::now(),
-        unwritten: String::new(),
+        positions: PositionTracker::new(load_position(&config.data_dir), confirm_after_ms),
+        saved_position: load_position(&config.data_dir),
+        failures,
+        started: Instant::now(),
+        save_error: String::new(),
         config,
     };
-    let mut pause = pace.first;
+    let mut backoff = timing.min_backoff;
     loop {
         let connected = tokio::select! {
             () = stop.cancelled() => break,
-            connected = connect(&forwarder.config.server, &connector, pace.taken) => connected,
+            connected = connect(&forwarder.config.server, &connector, timing.write_timeout) => connected,
         };
         let ended = match connected {
             Ok(stream) => {
-                status::say(format!("forwarding the journal to {}", forwarder.config.server));
+                status::set(format!("forwarding the journal to {}", forwarder.config.server));
                 tokio::select! {
                     () = stop.cancelled() => break,
                     ended = forwarder.send(stream) => ended,
@@ -132,99 +132,104 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
             }
             Err(error) => error,
         };
-        forwarder.give_up();
-        forwarder.trouble.say(&ended);
-        status::say(format!("cannot forward the journal: {ended}"));
-        pause = if forwarder.trouble.is_new() { pace.first } else { (pause * 2).min(pace.last) };
+        forwarder.on_disconnect();
+        forwarder.failures.record(&ended);
+        status::set(format!("cannot forward the journal: {ended}"));
+        backoff = if forwarder.failures.is_first_failure() {
+            timing.min_backoff
+        } else {
+            (backoff * 2).min(timing.max_backoff)
+        };
         tokio::select! {
             () = stop.cancelled() => break,
-            () = sleep(pause) => {}
+            () = sleep(backoff) => {}
         }
     }
-    forwarder.give_up();
+    forwarder.on_disconnect();
     Ok(())
 }
 
 async fn connect(
     server: &Server,
     connector: &TlsConnector,
-    taken: Duration,
+    write_timeout: Duration,
 ) -> Result<TlsStream<TcpStream>, Error> {
-    let failed = |why: String| Error::Server { server: server.to_string(), why };
-    let name = tls::name(server)?;
-    let connected = timeout(CONNECT, async {
+    let failed = |why: String| Error::Server { server: server.to_string(), reason: why };
+    let name = tls::server_name(server)?;
+    let connected = timeout(CONNECT_TIMEOUT, async {
         let stream = TcpStream::connect((server.host.as_str(), server.port)).await?;
-        SockRef::from(&stream).set_tcp_user_timeout(Some(taken))?;
-        SockRef::from(&stream).set_send_buffer_size(QUEUE)?;
+        SockRef::from(&stream).set_tcp_user_timeout(Some(write_timeout))?;
+        SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES)?;
         connector.connect(name, stream).await
     });
-    let late = || failed(format!("connection timed out after {} s", CONNECT.as_secs()));
-    connected.await.map_err(|_| late())?.map_err(|error| failed(error.to_string()))
+    let timed_out = || failed(format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs()));
+    connected.await.map_err(|_| timed_out())?.map_err(|error| failed(error.to_string()))
 }
 
 struct Forwarder {
     config: Config,
-    positions: Positions,
-    trouble: Trouble,
-    began: Instant,
+    positions: PositionTracker,
+    failures: FailureTracker,
+    started: Instant,
     /// The last saved position, and the last error from saving it.
-    written: Option<String>,
-    unwritten: String,
+    saved_position: Option<String>,
+    save_error: String,
 }
 
 impl Forwarder {
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Forwards the journal over one connection, and returns the error that ended it.
     async fn send(&mut self, stream: TlsStream<TcpStream>) -> Error {
         let server = self.config.server.to_string();
-        let broke = |why: String| Error::Server { server: server.clone(), why };
-        let Pace { taken, quiet, keep, .. } = self.config.pace;
+        let server_error = |why: String| Error::Server { server: server.clone(), reason: why };
+        let Timing { write_timeout, clean_close_after, save_interval, .. } = self.config.timing;
         let now = self.now_ms();
-        let mut journal = match Journal::open(&self.config.journalctl, self.positions.safe(now)) {
+        let mut journal = match Journal::open(&self.config.journalctl, self.positions.confirmed(now)) {
             Ok(journal) => journal,
             Err(error) => return error,
         };
         tracing::info!(server, "forwarding the journal to the log server");
-        let (mut answers, mut out) = tokio::io::split(stream);
-        let (mut keep, mut unasked, mut last) = (interval(keep), [0; 1024], Instant::now());
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (mut save_interval, mut discard, mut last_write) =
+            (interval(save_interval), [0; 1024], Instant::now());
         loop {
             tokio::select! {
                 // Detect a broken connection before any data written to it is counted as delivered.
                 biased;
                 // A log server sends no data, so reading only serves to detect a closed connection.
-                read = answers.read(&mut unasked) => {
+                read = reader.read(&mut discard) => {
                     let closed = match read {
                         Ok(0) => "connection closed by the server".to_owned(),
                         Err(error) if error.kind() == ErrorKind::UnexpectedEof => "connection closed by the server".to_owned(),
                         Ok(_) => continue,
-                        Err(error) => return broke(error.to_string()),
+                        Err(error) => return server_error(error.to_string()),
                     };
-                    if last.elapsed() >= quiet {
-                        self.positions.taken();
+                    if last_write.elapsed() >= clean_close_after {
+                        self.positions.confirm_all();
                     }
-                    return broke(closed);
+                    return server_error(closed);
                 }
-                _ = keep.tick() => self.settle(),
-                batch = journal.batch() => {
+                _ = save_interval.tick() => self.save_position(),
+                batch = journal.next_batch() => {
                     let Batch { frames, cursor } = match batch {
                         Ok(batch) => batch,
                         Err(error) => return error,
                     };
-                    let written = timeout(taken, async {
-                        out.write_all(&frames).await?;
-                        out.flush().await
+                    let written = timeout(write_timeout, async {
+                        writer.write_all(&frames).await?;
+                        writer.flush().await
                     });
                     match written.await {
                         Ok(Ok(())) => {}
-                        Ok(Err(error)) => return broke(error.to_string()),
-                        Err(_) => return broke(format!("no data was accepted for {} s", taken.as_secs())),
+                        Ok(Err(error)) => return server_error(error.to_string()),
+                        Err(_) => return server_error(format!("no data was accepted for {} s", write_timeout.as_secs())),
                     }
-                    last = Instant::now();
+                    last_write = Instant::now();
                     let now = self.now_ms();
-                    self.positions.sent(now, cursor);
+                    self.positions.record_sent(now, cursor);
                 }
             }
         }
@@ -232,42 +237,42 @@ impl Forwarder {
 
     /// Handles the end of a connection. The time of the failure is unknown, so all positions that were not
     /// yet confirmed are discarded.
-    fn give_up(&mut self) {
-        self.positions.broken();
-        self.settle();
+    fn on_disconnect(&mut self) {
+        self.positions.discard_pending();
+        self.save_position();
     }
 
     /// Saves the confirmed position. An advancing position shows that records are being delivered. Forwarding
     /// continues even if the position cannot be saved.
-    fn settle(&mut self) {
+    fn save_position(&mut self) {
         let now = self.now_ms();
-        let safe = self.positions.safe(now).map(str::to_owned);
-        if safe == self.written {
+        let confirmed = self.positions.confirmed(now).map(str::to_owned);
+        if confirmed == self.saved_position {
             return;
         }
-        self.trouble.over();
-        let file = self.config.data.join("position");
-        let text = format!("{VERSION}{}\n", safe.as_deref().unwrap_or_default());
-        match write_whole(&file, text.as_bytes(), 0o600) {
-            Ok(()) => self.unwritten.clear(),
+        self.failures.clear();
+        let file = self.config.data_dir.join("position");
+        let text = format!("{VERSION_PREFIX}{}\n", confirmed.as_deref().unwrap_or_default());
+        match write_atomic(&file, text.as_bytes(), 0o600) {
+            Ok(()) => self.save_error.clear(),
             Err(error) => {
                 let why = format!("cannot write {}: {error}", file.display());
-                if self.unwritten != why {
+                if self.save_error != why {
                     tracing::warn!(
                         "{why}; forwarding continues, but some entries will be resent after a restart"
                     );
-                    self.unwritten = why;
+                    self.save_error = why;
                 }
             }
         }
-        self.written = safe;
+        self.saved_position = confirmed;
     }
 }
 
 /// Reads the stored position. Returns `None` if it is missing, has another version or is not a cursor.
-fn kept(folder: &Path) -> Option<String> {
+fn load_position(folder: &Path) -> Option<String> {
     let text = std::fs::read_to_string(folder.join("position")).ok()?;
-    let cursor = text.strip_prefix(VERSION)?.trim();
+    let cursor = text.strip_prefix(VERSION_PREFIX)?.trim();
     (!cursor.is_empty() && !cursor.contains(char::is_whitespace)).then(|| cursor.to_owned())
 }
 
@@ -302,18 +307,18 @@ impl Journal {
         let output = program.stdout.take().ok_or_else(|| failed("its output is not available"))?;
         Ok(Journal {
             _program: program,
-            lines: FramedRead::new(output, LinesCodec::new_with_max_length(LINE)),
+            lines: FramedRead::new(output, LinesCodec::new_with_max_length(MAX_LINE_BYTES)),
         })
     }
 
     /// Waits for one record and returns it together with any others that are ready. Cancel-safe: nothing is
     /// consumed before the only await point.
-    async fn batch(&mut self) -> Result<Batch, Error> {
+    async fn next_batch(&mut self) -> Result<Batch, Error> {
         let mut batch: Option<Batch> = None;
         loop {
             let line = match &batch {
                 None => self.lines.next().await,
-                Some(full) if full.frames.len() >= BATCH => break,
+                Some(full) if full.frames.len() >= BATCH_BYTES => break,
                 Some(_) => match self.lines.next().now_or_never() {
                     Some(line) => line,
                     None => break,
@@ -322,7 +327,7 @@ impl Journal {
             let line = match line {
                 Some(Ok(line)) => line,
                 Some(Err(LinesCodecError::MaxLineLengthExceeded)) => {
-                    tracing::warn!("skipped a journal entry larger than {LINE} bytes");
+                    tracing::warn!("skipped a journal entry larger than {MAX_LINE_BYTES} bytes");
                     // After a codec error, the reader yields one spurious end of stream.
                     let _ = self.lines.next().now_or_never();
                     continue;
@@ -331,7 +336,7 @@ impl Journal {
                 None if batch.is_some() => break,
                 None => return Err(Error::Journal("journalctl exited".to_owned())),
             };
-            let Some(record) = read(&line) else {
+            let Some(record) = parse_entry(&line) else {
                 tracing::warn!("skipped a line from journalctl that is not a journal entry");
                 continue;
             };
@@ -349,34 +354,34 @@ impl Journal {
 
 /// Tracks failures since the last confirmed delivery. New errors are logged, and persistent ones are shown on
 /// the screen.
-struct Trouble {
+struct FailureTracker {
     file: PathBuf,
-    lasts: Duration,
+    show_after: Duration,
     since: Option<(Instant, jiff::Timestamp)>,
-    said: String,
+    last_message: String,
     /// Whether an error is shown on the screen, possibly from an earlier run.
     shown: bool,
     count: u32,
 }
 
-impl Trouble {
-    fn new(file: PathBuf, lasts: Duration) -> Trouble {
+impl FailureTracker {
+    fn new(file: PathBuf, show_after: Duration) -> FailureTracker {
         let shown = file.exists();
-        Trouble { file, lasts, since: None, said: String::new(), shown, count: 0 }
+        FailureTracker { file, show_after, since: None, last_message: String::new(), shown, count: 0 }
     }
 
-    fn is_new(&self) -> bool {
+    fn is_first_failure(&self) -> bool {
         self.count <= 1
     }
 
-    fn say(&mut self, error: &Error) {
+    fn record(&mut self, error: &Error) {
         self.count = self.count.saturating_add(1);
         let text = error.to_string();
-        if self.said != text {
+        if self.last_message != text {
             tracing::warn!("{text}; retrying, and nothing is lost while the journal has free space");
-            self.said = text;
+            self.last_message = text;
         }
-        if self.since().0.elapsed() >= self.lasts {
+        if self.since().0.elapsed() >= self.show_after {
             self.show(error);
         }
     }
@@ -388,17 +393,17 @@ impl Trouble {
     fn show(&mut self, error: &Error) {
         let at = self.since().1.strftime("%Y-%m-%d %H:%M UTC");
         let text = format!("no confirmed log delivery since {at}: {error}");
-        match write_whole(&self.file, text.as_bytes(), 0o644) {
+        match write_atomic(&self.file, text.as_bytes(), 0o644) {
             Ok(()) => self.shown = true,
             Err(error) => tracing::warn!(%error, "cannot write {}", self.file.display()),
         }
     }
 
-    fn over(&mut self) {
+    fn clear(&mut self) {
         if self.since.take().is_some() {
             tracing::info!("the log server is accepting the journal again");
         }
-        self.said.clear();
+        self.last_message.clear();
         self.count = 0;
         if std::mem::take(&mut self.shown)
             && let Err(error) = std::fs::remove_file(&self.file)

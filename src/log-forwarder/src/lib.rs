@@ -8,25 +8,25 @@ mod position;
 mod record;
 mod tls;
 
-pub use forward::{Config, Pace, run};
+pub use forward::{Config, Timing, run};
 pub use tls::Server;
 
 /// Reason why the journal cannot be forwarded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The log server is unreachable or rejected the connection.
-    #[error("log server {server}: {why}")]
+    #[error("log server {server}: {reason}")]
     Server {
         /// Host and port.
         server: String,
         /// Description of the failure.
-        why: String,
+        reason: String,
     },
     /// A local file operation failed.
-    #[error("{what}: {error}")]
+    #[error("{operation}: {error}")]
     File {
         /// The operation that failed.
-        what: String,
+        operation: String,
         /// The underlying I/O error.
         error: std::io::Error,
     },

@@ -6,10 +6,10 @@ use serde_json::{Map, Value};
 
 /// Maximum message length in bytes, which log servers accept by default. A longer message is truncated and
 /// ends in `…`.
-const MESSAGE_MOST: usize = 8000;
+const MAX_MESSAGE_BYTES: usize = 8000;
 /// Defaults for an entry that specifies neither: priority informational, facility daemon.
-const PRIORITY: u8 = 6;
-const FACILITY: u8 = 3;
+const DEFAULT_PRIORITY: u8 = 6;
+const DEFAULT_FACILITY: u8 = 3;
 
 /// A journal entry that is ready to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,31 +21,31 @@ pub(crate) struct Record {
 }
 
 /// Parses one line. Returns `None` if it is not a journal entry.
-pub(crate) fn read(line: &str) -> Option<Record> {
+pub(crate) fn parse_entry(line: &str) -> Option<Record> {
     let Ok(Value::Object(entry)) = serde_json::from_str(line) else { return None };
     let cursor = entry.get("__CURSOR")?.as_str()?.to_owned();
     let micros = entry.get("__REALTIME_TIMESTAMP")?.as_str()?.parse().ok()?;
     let time = Timestamp::from_microsecond(micros).ok()?;
-    let number = |name: &str, most: u8| field(&entry, name).parse().ok().filter(|n| *n <= most);
-    let priority =
-        number("SYSLOG_FACILITY", 23).unwrap_or(FACILITY) * 8 + number("PRIORITY", 7).unwrap_or(PRIORITY);
+    let number = |name: &str, max: u8| field(&entry, name).parse().ok().filter(|n| *n <= max);
+    let priority = number("SYSLOG_FACILITY", 23).unwrap_or(DEFAULT_FACILITY) * 8
+        + number("PRIORITY", 7).unwrap_or(DEFAULT_PRIORITY);
     let process = match field(&entry, "_PID") {
         none if none.is_empty() => field(&entry, "SYSLOG_PID"),
         process => process,
     };
     let record = format!(
         "<{priority}>1 {time:.6} {} {} {} - - \u{feff}{}",
-        word(&field(&entry, "_HOSTNAME"), 255),
-        word(&sender(&entry), 48),
-        word(&process, 128),
-        cut(&field(&entry, "MESSAGE").replace('\0', "\u{fffd}")),
+        header_field(&field(&entry, "_HOSTNAME"), 255),
+        header_field(&app_name(&entry), 48),
+        header_field(&process, 128),
+        truncate(&field(&entry, "MESSAGE").replace('\0', "\u{fffd}")),
     );
     Some(Record { cursor, frame: format!("{} {record}", record.len()).into_bytes() })
 }
 
 /// Returns the syslog application name. All Elpis services share one binary, so they are identified by their
 /// unit.
-fn sender(entry: &Map<String, Value>) -> String {
+fn app_name(entry: &Map<String, Value>) -> String {
     let unit = field(entry, "_SYSTEMD_UNIT");
     match unit.strip_suffix(".service") {
         Some(unit) if unit.starts_with("elpis-") => unit.to_owned(),
@@ -78,15 +78,16 @@ fn text(value: &Value) -> String {
 }
 
 /// Formats a header field, which must be printable ASCII without spaces.
-fn word(text: &str, most: usize) -> String {
-    let word: String = text.chars().take(most).map(|c| if c.is_ascii_graphic() { c } else { '_' }).collect();
-    if word.is_empty() { "-".to_owned() } else { word }
+fn header_field(text: &str, max: usize) -> String {
+    let header_field: String =
+        text.chars().take(max).map(|c| if c.is_ascii_graphic() { c } else { '_' }).collect();
+    if header_field.is_empty() { "-".to_owned() } else { header_field }
 }
 
-fn cut(text: &str) -> String {
-    match text.len() <= MESSAGE_MOST {
+fn truncate(text: &str) -> String {
+    match text.len() <= MAX_MESSAGE_BYTES {
         true => text.to_owned(),
-        false => format!("{}…", &text[..text.floor_char_boundary(MESSAGE_MOST)]),
+        false => format!("{}…", &text[..text.floor_char_boundary(MAX_MESSAGE_BYTES)]),
     }
 }
 
@@ -95,18 +96,18 @@ mod tests {
     use super::*;
 
     fn framed(line: &str) -> String {
-        let text = String::from_utf8(read(line).unwrap().frame).unwrap();
+        let text = String::from_utf8(parse_entry(line).unwrap().frame).unwrap();
         let (length, record) = text.split_once(' ').unwrap();
         assert_eq!(length, record.len().to_string());
         record.to_owned()
     }
 
     #[test]
-    fn an_entry_becomes_a_record() {
+    fn converts_entry_to_syslog_record() {
         let line = r#"{"__CURSOR":"s=1;i=2","__REALTIME_TIMESTAMP":"1795000000123456","PRIORITY":"4",
             "SYSLOG_FACILITY":"3","SYSLOG_IDENTIFIER":"elpis","_PID":"812","_HOSTNAME":"north","MESSAGE":"größer",
             "_SYSTEMD_UNIT":"elpis-data-server.service"}"#;
-        assert_eq!(read(line).unwrap().cursor, "s=1;i=2");
+        assert_eq!(parse_entry(line).unwrap().cursor, "s=1;i=2");
         assert_eq!(
             framed(line),
             "<28>1 2026-11-18T11:06:40.123456Z north elpis-data-server 812 - - \u{feff}größer"
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_odd_does_no_harm() {
+    fn tolerates_unusual_entries() {
         let line = |rest: &str| format!(r#"{{"__CURSOR":"c","__REALTIME_TIMESTAMP":"0",{rest}}}"#);
         // Covers out-of-range values, raw bytes, a repeated field, a null field, spaces in a name, a newline
         // and a NUL character.
@@ -131,7 +132,7 @@ mod tests {
                 .ends_with(" a_b - - - \u{feff}a\nb\u{fffd}c")
         );
         let long = framed(&line(&format!(r#""MESSAGE":"{}""#, "ä".repeat(5000))));
-        assert!(long.ends_with("ä…") && long.len() < MESSAGE_MOST + 100);
+        assert!(long.ends_with("ä…") && long.len() < MAX_MESSAGE_BYTES + 100);
         for bad in [
             "",
             "{}",
@@ -140,7 +141,7 @@ mod tests {
             "-- No entries --",
             "{\"__CURSOR\":1,\"__REALTIME_TIMESTAMP\":\"0\"}",
         ] {
-            assert_eq!(read(bad), None, "{bad}");
+            assert_eq!(parse_entry(bad), None, "{bad}");
         }
     }
 }

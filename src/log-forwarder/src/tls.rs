@@ -28,24 +28,24 @@ impl std::fmt::Display for Server {
 
 /// Creates the TLS client configuration. `ca_file` is a PEM file with the certificates that the machine
 /// trusts.
-pub(crate) fn config(server: &Server, authorities: &Path) -> Result<Arc<ClientConfig>, Error> {
+pub(crate) fn config(server: &Server, ca_file: &Path) -> Result<Arc<ClientConfig>, Error> {
     let config = match server.sha256.clone() {
-        Some(sha256) => client::that(Verifier::by(move |certificate| {
-            let found: String =
+        Some(sha256) => client::with_verifier(Verifier::new(move |certificate| {
+            let fingerprint: String =
                 digest(&SHA256, certificate).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-            match found == sha256 {
+            match fingerprint == sha256 {
                 true => Ok(()),
                 false => Err(rustls::Error::General(format!(
-                    "the certificate does not match the pinned fingerprint: its SHA-256 is {found}"
+                    "the certificate does not match the pinned fingerprint: its SHA-256 is {fingerprint}"
                 ))),
             }
         })),
-        None => client::known_by(authorities),
+        None => client::with_ca_file(ca_file),
     };
-    config.map_err(|e| Error::Server { server: server.to_string(), why: e.to_string() })
+    config.map_err(|e| Error::Server { server: server.to_string(), reason: e.to_string() })
 }
 
-pub(crate) fn name(server: &Server) -> Result<ServerName<'static>, Error> {
+pub(crate) fn server_name(server: &Server) -> Result<ServerName<'static>, Error> {
     ServerName::try_from(server.host.clone())
-        .map_err(|e| Error::Server { server: server.to_string(), why: e.to_string() })
+        .map_err(|e| Error::Server { server: server.to_string(), reason: e.to_string() })
 }

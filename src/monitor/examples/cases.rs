@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let own = || concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases").into();
-    let folder = std::env::var_os("ELPIS_CASES").map_or_else(own, PathBuf::from);
-    let run::Tally { passed, failed, skipped } = run::all(&folder);
+    let default_dir = || concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases").into();
+    let dir = std::env::var_os("ELPIS_CASES").map_or_else(default_dir, PathBuf::from);
+    let run::Tally { passed, failed, skipped } = run::run_all(&dir);
     skipped.iter().for_each(|text| println!("skipped {text}"));
     failed.iter().for_each(|text| println!("failed {text}"));
     println!("{passed} passed, {} failed, {} skipped", failed.len(), skipped.len());

@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 /// The permission that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Right {
+pub enum Permission {
     /// View data.
     Read,
     /// Change the caller's own account, such as its password.
-    Own,
+    #[serde(rename = "own")]
+    ChangeOwn,
     /// Make changes, or view data that is restricted to users who can change it.
     Change,
 }
@@ -20,30 +21,31 @@ pub enum Right {
 pub enum Role {
     /// Read-only access.
     #[default]
-    Reader,
+    #[serde(rename = "reader")]
+    Viewer,
     /// Full access.
     Admin,
 }
 
 impl Role {
     /// Returns whether the role grants `permission`.
-    pub fn may(self, right: Right) -> bool {
+    pub fn has_permission(self, permission: Permission) -> bool {
         match self {
             Role::Admin => true,
-            Role::Reader => right != Right::Change,
+            Role::Viewer => permission != Permission::Change,
         }
     }
 
     /// Returns the role's name as users enter it.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Role::Reader => "reader",
+            Role::Viewer => "reader",
             Role::Admin => "admin",
         }
     }
 
     /// Parses a role name.
-    pub fn from_word(word: &str) -> Option<Role> {
-        [Role::Reader, Role::Admin].into_iter().find(|role| role.word() == word.trim())
+    pub fn from_name(name: &str) -> Option<Role> {
+        [Role::Viewer, Role::Admin].into_iter().find(|role| role.as_str() == name.trim())
     }
 }

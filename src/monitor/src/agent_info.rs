@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
 /// Maximum remarks per agent. That is enough to diagnose a report with an error in every module.
-const REMARKS: usize = 200;
+const MAX_REMARKS: usize = 200;
 /// Days for which an unsupported section is shown after its last report. Logs and inventories arrive only
 /// occasionally.
 const UNSUPPORTED_DAYS: i64 = 7;
@@ -71,23 +71,27 @@ impl AgentInfo {
     }
 
     /// Updates the modules' parents from a report. Parent 0 removes the parent.
-    pub fn set_parents(&mut self, said: &[(ModuleId, ModuleId)]) {
-        if said.is_empty() {
+    pub fn set_parents(&mut self, reported: &[(ModuleId, ModuleId)]) {
+        if reported.is_empty() {
             return;
         }
-        let children: HashSet<ModuleId> = said.iter().map(|(child, _)| *child).collect();
+        let children: HashSet<ModuleId> = reported.iter().map(|(child, _)| *child).collect();
         self.parents.retain(|(module, _)| !children.contains(module));
-        self.parents.extend(said.iter().filter(|(_, parent)| parent.0 > 0));
+        self.parents.extend(reported.iter().filter(|(_, parent)| parent.0 > 0));
         self.parents.sort_unstable();
         self.parents.dedup();
     }
 
     /// Replaces the remarks that `was_rechecked` selects with those found in a report. Returns the remarks
     /// that are new.
-    pub fn renew(&mut self, looked_at: impl Fn(&Remark) -> bool, mut found: Vec<Remark>) -> Vec<Remark> {
-        found.truncate(REMARKS);
+    pub fn update_remarks(
+        &mut self,
+        was_rechecked: impl Fn(&Remark) -> bool,
+        mut found: Vec<Remark>,
+    ) -> Vec<Remark> {
+        found.truncate(MAX_REMARKS);
         let same = |a: &Remark, b: &Remark| a.module == b.module && a.about == b.about;
-        self.remarks.retain(|old| found.iter().any(|new| same(old, new)) || !looked_at(old));
+        self.remarks.retain(|old| found.iter().any(|new| same(old, new)) || !was_rechecked(old));
         let mut new: Vec<Remark> = Vec::new();
         for remark in found {
             if !self.remarks.iter().chain(&new).any(|old| same(old, &remark)) {
@@ -95,14 +99,14 @@ impl AgentInfo {
             }
         }
         // Remarks over the limit are not returned either, because they would be new with every report.
-        new.truncate(REMARKS.saturating_sub(self.remarks.len()));
+        new.truncate(MAX_REMARKS.saturating_sub(self.remarks.len()));
         self.remarks.extend(new.iter().cloned());
         new
     }
 }
 
 /// Normalises a name for comparison: trimmed and in lower case.
-pub fn plain_name(name: &str) -> String {
+pub fn normalize_name(name: &str) -> String {
     name.trim().to_lowercase()
 }
 
@@ -115,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_section_is_shown_for_a_week_after_it_last_came() {
+    fn shows_unsupported_section_for_a_week() {
         let mut info = AgentInfo::default();
         assert!(info.record_unsupported(&["log_module".to_owned()], 0)[0].text.contains("log lines"));
         assert_eq!(info.record_unsupported(&[], 7 * 86_400).len(), 1);
@@ -123,18 +127,21 @@ mod tests {
     }
 
     #[test]
-    fn a_remark_is_new_once_and_goes_with_its_cause() {
+    fn reports_remark_once_and_clears_it_when_fixed() {
         let mut info = AgentInfo::default();
-        let (odd, late) = (remark("disk", "odd"), remark("", "no time"));
-        assert_eq!(info.renew(|_| true, vec![odd.clone(), late.clone()]), [odd.clone(), late.clone()]);
-        assert_eq!(info.renew(|_| true, vec![odd.clone(), late]), []);
+        let (invalid, late) = (remark("disk", "odd"), remark("", "no time"));
+        assert_eq!(
+            info.update_remarks(|_| true, vec![invalid.clone(), late.clone()]),
+            [invalid.clone(), late.clone()]
+        );
+        assert_eq!(info.update_remarks(|_| true, vec![invalid.clone(), late]), []);
         // The next report omits the disk; the one after it includes the disk and is valid.
-        assert_eq!(info.renew(|old| old.module != "disk", Vec::new()), []);
-        assert_eq!(info.remarks, [odd]);
-        info.renew(|_| true, Vec::new());
+        assert_eq!(info.update_remarks(|old| old.module != "disk", Vec::new()), []);
+        assert_eq!(info.remarks, [invalid]);
+        info.update_remarks(|_| true, Vec::new());
         assert_eq!(info, AgentInfo::default());
         let many: Vec<Remark> = (0..300).map(|n| remark(&n.to_string(), "odd")).collect();
-        assert_eq!(info.renew(|_| true, many.clone()).len(), REMARKS);
-        assert_eq!(info.renew(|_| true, many), []);
+        assert_eq!(info.update_remarks(|_| true, many.clone()).len(), MAX_REMARKS);
+        assert_eq!(info.update_remarks(|_| true, many), []);
     }
 }

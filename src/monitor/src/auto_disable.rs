@@ -10,14 +10,14 @@ pub fn auto_disable<'a>(
     modules: impl Iterator<Item = (&'a Module, Status)>,
     now: i64,
 ) -> Option<Event> {
-    let is_silent = agent.last_contact + 2 * i64::from(agent.interval_s) < now;
-    if agent.mode != AgentMode::AutoDisable || agent.disabled || !is_silent {
+    let is_overdue = agent.last_contact + 2 * i64::from(agent.interval_s) < now;
+    if agent.mode != AgentMode::AutoDisable || agent.disabled || !is_overdue {
         return None;
     }
-    let counts = |(module, status): &(&Module, Status)| {
+    let is_relevant = |(module, status): &(&Module, Status)| {
         module.is_synchronous() && !module.disabled && *status != Status::NotInit
     };
-    let mut modules = modules.filter(counts).peekable();
+    let mut modules = modules.filter(is_relevant).peekable();
     let are_unknown = modules.peek().is_some() && modules.all(|(_, status)| status == Status::Unknown);
     are_unknown.then(|| Event {
         agent: agent.id,

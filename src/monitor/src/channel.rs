@@ -6,8 +6,8 @@ mod webhook;
 pub use mailbox::{Mailbox, ascii_host};
 pub use webhook::{SERVICES, Service, Webhook, parse_url, validate_url};
 
-use crate::alert::{Gateway, Phones, Program, Receiver, Rota, tells_typed};
-use crate::format::short;
+use crate::alert::{CommandTarget, Rotation, SmsGateway, SmsTarget, SyslogSnmpTarget, parse_rule_channels};
+use crate::format::ellipsize;
 
 /// Where a channel delivers notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,13 +17,13 @@ pub enum Target {
     /// A service or webhook that is called over HTTP.
     Webhook(Webhook),
     /// A syslog server or an SNMP manager.
-    Receiver(Receiver),
+    SyslogSnmp(SyslogSnmpTarget),
     /// An installed command.
-    Command(Program),
+    Command(CommandTarget),
     /// SMS recipients and their gateway.
-    Sms(Phones),
+    Sms(SmsTarget),
     /// Other channels in an on-call rotation.
-    Rotation(Rota),
+    Rotation(Rotation),
 }
 
 impl Target {
@@ -36,23 +36,23 @@ impl Target {
         if has_http_scheme(to) {
             return Webhook::parse(to, service).map(Target::Webhook);
         }
-        if let Some(program) = Program::typed(to) {
+        if let Some(program) = CommandTarget::parse(to) {
             return program.map(Target::Command);
         }
-        if let Some(phones) = Phones::typed(to) {
-            return phones.map(Target::Sms);
+        if let Some(sms) = SmsTarget::parse(to) {
+            return sms.map(Target::Sms);
         }
-        if let Some(receiver) = Receiver::typed(to) {
-            return receiver.map(Target::Receiver);
+        if let Some(receiver) = SyslogSnmpTarget::parse(to) {
+            return receiver.map(Target::SyslogSnmp);
         }
-        if let Some(rotation) = Rota::typed(to) {
+        if let Some(rotation) = Rotation::from_stored(to) {
             return rotation.map(Target::Rotation);
         }
         if to.contains("://") || !to.contains('@') {
             return Err(format!(
                 "{} is neither an email address nor a URL; enter email addresses, or a target that \
                  begins with https://, syslog://, snmp://, command:, sms:, daily: or weekly:",
-                quoted(to)
+                quote_unless_secret(to)
             ));
         }
         Mailbox::parse_list(to).map(Target::Email)
@@ -70,8 +70,10 @@ impl Target {
                 validate_url(to).map_err(in_target)?;
                 webhook.validate(secret)?;
             }
-            Target::Sms(Phones { by: Gateway::Web(url), .. }) => drop(validate_url(url).map_err(in_target)?),
-            Target::Receiver(Receiver { user: Some(user), .. }) => drop(user.passwords(secret)?),
+            Target::Sms(SmsTarget { gateway: SmsGateway::Http(url), .. }) => {
+                drop(validate_url(url).map_err(in_target)?)
+            }
+            Target::SyslogSnmp(SyslogSnmpTarget { user: Some(user), .. }) => drop(user.passwords(secret)?),
             _ => {}
         }
         Ok(target)
@@ -89,9 +91,8 @@ impl Target {
     /// Returns the name of the installed command that this target runs, if any.
     pub fn command(&self) -> Option<&str> {
         match self {
-            Target::Command(program) | Target::Sms(Phones { by: Gateway::Program(program), .. }) => {
-                Some(&program.name)
-            }
+            Target::Command(program)
+            | Target::Sms(SmsTarget { gateway: SmsGateway::Command(program), .. }) => Some(&program.name),
             _ => None,
         }
     }
@@ -102,8 +103,9 @@ impl Target {
 /// # Errors
 /// If a rule would parse part of the name as a separator, a delay or a range of notifications.
 pub fn validate_channel_name(name: &str) -> Result<(), String> {
-    let is_intact =
-        |list: &str| tells_typed(list).is_ok_and(|parsed| matches!(&parsed[..], [(one, _)] if one == name));
+    let is_intact = |list: &str| {
+        parse_rule_channels(list).is_ok_and(|parsed| matches!(&parsed[..], [(one, _)] if one == name))
+    };
     // A name such as `Pager from` breaks only when a delay follows it.
     if is_intact(name) && is_intact(&format!("{name} after 1 min")) {
         return Ok(());
@@ -115,17 +117,17 @@ pub fn validate_channel_name(name: &str) -> Result<(), String> {
 }
 
 /// Returns a target without its secrets, for viewers and the audit log. URL paths and command arguments often contain keys.
-pub fn public_part(to: &str) -> String {
-    if let Some(program) = Program::typed(to) {
-        let public = |program: Program| {
+pub fn redact_target(to: &str) -> String {
+    if let Some(program) = CommandTarget::parse(to) {
+        let redact = |program: CommandTarget| {
             format!("command: {}{}", program.name, if program.arguments.is_empty() { "" } else { " …" })
         };
-        return program.map(public).unwrap_or_default();
+        return program.map(redact).unwrap_or_default();
     }
-    if let Some((numbers, gateway)) = to.split_once(" via ").filter(|_| Phones::typed(to).is_some()) {
+    if let Some((numbers, gateway)) = to.split_once(" via ").filter(|_| SmsTarget::parse(to).is_some()) {
         let gateway = match has_http_scheme(gateway.trim()) {
-            true => public_part(gateway),
-            false => public_part(&format!("command: {gateway}")),
+            true => redact_target(gateway),
+            false => redact_target(&format!("command: {gateway}")),
         };
         return format!("{numbers} via {}", gateway.trim_start_matches("command: "));
     }
@@ -151,8 +153,8 @@ pub(crate) fn strip_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
 }
 
 /// Quotes input for an error message, unless it may contain a secret (`user:password`, or the path of a URL).
-fn quoted(text: &str) -> String {
-    if text.contains([':', '/']) { "the entry".to_owned() } else { format!("{:?}", short(text, 100)) }
+fn quote_unless_secret(text: &str) -> String {
+    if text.contains([':', '/']) { "the entry".to_owned() } else { format!("{:?}", ellipsize(text, 100)) }
 }
 
 #[cfg(test)]
@@ -160,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_public_part_contains_no_secret() {
+    fn redacted_target_contains_no_secret() {
         for (to, public) in [
             ("https://hooks.slack.com/services/T/B/X", "https://hooks.slack.com/…"),
             ("https://kim:secret@example.org:8443?key=1", "https://example.org:8443/…"),
@@ -173,7 +175,7 @@ mod tests {
             ("sms: +491 via send --token=1 https://example.org", "sms: +491 via send …"),
             ("kim@example.org, robin@example.org", "kim@example.org, robin@example.org"),
         ] {
-            assert_eq!(public_part(to), public);
+            assert_eq!(redact_target(to), public);
         }
     }
 
@@ -196,7 +198,7 @@ mod tests {
 
     #[test]
     fn schemes_ignore_letter_case() {
-        assert!(matches!(Target::parse("Syslog://log.example.org", ""), Ok(Target::Receiver(_))));
+        assert!(matches!(Target::parse("Syslog://log.example.org", ""), Ok(Target::SyslogSnmp(_))));
         assert!(matches!(Target::parse("SMS: +491701234567 via send", ""), Ok(Target::Sms(_))));
         assert_eq!(Target::parse("Command: page kim@example.org", "").unwrap().command(), Some("page"));
         assert!(matches!(Target::parse("weekly: Kim, Robin", ""), Ok(Target::Rotation(_))));

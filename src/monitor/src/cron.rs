@@ -27,7 +27,7 @@ impl Field {
 }
 
 /// Converts days since the Unix epoch to (year, month, day of month).
-pub(crate) fn date(days: i64) -> (i64, i64, i64) {
+pub(crate) fn civil_date(days: i64) -> (i64, i64, i64) {
     // Civil calendar algorithm with 400-year eras and years that start in March.
     let z = days + 719_468;
     let day_of_era = z.rem_euclid(146_097);
@@ -41,25 +41,25 @@ pub(crate) fn date(days: i64) -> (i64, i64, i64) {
 }
 
 /// A parsed cron pattern.
-struct Pattern([Field; 5]);
+struct CronPattern([Field; 5]);
 
-impl Pattern {
-    fn parse(text: &str) -> Option<Pattern> {
+impl CronPattern {
+    fn parse(text: &str) -> Option<CronPattern> {
         let fields: Option<Vec<Field>> = text.split_whitespace().map(Field::parse).collect();
         let [minute, hour, day, month, weekday] =
             fields.as_deref().and_then(|f| <[Field; 5]>::try_from(f).ok())?;
         let weekday = Field(weekday.0.filter(|(a, b)| *a <= 6 && *b <= 6));
-        Some(Pattern([minute, hour, day, month, weekday]))
+        Some(CronPattern([minute, hour, day, month, weekday]))
     }
 
     fn day_matches(&self, days: i64) -> bool {
-        let Pattern([_, _, day, month, weekday]) = self;
-        let (_, m, d) = date(days);
+        let CronPattern([_, _, day, month, weekday]) = self;
+        let (_, m, d) = civil_date(days);
         month.matches(m) && day.matches(d) && weekday.matches((days + 4).rem_euclid(7))
     }
 
     fn matches(&self, time: i64) -> bool {
-        let Pattern([minute, hour, ..]) = self;
+        let CronPattern([minute, hour, ..]) = self;
         self.day_matches(time.div_euclid(86_400))
             && hour.matches(time.rem_euclid(86_400) / 3600)
             && minute.matches(time.rem_euclid(3600) / 60)
@@ -67,7 +67,7 @@ impl Pattern {
 
     /// Returns the first matching minute that begins after `now`.
     fn next(&self, now: i64) -> Option<i64> {
-        let Pattern([minute, hour, ..]) = self;
+        let CronPattern([minute, hour, ..]) = self;
         // Such a pattern never matches, and searching for it would visit every hour or minute of five years.
         if !(0..60).any(|n| minute.matches(n)) || !(0..24).any(|n| hour.matches(n)) {
             return None;
@@ -94,7 +94,7 @@ impl Pattern {
 /// Returns the seconds from `now` (local Unix seconds) to the next run: `interval` if `now + interval`
 /// matches or the pattern is invalid, otherwise the time until the next match.
 pub fn next_delay(pattern: &str, now: i64, interval: i64) -> i64 {
-    match Pattern::parse(pattern) {
+    match CronPattern::parse(pattern) {
         Some(pattern) if !pattern.matches(now + interval) => {
             pattern.next(now).map_or(interval, |time| time - now)
         }
@@ -105,7 +105,7 @@ pub fn next_delay(pattern: &str, now: i64, interval: i64) -> i64 {
 /// Returns bit masks of the minutes, hours, days, months and weekdays that a pattern matches, with bit n for
 /// the value n. Returns `None` if the pattern is invalid.
 pub(crate) fn matching_values(pattern: &str) -> Option<[u64; 5]> {
-    let Pattern([minute, hour, day, month, weekday]) = Pattern::parse(pattern)?;
+    let CronPattern([minute, hour, day, month, weekday]) = CronPattern::parse(pattern)?;
     let fields = [(minute, 0..60), (hour, 0..24), (day, 1..32), (month, 1..13), (weekday, 0..7)];
     Some(fields.map(|(field, values)| values.filter(|n| field.matches(*n)).fold(0, |bits, n| bits | 1 << n)))
 }

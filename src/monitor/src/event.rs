@@ -3,12 +3,12 @@
 use crate::{Agent, Context, Event, EventType, Module, Severity, Status};
 
 /// Returns the event for a change of the accepted status, if one should be recorded.
-pub(crate) fn state_event(
+pub(crate) fn status_change_event(
     agent: &Agent,
     module: &Module,
     from: Status,
     to: Status,
-    real: bool,
+    is_real_change: bool,
     data: &str,
     ctx: &Context<'_>,
 ) -> Option<Event> {
@@ -26,19 +26,19 @@ pub(crate) fn state_event(
         (_, Status::NotInit) => return None,
     };
     let disabled = |kind: EventType| module.disabled_events.iter().any(|name| name == kind.name());
-    let silent_return = unknown_involved && !real && disabled(EventType::GoingUnknown);
+    let is_muted_recovery = unknown_involved && !is_real_change && disabled(EventType::GoingUnknown);
     let skip = ctx.mute || agent.quiet || module.quiet || (unknown_involved && !settings.unknown_events);
-    if skip || disabled(event_type) || silent_return {
+    if skip || disabled(event_type) || is_muted_recovery {
         return None;
     }
-    let shown = shown_value(data, settings.graph_precision);
+    let formatted = format_with_precision(data, settings.graph_precision);
     Some(Event {
         agent: agent.id,
         module: module.id,
         group: agent.group,
         event_type,
         severity,
-        text: text.replace("_module_", &module.name).replace("_data_", &shown),
+        text: text.replace("_module_", &module.name).replace("_data_", &formatted),
         utimestamp: ctx.now,
         validated: event_type == EventType::GoingDownNormal,
         validates_earlier: settings.event_auto_validation,
@@ -49,25 +49,26 @@ pub(crate) fn state_event(
 
 /// Returns a single event for an agent that has stopped reporting, instead of one for each module that became
 /// unknown.
-pub fn silent_agent(agent: &Agent, modules: &[&str], ctx: &Context<'_>) -> Event {
+pub fn agent_no_data_event(agent: &Agent, modules: &[&str], ctx: &Context<'_>) -> Event {
     let named: Vec<&str> = modules.iter().take(5).copied().collect();
     let more = if modules.len() > named.len() { ", …" } else { "" };
-    let all = match modules.len() {
+    let count_text = match modules.len() {
         1 => "1 module is".to_owned(),
         n => format!("{n} modules are"),
     };
-    let text = format!("No data from agent '{}': {all} unknown ({}{more})", agent.alias, named.join(", "));
-    of_agent(agent, EventType::GoingUnknown, Severity::Minor, text, Status::Unknown, ctx)
+    let text =
+        format!("No data from agent '{}': {count_text} unknown ({}{more})", agent.alias, named.join(", "));
+    agent_event(agent, EventType::GoingUnknown, Severity::Minor, text, Status::Unknown, ctx)
 }
 
 /// Returns the event for an agent that is reporting again, which resolves its no-data event.
-pub fn heard_agent(agent: &Agent, ctx: &Context<'_>) -> Event {
+pub fn agent_resumed_event(agent: &Agent, ctx: &Context<'_>) -> Event {
     let text = format!("Agent '{}' is reporting again", agent.alias);
-    let event = of_agent(agent, EventType::GoingDownNormal, Severity::Normal, text, Status::Normal, ctx);
+    let event = agent_event(agent, EventType::GoingDownNormal, Severity::Normal, text, Status::Normal, ctx);
     Event { validated: true, validates_earlier: ctx.settings.event_auto_validation, ..event }
 }
 
-fn of_agent(
+fn agent_event(
     agent: &Agent,
     event_type: EventType,
     severity: Severity,
@@ -92,7 +93,7 @@ fn of_agent(
 
 /// Formats a value for display: a number with at most `precision` decimals and no trailing zeros, or the
 /// first 200 characters of a text.
-pub fn shown_value(data: &str, precision: usize) -> String {
+pub fn format_with_precision(data: &str, precision: usize) -> String {
     let Ok(number) = data.parse::<f64>() else { return data.chars().take(200).collect() };
     let text = format!("{number:.precision$}");
     if !text.contains('.') {

@@ -29,13 +29,13 @@ pub(crate) fn accept(module: &Module, state: &mut ModuleState, raw: Status, time
         (true, _) => ff.normal,
     };
     if ff.keep_counters {
-        keep_counters(module, state, raw, limit)
+        accept_cumulative(module, state, raw, limit)
     } else {
-        consecutive(module, state, raw, limit, time.min(now))
+        accept_consecutive(module, state, raw, limit, time.min(now))
     }
 }
 
-fn consecutive(module: &Module, state: &mut ModuleState, raw: Status, limit: u32, time: i64) -> bool {
+fn accept_consecutive(module: &Module, state: &mut ModuleState, raw: Status, limit: u32, time: i64) -> bool {
     let ff = &module.flip_flop;
     let same = raw == state.last_known_status;
     state.status_changes = if same { state.status_changes.min(limit) + 1 } else { 0 };
@@ -52,18 +52,18 @@ fn consecutive(module: &Module, state: &mut ModuleState, raw: Status, limit: u32
     state.status_changes >= limit && raw != state.known_status
 }
 
-fn keep_counters(module: &Module, state: &mut ModuleState, raw: Status, limit: u32) -> bool {
+fn accept_cumulative(module: &Module, state: &mut ModuleState, raw: Status, limit: u32) -> bool {
     let counter = match raw {
         Status::Critical => &mut state.ff_critical,
         Status::Warning => &mut state.ff_warning,
         _ => &mut state.ff_normal,
     };
     *counter = counter.saturating_add(1);
-    let over = *counter > limit;
-    let change = over && raw != state.known_status;
-    if over && !change && raw == Status::Normal {
+    let is_exceeded = *counter > limit;
+    let change = is_exceeded && raw != state.known_status;
+    if is_exceeded && !change && raw == Status::Normal {
         state.ff_normal = 0;
-    } else if over {
+    } else if is_exceeded {
         reset_counters(state);
     }
     let settled = if change { raw } else { state.known_status };

@@ -1,15 +1,15 @@
 //! Formats values, thresholds and sizes for display.
 
-use crate::{Kind, Module, Status};
+use crate::{Module, Status, ValueKind};
 
 /// Maximum characters of a text value, and of a threshold description.
-const VALUE: usize = 120;
-const LIMIT: usize = 80;
+const MAX_VALUE_CHARS: usize = 120;
+const MAX_THRESHOLD_CHARS: usize = 80;
 
 /// Formats a number with few digits, using an SI prefix for large values.
-pub fn number(value: f64) -> String {
-    let size = value.abs();
-    let (short, letter) = match size {
+pub fn format_number(value: f64) -> String {
+    let magnitude = value.abs();
+    let (scaled, prefix) = match magnitude {
         s if s >= 1e15 => return format!("{value:.2e}"),
         s if s >= 1e12 => (value / 1e12, "T"),
         s if s >= 1e9 => (value / 1e9, "G"),
@@ -17,21 +17,21 @@ pub fn number(value: f64) -> String {
         s if s >= 1e4 => (value / 1e3, "k"),
         _ => (value, ""),
     };
-    let decimals = match short.abs() {
+    let decimals = match scaled.abs() {
         s if s >= 100.0 => 1,
         s if s >= 1.0 || s == 0.0 => 2,
         s if s >= 0.001 => 4,
         _ => 6,
     };
-    let text = format!("{short:.decimals$}");
+    let text = format!("{scaled:.decimals$}");
     let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
     let text = if text == "-0" { "0" } else { text };
-    format!("{text}{letter}")
+    format!("{text}{prefix}")
 }
 
 /// Truncates a text to `max_chars` characters, appending an ellipsis if it was longer.
-pub fn short(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
+pub fn ellipsize(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.to_owned(),
     }
@@ -39,41 +39,45 @@ pub fn short(text: &str, most: usize) -> String {
 
 impl Module {
     /// Formats a value of this module with its unit. `data` is the value as stored in the module's state.
-    pub fn value_in_words(&self, data: &str) -> String {
+    pub fn format_value(&self, data: &str) -> String {
         if data.is_empty() {
             return "–".to_owned();
         }
         let text = match data.parse::<f64>() {
-            Ok(number) if self.module_type.kind() == Kind::Boolean && self.unit.is_empty() => {
+            Ok(number) if self.module_type.kind() == ValueKind::Boolean && self.unit.is_empty() => {
                 return if number == 0.0 { "down" } else { "up" }.to_owned();
             }
-            Ok(value) if !self.is_text() => number(value),
-            _ => short(data.lines().next().unwrap_or(""), VALUE),
+            Ok(value) if !self.is_text() => format_number(value),
+            _ => ellipsize(data.lines().next().unwrap_or(""), MAX_VALUE_CHARS),
         };
-        if self.unit.is_empty() { text } else { format!("{text}\u{a0}{}", short(&self.unit, 20)) }
+        if self.unit.is_empty() { text } else { format!("{text}\u{a0}{}", ellipsize(&self.unit, 20)) }
     }
 
     /// Describes the threshold for this status, such as `critical at ≥ 90 %`; empty = none.
-    pub fn limit_in_words(&self, status: Status) -> String {
-        let (threshold, word) = match status {
+    pub fn describe_threshold(&self, status: Status) -> String {
+        let (threshold, status_name) = match status {
             Status::Critical => (&self.critical, "critical"),
             Status::Warning => (&self.warning, "warning"),
             _ => return String::new(),
         };
-        let said = threshold.in_words(&self.unit);
-        if said.is_empty() { String::new() } else { short(&format!("{word} {said}"), LIMIT) }
+        let description = threshold.describe(&self.unit);
+        if description.is_empty() {
+            String::new()
+        } else {
+            ellipsize(&format!("{status_name} {description}"), MAX_THRESHOLD_CHARS)
+        }
     }
 }
 
 /// Formats a size in bytes, such as `3.1 MiB`.
-pub fn size(bytes: f64) -> String {
-    let (mut left, mut unit) = (bytes / 1024.0, "KiB");
+pub fn format_size(bytes: f64) -> String {
+    let (mut amount, mut unit) = (bytes / 1024.0, "KiB");
     for larger in ["MiB", "GiB", "TiB"] {
-        if left >= 1024.0 {
-            (left, unit) = (left / 1024.0, larger);
+        if amount >= 1024.0 {
+            (amount, unit) = (amount / 1024.0, larger);
         }
     }
-    if left < 10.0 { format!("{left:.1} {unit}") } else { format!("{left:.0} {unit}") }
+    if amount < 10.0 { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") }
 }
 
 #[cfg(test)]
@@ -81,16 +85,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_short() {
+    fn formats_sizes() {
         for (bytes, text) in
             [(0.0, "0.0 KiB"), (5e4, "49 KiB"), (3.2e6, "3.1 MiB"), (5e12, "4.5 TiB"), (5e15, "4547 TiB")]
         {
-            assert_eq!(size(bytes), text);
+            assert_eq!(format_size(bytes), text);
         }
     }
 
     #[test]
-    fn numbers_are_short() {
+    fn formats_numbers_compactly() {
         for (value, text) in [
             (0.0, "0"),
             (-0.0, "0"),
@@ -102,7 +106,7 @@ mod tests {
             (0.012, "0.012"),
             (f64::MAX, "1.80e308"),
         ] {
-            assert_eq!(number(value), text);
+            assert_eq!(format_number(value), text);
         }
     }
 }

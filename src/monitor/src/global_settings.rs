@@ -4,7 +4,7 @@ use crate::alert::SpecialDay;
 
 /// Cluster-wide monitoring settings. The defaults are those of the server configuration.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Settings {
+pub struct GlobalSettings {
     /// Name of the time zone for local times; empty = the node's time zone.
     pub timezone: String,
     /// Holidays: dates that alert rules treat as another weekday.
@@ -37,10 +37,10 @@ pub struct Settings {
     pub text_unknown: String,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        let text = |word: &str| format!("Module '_module_' is going to {word} (_data_)");
-        Settings {
+impl Default for GlobalSettings {
+    fn default() -> GlobalSettings {
+        let text = |status: &str| format!("Module '_module_' is going to {status} (_data_)");
+        GlobalSettings {
             timezone: String::new(),
             calendar: Vec::new(),
             unknown_interval: 2,
@@ -70,5 +70,5 @@ pub struct Context<'a> {
     /// Whether events are muted, during warm-up or an event storm. States are still updated.
     pub mute: bool,
     /// Cluster-wide settings.
-    pub settings: &'a Settings,
+    pub settings: &'a GlobalSettings,
 }

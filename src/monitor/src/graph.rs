@@ -3,17 +3,17 @@
 
 mod histogram;
 
-use histogram::Spread;
+use histogram::Histogram;
 use serde::Serialize;
 
 /// Maximum age, in seconds, of a value that is carried into the start of a window.
-pub const CARRY_S: i64 = 48 * 3600;
+pub const MAX_CARRY_OVER_S: i64 = 48 * 3600;
 /// Seconds for which compression omits unchanged values.
-const COMPRESSED_S: i64 = 86_400;
+const COMPRESSION_PERIOD_S: i64 = 86_400;
 /// Maximum length of a window in seconds: five years.
-pub const LONGEST_S: i64 = 5 * 366 * 86_400;
+pub const MAX_WINDOW_S: i64 = 5 * 366 * 86_400;
 /// Maximum number of points in a graph.
-pub const MOST_POINTS: u32 = 5000;
+pub const MAX_POINTS: u32 = 5000;
 
 /// The requested time range `[from, to)` in Unix seconds, divided into buckets of equal length. There is no
 /// data after `now`.
@@ -22,7 +22,7 @@ pub struct Window {
     from: i64,
     to: i64,
     now: i64,
-    parts: i64,
+    buckets: i64,
 }
 
 impl Window {
@@ -37,16 +37,16 @@ impl Window {
                  earlier start"
             ));
         }
-        if to.saturating_sub(from) > LONGEST_S {
+        if to.saturating_sub(from) > MAX_WINDOW_S {
             return Err(format!(
                 "the range from {from} to {to} is longer than five years; choose a later start or an \
                  earlier end"
             ));
         }
-        if !(1..=MOST_POINTS).contains(&points) {
-            return Err(format!("cannot draw {points} points; choose 1 to {MOST_POINTS}"));
+        if !(1..=MAX_POINTS).contains(&points) {
+            return Err(format!("cannot draw {points} points; choose 1 to {MAX_POINTS}"));
         }
-        Ok(Window { from, to, now, parts: i64::from(points).min(to - from) })
+        Ok(Window { from, to, now, buckets: i64::from(points).min(to - from) })
     }
 
     /// Returns the start and the end, in Unix seconds.
@@ -55,16 +55,16 @@ impl Window {
     }
 
     /// Returns the end of the available data: the end of the window, or `now` if that is earlier.
-    fn end(&self) -> i64 {
+    fn data_end(&self) -> i64 {
         self.to.min(self.now).max(self.from)
     }
 
-    fn edge(&self, part: i64) -> i64 {
-        self.from + part * (self.to - self.from) / self.parts
+    fn bucket_start(&self, bucket: i64) -> i64 {
+        self.from + bucket * (self.to - self.from) / self.buckets
     }
 
-    fn part(&self, at: i64) -> i64 {
-        ((at - self.from + 1) * self.parts - 1) / (self.to - self.from)
+    fn bucket_at(&self, at: i64) -> i64 {
+        ((at - self.from + 1) * self.buckets - 1) / (self.to - self.from)
     }
 }
 
@@ -93,11 +93,11 @@ impl Point {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Graph {
     /// The window's buckets, starting with the first known value.
-    pub parts: Vec<Point>,
+    pub buckets: Vec<Point>,
     /// The individual samples, if there are no more of them than buckets.
     pub samples: Option<Vec<Point>>,
     /// Gaps in the data that are longer than compression explains, in ascending order.
-    pub silent: Vec<(i64, i64)>,
+    pub gaps: Vec<(i64, i64)>,
     /// The value at the window's end.
     pub last: Option<f64>,
     /// The time-weighted 95th percentile.
@@ -107,13 +107,13 @@ pub struct Graph {
 impl Graph {
     /// Returns the points to draw: the individual samples if they fit, otherwise the buckets.
     pub fn points(&self) -> &[Point] {
-        self.samples.as_deref().unwrap_or(&self.parts)
+        self.samples.as_deref().unwrap_or(&self.buckets)
     }
 }
 
 /// The bucket that is being filled.
 #[derive(Debug, Default)]
-struct Part {
+struct Bucket {
     since: Option<i64>,
     seconds: i64,
     min: f64,
@@ -121,16 +121,16 @@ struct Part {
     max: f64,
 }
 
-impl Part {
-    fn touch(&mut self, at: i64, value: f64) {
+impl Bucket {
+    fn include(&mut self, at: i64, value: f64) {
         if self.since.is_none() {
-            *self = Part { since: Some(at), seconds: 0, min: value, mean: value, max: value };
+            *self = Bucket { since: Some(at), seconds: 0, min: value, mean: value, max: value };
         }
         (self.min, self.max) = (self.min.min(value), self.max.max(value));
     }
 
-    fn hold(&mut self, at: i64, value: f64, seconds: i64) {
-        self.touch(at, value);
+    fn add_span(&mut self, at: i64, value: f64, seconds: i64) {
+        self.include(at, value);
         self.seconds += seconds;
         let share = seconds as f64 / self.seconds as f64;
         // Keep a running average rather than a sum, which could overflow for extreme values.
@@ -140,93 +140,94 @@ impl Part {
 
 /// Builds a graph from a stream of samples, so that they never have to be in memory all at once.
 #[derive(Debug)]
-pub struct Fold {
+pub struct GraphBuilder {
     window: Window,
     interval_s: Option<i64>,
     carried: Option<f64>,
-    held: Option<(i64, f64)>,
+    current: Option<(i64, f64)>,
     /// The time up to which values have been aggregated.
     at: i64,
-    part: i64,
-    open: Part,
-    spread: Spread,
+    bucket: i64,
+    open_bucket: Bucket,
+    histogram: Histogram,
     /// The individual samples; `None` once there are too many.
     samples: Option<Vec<(i64, f64)>>,
     graph: Graph,
 }
 
-impl Fold {
+impl GraphBuilder {
     /// Creates a builder. `before` is the last sample before the window. `interval_s` is the interval of a
     /// module that reports regularly and whose unchanged values are not stored; for such a module, no sample
     /// for a day plus two intervals is a gap.
-    pub fn new(window: Window, before: Option<(i64, f64)>, interval_s: Option<i64>) -> Fold {
-        let held = before.filter(|(at, _)| *at >= window.from - CARRY_S);
-        Fold {
+    pub fn new(window: Window, before: Option<(i64, f64)>, interval_s: Option<i64>) -> GraphBuilder {
+        let current = before.filter(|(at, _)| *at >= window.from - MAX_CARRY_OVER_S);
+        GraphBuilder {
             window,
             interval_s,
-            carried: held.map(|(_, value)| value),
-            held,
+            carried: current.map(|(_, value)| value),
+            current,
             at: window.from,
-            part: 0,
-            open: Part::default(),
-            spread: Spread::default(),
+            bucket: 0,
+            open_bucket: Bucket::default(),
+            histogram: Histogram::default(),
             samples: Some(Vec::new()),
             graph: Graph::default(),
         }
     }
 
     /// Adds the next sample. Samples must be in ascending order of time.
-    pub fn take(&mut self, at: i64, value: f64) {
-        if at < self.at || at > self.window.end() || at >= self.window.to {
+    pub fn push(&mut self, at: i64, value: f64) {
+        if at < self.at || at > self.window.data_end() || at >= self.window.to {
             return;
         }
-        self.hold(at);
-        self.held = Some((at, value));
-        self.open.touch(at, value);
-        let most = self.window.parts;
-        self.samples = self.samples.take().filter(|samples| (samples.len() as i64) < most);
+        self.advance_to(at);
+        self.current = Some((at, value));
+        self.open_bucket.include(at, value);
+        let max_samples = self.window.buckets;
+        self.samples = self.samples.take().filter(|samples| (samples.len() as i64) < max_samples);
         if let Some(samples) = &mut self.samples {
             samples.push((at, value));
         }
     }
 
     /// Aggregates the current value up to the time `until`.
-    fn hold(&mut self, until: i64) {
-        if let Some((since, value)) = self.held {
-            let silent = self.interval_s.map_or(i64::MAX, |interval| since + COMPRESSED_S + 2 * interval);
-            if until > silent {
-                self.graph.silent.push((silent.max(self.window.from), until));
+    fn advance_to(&mut self, until: i64) {
+        if let Some((since, value)) = self.current {
+            let gap_start =
+                self.interval_s.map_or(i64::MAX, |interval| since + COMPRESSION_PERIOD_S + 2 * interval);
+            if until > gap_start {
+                self.graph.gaps.push((gap_start.max(self.window.from), until));
             }
-            self.spread.add(value, until.min(silent) - self.at);
+            self.histogram.add(value, until.min(gap_start) - self.at);
         }
         while self.at < until {
-            let edge = self.window.edge(self.part + 1);
+            let edge = self.window.bucket_start(self.bucket + 1);
             let next = edge.min(until);
-            if let Some((_, value)) = self.held {
-                self.open.hold(self.at, value, next - self.at);
+            if let Some((_, value)) = self.current {
+                self.open_bucket.add_span(self.at, value, next - self.at);
             }
             self.at = next;
             if next == edge {
-                self.close();
+                self.close_bucket();
             }
         }
     }
 
-    fn close(&mut self) {
-        self.part += 1;
-        let Part { since, min, mean, max, .. } = std::mem::take(&mut self.open);
-        self.graph.parts.extend(since.map(|from| Point { from, to: self.at, min, mean, max }));
+    fn close_bucket(&mut self) {
+        self.bucket += 1;
+        let Bucket { since, min, mean, max, .. } = std::mem::take(&mut self.open_bucket);
+        self.graph.buckets.extend(since.map(|from| Point { from, to: self.at, min, mean, max }));
     }
 
     /// Returns the finished graph. `after` is the first sample at or after the window's end; it is used as
     /// the last value if it arrived within one interval.
-    pub fn end(mut self, after: Option<(i64, f64)>) -> Graph {
-        self.hold(self.window.end());
-        self.close();
-        let (Window { to, now, .. }, end) = (self.window, self.window.end());
+    pub fn finish(mut self, after: Option<(i64, f64)>) -> Graph {
+        self.advance_to(self.window.data_end());
+        self.close_bucket();
+        let (Window { to, now, .. }, end) = (self.window, self.window.data_end());
         let near = |at: i64| at <= now && at - to <= self.interval_s.unwrap_or(0);
         let next = after.filter(|(at, _)| near(*at));
-        let last = next.or(self.held).filter(|_| now >= to).map(|(_, value)| value);
+        let last = next.or(self.current).filter(|_| now >= to).map(|(_, value)| value);
         let samples = self.samples.map(|mut samples| {
             let carried =
                 self.carried.filter(|_| samples.first().is_none_or(|(at, _)| *at > self.window.from));
@@ -234,51 +235,58 @@ impl Fold {
             let ends = samples.iter().skip(1).map(|(at, _)| *at).chain([end]);
             samples.iter().zip(ends).map(|((at, value), to)| Point::flat((*at, to), *value)).collect()
         });
-        Graph { samples, last, p95: self.spread.percentile(0.95), ..self.graph }
+        Graph { samples, last, p95: self.histogram.percentile(0.95), ..self.graph }
     }
 }
 
 /// Builds the graph of a text module: the number of samples in each bucket up to now.
 #[derive(Debug)]
-pub struct Count {
+pub struct CountGraphBuilder {
     window: Window,
-    found: Vec<u32>,
+    counts: Vec<u32>,
 }
 
-impl Count {
+impl CountGraphBuilder {
     /// Creates a builder with all counts at zero.
-    pub fn new(window: Window) -> Count {
-        let parts =
-            if window.now < window.from { 0 } else { window.part(window.end().min(window.to - 1)) + 1 };
-        Count { window, found: vec![0; usize::try_from(parts).unwrap_or(0)] }
+    pub fn new(window: Window) -> CountGraphBuilder {
+        let buckets = if window.now < window.from {
+            0
+        } else {
+            window.bucket_at(window.data_end().min(window.to - 1)) + 1
+        };
+        CountGraphBuilder { window, counts: vec![0; usize::try_from(buckets).unwrap_or(0)] }
     }
 
     /// Counts a sample at this time.
-    pub fn take(&mut self, at: i64) {
+    pub fn push(&mut self, at: i64) {
         if at >= self.window.from
             && at < self.window.to
-            && let Ok(part) = usize::try_from(self.window.part(at))
-            && let Some(found) = self.found.get_mut(part)
+            && let Ok(bucket) = usize::try_from(self.window.bucket_at(at))
+            && let Some(count) = self.counts.get_mut(bucket)
         {
-            *found += 1;
+            *count += 1;
         }
     }
 
     /// Returns the finished graph, with one point per bucket.
-    pub fn end(self) -> Graph {
+    pub fn finish(self) -> Graph {
         let window = self.window;
-        let point = |(part, found): (i64, &u32)| {
-            Point::flat((window.edge(part), window.edge(part + 1)), f64::from(*found))
+        let point = |(bucket, count): (i64, &u32)| {
+            Point::flat((window.bucket_start(bucket), window.bucket_start(bucket + 1)), f64::from(*count))
         };
-        Graph { parts: (0..).zip(&self.found).map(point).collect(), ..Graph::default() }
+        Graph { buckets: (0..).zip(&self.counts).map(point).collect(), ..Graph::default() }
     }
 }
 
 /// Returns the periods in which a module was unknown. They are derived from its status events (time and type,
 /// ascending; those before the window give the initial status) and from the gaps in its data, because events
 /// are retained for days but samples for years.
-pub fn unknown(events: &[(i64, String)], silent: &[(i64, i64)], (from, to): (i64, i64)) -> Vec<(i64, i64)> {
-    let mut spans = silent.to_vec();
+pub fn unknown_periods(
+    events: &[(i64, String)],
+    gaps: &[(i64, i64)],
+    (from, to): (i64, i64),
+) -> Vec<(i64, i64)> {
+    let mut spans = gaps.to_vec();
     let mut since = None;
     for (at, kind) in events.iter().filter(|(at, _)| *at < to) {
         match (kind == "going_unknown", since) {
@@ -293,14 +301,14 @@ pub fn unknown(events: &[(i64, String)], silent: &[(i64, i64)], (from, to): (i64
     spans.extend(since.map(|begin| (begin, to)));
     spans.retain(|(begin, end)| *end > from && *begin < to);
     spans.sort_unstable();
-    let mut joined: Vec<(i64, i64)> = Vec::new();
+    let mut merged: Vec<(i64, i64)> = Vec::new();
     for (begin, end) in spans.into_iter().map(|(begin, end)| (begin.max(from), end.min(to))) {
-        match joined.last_mut() {
+        match merged.last_mut() {
             Some(last) if begin <= last.1 => last.1 = last.1.max(end),
-            _ => joined.push((begin, end)),
+            _ => merged.push((begin, end)),
         }
     }
-    joined
+    merged
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl Status {
             .find(|s| *s as u8 == number)
     }
     /// Returns the status name.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Status::Normal => "normal",
             Status::Critical => "critical",
@@ -348,7 +348,8 @@ pub enum EventType {
     /// An alert ended without a recovery.
     AlertCeased,
     /// An alert was suppressed, so no notification was sent.
-    AlertHeld,
+    #[serde(rename = "alert_held")]
+    AlertSuppressed,
 }
 
 impl EventType {
@@ -368,7 +369,7 @@ impl EventType {
             EventType::AlertFired => "alert_fired",
             EventType::AlertRecovered => "alert_recovered",
             EventType::AlertCeased => "alert_ceased",
-            EventType::AlertHeld => "alert_held",
+            EventType::AlertSuppressed => "alert_held",
         }
     }
 }

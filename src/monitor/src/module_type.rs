@@ -7,7 +7,7 @@ pub struct ModuleType(u16);
 
 /// How the values of a module type are parsed, evaluated and stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ValueKind {
     /// A plain number.
     Numeric,
     /// A number whose default critical range is `[0, 1)`.
@@ -92,16 +92,16 @@ impl ModuleType {
     }
 
     /// Returns the kind of values, which is derived from the type's name.
-    pub fn kind(self) -> Kind {
+    pub fn kind(self) -> ValueKind {
         let name = self.name();
         match name {
-            "log4x" => Kind::Log,
-            "web_analysis" | "keep_alive" => Kind::Boolean,
-            _ if name.ends_with("_string") => Kind::Text,
-            _ if name.ends_with("_inc_abs") => Kind::Difference,
-            _ if name.ends_with("_inc") => Kind::Rate,
-            _ if name.ends_with("_proc") => Kind::Boolean,
-            _ => Kind::Numeric,
+            "log4x" => ValueKind::Log,
+            "web_analysis" | "keep_alive" => ValueKind::Boolean,
+            _ if name.ends_with("_string") => ValueKind::Text,
+            _ if name.ends_with("_inc_abs") => ValueKind::Difference,
+            _ if name.ends_with("_inc") => ValueKind::Rate,
+            _ if name.ends_with("_proc") => ValueKind::Boolean,
+            _ => ValueKind::Numeric,
         }
     }
 

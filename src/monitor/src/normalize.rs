@@ -1,11 +1,11 @@
 //! Converts the raw text of a reading to a value (docs/monitoring.md, "Values", "Counters").
 
-use crate::{Kind, Module, ModuleState, Reading};
+use crate::{Module, ModuleState, Reading, ValueKind};
 use std::borrow::Cow;
 
 /// A value that is ready for evaluation, or the reason why there is none.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Cleaned {
+pub(crate) enum Normalized {
     /// The text for the state row, and its numeric value (`None` for text types).
     Value { text: String, number: Option<f64>, base: Option<(f64, i64)> },
     /// No value. A counter's base may still change, and a counter reset proves that the source is `alive`.
@@ -23,16 +23,16 @@ pub fn parse_number(raw: &str) -> Option<f64> {
 }
 
 /// Formats a number with five decimals, as stored in the state row.
-pub fn five_decimals(number: f64) -> String {
-    rounded(number).0
+pub fn format_five_decimals(number: f64) -> String {
+    round_to_five_decimals(number).0
 }
 
 /// Rounds a number to five decimals, and returns it as text and as a number.
-fn rounded(number: f64) -> (String, f64) {
-    plain_decimals(number).unwrap_or_else(|| any_decimals(number))
+fn round_to_five_decimals(number: f64) -> (String, f64) {
+    round_fast(number).unwrap_or_else(|| round_general(number))
 }
 
-fn any_decimals(number: f64) -> (String, f64) {
+fn round_general(number: f64) -> (String, f64) {
     let text = format!("{number:.5}");
     let text = if text == "-0.00000" { "0.00000".to_owned() } else { text };
     let number = text.parse().unwrap_or(number);
@@ -42,7 +42,7 @@ fn any_decimals(number: f64) -> (String, f64) {
 /// Fast path of [`round_to_five_decimals`] for a number that is clearly closer to one of its two five-decimal
 /// neighbours, which includes any number sent with at most five decimals. Below 2^48, the scaled product is
 /// off by less than 1/32.
-fn plain_decimals(number: f64) -> Option<(String, f64)> {
+fn round_fast(number: f64) -> Option<(String, f64)> {
     const LIMIT: f64 = (1_u64 << 48) as f64;
     let scaled = number * 1e5;
     let rounded = scaled.round();
@@ -76,7 +76,7 @@ fn log_severity(word: &str) -> f64 {
     }
 }
 
-fn outside_limits(module: &Module, value: f64) -> bool {
+fn is_outside_valid_range(module: &Module, value: f64) -> bool {
     let (min, max) = (module.min as f64, module.max as f64);
     match (module.min, module.max) {
         (a, b) if a == b => false,
@@ -87,80 +87,89 @@ fn outside_limits(module: &Module, value: f64) -> bool {
     }
 }
 
-fn quoted(raw: &str) -> String {
-    let short: String = raw.chars().take(80).collect();
-    format!("{short:?}")
+fn quote_excerpt(raw: &str) -> String {
+    let excerpt: String = raw.chars().take(80).collect();
+    format!("{excerpt:?}")
 }
 
 /// Normalises one reading taken at `time`.
-pub(crate) fn clean(module: &Module, state: &ModuleState, reading: &Reading, time: i64) -> Cleaned {
+pub(crate) fn normalize_reading(
+    module: &Module,
+    state: &ModuleState,
+    reading: &Reading,
+    time: i64,
+) -> Normalized {
     let kind = module.module_type.kind();
-    let refuse = |reason: String| Cleaned::Discarded { reason, base: None, alive: false };
-    if kind == Kind::Text {
+    let reject = |reason: String| Normalized::Discarded { reason, base: None, alive: false };
+    if kind == ValueKind::Text {
         return match reading.raw.is_empty() {
-            true => refuse("the value is empty; a text module requires non-empty text".to_owned()),
-            false => Cleaned::Value { text: reading.raw.clone(), number: None, base: None },
+            true => reject("the value is empty; a text module requires non-empty text".to_owned()),
+            false => Normalized::Value { text: reading.raw.clone(), number: None, base: None },
         };
     }
     let number = match (kind, parse_number(&reading.raw)) {
         (_, Some(number)) => number,
-        (Kind::Log, None) => log_severity(&reading.raw),
+        (ValueKind::Log, None) => log_severity(&reading.raw),
         (_, None) => {
-            return refuse(format!("{} is not a number; send a plain decimal number", quoted(&reading.raw)));
+            return reject(format!(
+                "{} is not a number; send a plain decimal number",
+                quote_excerpt(&reading.raw)
+            ));
         }
     };
     let (value, base) = match kind {
-        Kind::Rate | Kind::Difference => match increment(kind, state.increment, number, time) {
+        ValueKind::Rate | ValueKind::Difference => match increment(kind, state.increment, number, time) {
             Ok(value) => (value, Some((number, time))),
             Err(discarded) => return discarded,
         },
         _ => (number, None),
     };
-    match worth(module, value) {
-        Ok((text, number)) => Cleaned::Value { text, number: Some(number), base },
-        Err(reason) => Cleaned::Discarded { reason, base, alive: false },
+    match post_process(module, value) {
+        Ok((text, number)) => Normalized::Value { text, number: Some(number), base },
+        Err(reason) => Normalized::Discarded { reason, base, alive: false },
     }
 }
 
 /// Applies the multiplier and checks the valid range. Returns the value to evaluate and store, as text and as
 /// a number, both with five decimals.
-fn worth(module: &Module, value: f64) -> Result<(String, f64), String> {
+fn post_process(module: &Module, value: f64) -> Result<(String, f64), String> {
     let factor = if module.post_process == 0.0 { 1.0 } else { module.post_process };
     let value = value * factor;
-    if !value.is_finite() || outside_limits(module, value) {
+    if !value.is_finite() || is_outside_valid_range(module, value) {
         return Err(format!(
             "{value} is outside the module's valid range of {} to {}",
             module.min, module.max
         ));
     }
-    Ok(rounded(value))
+    Ok(round_to_five_decimals(value))
 }
 
 /// Returns a counter's value at the second of two readings, each given as (reading, time). Returns `None` if
 /// the counter was reset or the value is outside the valid range.
-pub(crate) fn between(module: &Module, first: (f64, i64), second: (f64, i64)) -> Option<f64> {
+pub(crate) fn counter_value_between(module: &Module, first: (f64, i64), second: (f64, i64)) -> Option<f64> {
     let value = increment(module.module_type.kind(), Some(first), second.0, second.1).ok()?;
-    worth(module, value).ok().map(|(_, number)| number)
+    post_process(module, value).ok().map(|(_, number)| number)
 }
 
-fn increment(kind: Kind, base: Option<(f64, i64)>, number: f64, time: i64) -> Result<f64, Cleaned> {
-    let keep = |reason: &str| Err(Cleaned::Discarded { reason: reason.to_owned(), base: None, alive: false });
-    let Some((before, at)) = base else {
+fn increment(kind: ValueKind, base: Option<(f64, i64)>, number: f64, time: i64) -> Result<f64, Normalized> {
+    let reject =
+        |reason: &str| Err(Normalized::Discarded { reason: reason.to_owned(), base: None, alive: false });
+    let Some((previous, at)) = base else {
         let reason = String::new();
-        return Err(Cleaned::Discarded { reason, base: Some((number, time)), alive: false });
+        return Err(Normalized::Discarded { reason, base: Some((number, time)), alive: false });
     };
     if time < at {
-        return keep("the counter sample is older than the previous one");
+        return reject("the counter sample is older than the previous one");
     }
-    if number < before && (kind == Kind::Difference || time > at) {
+    if number < previous && (kind == ValueKind::Difference || time > at) {
         // Reset or wraparound: this step has no value, but the source is still reporting.
-        return Err(Cleaned::Discarded { reason: String::new(), base: Some((number, time)), alive: true });
+        return Err(Normalized::Discarded { reason: String::new(), base: Some((number, time)), alive: true });
     }
     if time == at {
-        return keep("two counter samples have the same timestamp");
+        return reject("two counter samples have the same timestamp");
     }
-    let step = number - before;
-    Ok(if kind == Kind::Rate { step / (time - at) as f64 } else { step })
+    let step = number - previous;
+    Ok(if kind == ValueKind::Rate { step / (time - at) as f64 } else { step })
 }
 
 #[cfg(test)]
@@ -168,9 +177,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_short_way_to_five_decimals_says_what_the_long_one_says() {
+    fn fast_rounding_matches_general_rounding() {
         let mut bits = 0x9E37_79B9_7F4A_7C15_u64;
-        let mut short = 0;
+        let mut fast_count = 0;
         for round in 0..200_000_u64 {
             bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             // Arbitrary numbers, numbers with few decimals, and rounding ties in the last decimal.
@@ -180,12 +189,12 @@ mod tests {
                 2 => -((bits >> 30) as f64) / 1e5,
                 _ => (bits >> 40) as f64 / 2e5,
             };
-            if let Some((text, value)) = plain_decimals(number) {
-                short += 1;
-                let long = any_decimals(number);
-                assert_eq!((text, value.to_bits()), (long.0, long.1.to_bits()), "{number:e}");
+            if let Some((text, value)) = round_fast(number) {
+                fast_count += 1;
+                let general = round_general(number);
+                assert_eq!((text, value.to_bits()), (general.0, general.1.to_bits()), "{number:e}");
             }
         }
-        assert!(short > 100_000, "{short}");
+        assert!(fast_count > 100_000, "{fast_count}");
     }
 }

@@ -16,21 +16,21 @@ pub struct Pattern(Option<Arc<Expression>>);
 #[derive(Debug)]
 struct Expression {
     text: String,
-    any_case: bool,
+    ignore_case: bool,
     compiled: OnceLock<Result<Regex, String>>,
 }
 
 impl Pattern {
     /// Creates a case-insensitive pattern.
-    pub fn in_any_case(text: String) -> Pattern {
+    pub fn case_insensitive(text: String) -> Pattern {
         Pattern::new(text, true)
     }
 
-    fn new(text: String, any_case: bool) -> Pattern {
+    fn new(text: String, ignore_case: bool) -> Pattern {
         if text.is_empty() {
             return Pattern(None);
         }
-        Pattern(Some(Arc::new(Expression { text, any_case, compiled: OnceLock::new() })))
+        Pattern(Some(Arc::new(Expression { text, ignore_case, compiled: OnceLock::new() })))
     }
 
     /// Returns the pattern's source text.
@@ -39,7 +39,7 @@ impl Pattern {
     }
 
     /// Returns whether the text contains the pattern, or `None` if the pattern is off or cannot be evaluated.
-    pub fn is_in(&self, text: &str) -> Option<bool> {
+    pub fn is_match(&self, text: &str) -> Option<bool> {
         self.find(text).ok().flatten()
     }
 
@@ -56,7 +56,7 @@ impl Pattern {
 
     /// Returns why the pattern cannot be used now: it is invalid, or the step budget does not allow compiling
     /// it. Returns `None` if it is valid or off.
-    pub fn problem(&self) -> Option<&str> {
+    pub fn compile_error(&self) -> Option<&str> {
         match self.0.as_ref()?.compiled() {
             Ok(compiled) => compiled.as_ref().err().map(String::as_str),
             Err(_) => Some("too many complex patterns at once; simplify them, or send fewer in one request"),
@@ -89,8 +89,12 @@ impl Expression {
             return Err(Error::Invalid(format!("it must have fewer than {TRUNCATED_CHARS} characters")));
         }
         // A regular expression cannot begin with `*`, so such a pattern is treated as a wildcard.
-        let text = if self.text.starts_with('*') { wildcard(&self.text) } else { as_perl(&self.text) };
-        Regex::new(&text, self.any_case)
+        let text = if self.text.starts_with('*') {
+            translate_wildcard(&self.text)
+        } else {
+            translate_perl(&self.text)
+        };
+        Regex::new(&text, self.ignore_case)
     }
 
     fn not_evaluated(&self, error: &Error) -> String {
@@ -103,7 +107,7 @@ impl Expression {
 }
 
 /// Converts a wildcard pattern such as `*failed*` to a regular expression.
-fn wildcard(text: &str) -> String {
+fn translate_wildcard(text: &str) -> String {
     let mut out = "(?s)\\A".to_owned();
     for c in text.chars() {
         match c {
@@ -117,18 +121,18 @@ fn wildcard(text: &str) -> String {
 
 /// Translates the syntax in which Perl and the regex engine differ: `$` also matches before a final newline;
 /// `\<`, `\>` and a bracket inside a class are literals; `\h` matches a space or tab.
-fn as_perl(text: &str) -> String {
-    let lines = text.contains("(?m") || text.contains("(?sm") || text.contains("(?im");
+fn translate_perl(text: &str) -> String {
+    let is_multiline = text.contains("(?m") || text.contains("(?sm") || text.contains("(?im");
     let mut out = String::with_capacity(text.len() + 8);
     // Inside a character class: the number of characters since its start.
     let mut class: Option<usize> = None;
-    let mut letters = text.chars().peekable();
-    while let Some(c) = letters.next() {
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
         let at = class;
         class = class.map(|n| n + 1);
         match (c, at) {
-            ('\\', _) => match letters.next() {
-                Some(plain @ ('<' | '>')) => out.push(plain),
+            ('\\', _) => match chars.next() {
+                Some(literal @ ('<' | '>')) => out.push(literal),
                 Some('h') => out.push_str(if at.is_some() { " \\t" } else { "[ \\t]" }),
                 Some(next) => out.extend(['\\', next]),
                 None => out.push('\\'),
@@ -136,28 +140,28 @@ fn as_perl(text: &str) -> String {
             ('[', None) => {
                 class = Some(0);
                 out.push('[');
-                if letters.next_if_eq(&'^').is_some() {
+                if chars.next_if_eq(&'^').is_some() {
                     out.push('^');
                 }
             }
-            ('[', Some(_)) if letters.peek() != Some(&':') => out.push_str("\\["),
+            ('[', Some(_)) if chars.peek() != Some(&':') => out.push_str("\\["),
             // As the first character of a class, `]` is a literal.
             (']', Some(0)) => out.push_str("\\]"),
             (']', Some(_)) => {
                 class = None;
                 out.push(']');
             }
-            (':', Some(_)) if letters.peek() == Some(&']') => {
+            (':', Some(_)) if chars.peek() == Some(&']') => {
                 // Either the end of `[:name:]`, or a literal colon before the end of the class.
                 out.push(':');
                 if out.rfind("[:").is_some_and(|from| {
                     out[from + 2..].chars().all(|c| c.is_ascii_alphabetic() || c == ':' || c == '^')
                 }) {
-                    letters.next();
+                    chars.next();
                     out.push(']');
                 }
             }
-            ('$', None) if !lines => out.push_str("\\Z"),
+            ('$', None) if !is_multiline => out.push_str("\\Z"),
             (c, _) => out.push(c),
         }
     }
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_mean_what_they_mean_in_perl() {
+    fn patterns_follow_perl_semantics() {
         for (pattern, text, found) in [
             ("^a+$", "aaa", true),
             ("^a+$", "ab", false),
@@ -217,13 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_says_why_and_matches_nothing() {
+    fn invalid_pattern_reports_error_and_never_matches() {
         assert_eq!(find("", "a"), Ok(None));
         for bad in ["(", "[abc", "a{1000000}", "+a"] {
             let why = find(bad, "a").unwrap_err();
             assert!(why.contains("is invalid") && why.contains(bad), "{why}");
             let pattern = Pattern::from(bad.to_owned());
-            assert_eq!((pattern.is_in("a"), pattern.problem()), (None, Some(why.as_str())));
+            assert_eq!((pattern.is_match("a"), pattern.compile_error()), (None, Some(why.as_str())));
         }
     }
 
@@ -237,21 +241,21 @@ mod tests {
 
     #[test]
     fn case_is_ignored_in_every_alternative() {
-        assert_eq!(Pattern::in_any_case("ready|busy".to_owned()).is_in("BUSY"), Some(true));
+        assert_eq!(Pattern::case_insensitive("ready|busy".to_owned()).is_match("BUSY"), Some(true));
     }
 
     #[test]
-    fn a_copy_compiles_for_the_original() {
+    fn clones_share_compiled_expression() {
         let original = Pattern::from("x".to_owned());
-        assert_eq!(original.clone().is_in("x"), Some(true));
+        assert_eq!(original.clone().is_match("x"), Some(true));
         assert!(original.0.unwrap().compiled.get().is_some());
     }
 
     #[test]
-    fn a_copy_is_equal_whether_it_was_used_or_not() {
+    fn equality_ignores_compilation_state() {
         let used = Pattern::from("x".to_owned());
         let fresh = Pattern::from("x".to_owned());
-        assert_eq!(used.is_in("x"), Some(true));
+        assert_eq!(used.is_match("x"), Some(true));
         assert_eq!(used, fresh);
         assert_eq!(serde_json::to_string(&used).unwrap(), "\"x\"");
     }

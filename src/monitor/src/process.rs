@@ -1,14 +1,14 @@
 //! Applies a sample to a module's state (docs/monitoring.md, "State of a module", "Time of a sample", "Stored
 //! samples").
 
-use crate::event::state_event;
-use crate::normalize::{Cleaned, clean};
+use crate::event::status_change_event;
+use crate::normalize::{Normalized, normalize_reading};
 use crate::{
-    Agent, Context, Event, Kind, Module, ModuleState, Reading, Status, Value, cron, flip_flop, threshold,
+    Agent, Context, Event, Module, ModuleState, Reading, Status, Value, ValueKind, cron, flip_flop, threshold,
 };
 
 /// Seconds after which an unchanged value is stored again.
-pub(crate) const KEEP_FOR_S: i64 = 86_400;
+pub(crate) const UNCHANGED_STORE_INTERVAL_S: i64 = 86_400;
 
 /// The result of processing one sample or one unknown-detection check.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,9 +22,9 @@ pub struct Outcome {
     /// The events to record, in order.
     pub events: Vec<Event>,
     /// Why the value was rejected.
-    pub refused: Option<String>,
+    pub rejection: Option<String>,
     /// The old and new accepted status, if it changed.
-    pub changed: Option<(Status, Status)>,
+    pub status_change: Option<(Status, Status)>,
     /// Whether `tmodule_state` must be written. Otherwise the contact row holds all changes.
     pub state_row_changed: bool,
     /// Whether only the value and the time of the last stored sample changed in the state row, and the value
@@ -52,7 +52,7 @@ impl ModuleState {
 
     /// Returns whether the state rows are equal except for the value and the time of the last stored sample.
     /// Times stored in the contact row are ignored.
-    fn same_but_value(&self, other: &ModuleState) -> bool {
+    fn is_same_except_value(&self, other: &ModuleState) -> bool {
         let ModuleState {
             data: _,
             status,
@@ -87,22 +87,22 @@ impl ModuleState {
             && self.last_error.bytes().eq(last_error.bytes())
     }
 
-    fn same_row(&self, other: &ModuleState) -> bool {
-        self.last_try == other.last_try && self.data == other.data && self.same_but_value(other)
+    fn is_same_row(&self, other: &ModuleState) -> bool {
+        self.last_try == other.last_try && self.data == other.data && self.is_same_except_value(other)
     }
 }
 
 /// Returns a module's interval in seconds, falling back to the agent's interval and then to the default.
-pub fn interval_of(agent: &Agent, module: &Module) -> u32 {
+pub fn effective_interval(agent: &Agent, module: &Module) -> u32 {
     match (module.interval_s, agent.interval_s) {
         (0, 0) => 300,
         (0, agent) => agent,
-        (own, _) => own,
+        (module_interval, _) => module_interval,
     }
 }
 
 fn next_interval(agent: &Agent, module: &Module, ctx: &Context<'_>) -> u32 {
-    let interval = interval_of(agent, module);
+    let interval = effective_interval(agent, module);
     if module.cron.is_empty() {
         return interval;
     }
@@ -119,11 +119,11 @@ pub fn process(
     reading: &Reading,
     ctx: &Context<'_>,
 ) -> Outcome {
-    let network = module.is_check();
-    if network && reading.time <= state.last_slot {
+    let is_check = module.is_check();
+    if is_check && reading.time <= state.last_slot {
         return Outcome { state: state.clone(), duplicate: true, ..Outcome::default() };
     }
-    let interval = interval_of(agent, module);
+    let interval = effective_interval(agent, module);
     let ahead = reading.time > ctx.now + i64::from(interval);
     let time = if ahead { ctx.now } else { reading.time };
     let stale = ctx.settings.lifo && time <= state.utimestamp;
@@ -132,13 +132,13 @@ pub fn process(
         return Outcome { state: state.clone(), late: true, ..Outcome::default() };
     }
     let mut next = state.clone();
-    if network {
+    if is_check {
         next.last_slot = reading.time;
     }
-    let (text, number, base) = match clean(module, state, reading, time) {
-        Cleaned::Value { text, number, base } => (text, number, base),
-        Cleaned::Discarded { reason, base, .. }
-            if network && state.status == Status::NotInit && !reason.is_empty() =>
+    let (text, number, base) = match normalize_reading(module, state, reading, time) {
+        Normalized::Value { text, number, base } => (text, number, base),
+        Normalized::Discarded { reason, base, .. }
+            if is_check && state.status == Status::NotInit && !reason.is_empty() =>
         {
             // A check whose results are all rejected must not look as if it were still waiting for its first
             // value.
@@ -146,8 +146,8 @@ pub fn process(
             outcome.state.increment = base.or(state.increment);
             return Outcome { increment_changed: base.is_some(), ..outcome };
         }
-        Cleaned::Discarded { reason, base, alive } => {
-            return discarded(next, reason, base, alive, interval, time, ctx.now);
+        Normalized::Discarded { reason, base, alive } => {
+            return discarded_outcome(next, reason, base, alive, interval, time, ctx.now);
         }
     };
     let value = number.map_or_else(|| Value::Text(text.clone()), Value::Number);
@@ -158,41 +158,41 @@ pub fn process(
         let row = module.history_data.then_some((time, value));
         return Outcome { state: next, row, increment_changed, ..Outcome::default() };
     }
-    let due = text != state.data || state.last_try < time - KEEP_FOR_S;
+    let due = text != state.data || state.last_try < time - UNCHANGED_STORE_INTERVAL_S;
     let save = module.history_data && (due || module.module_type.is_async());
     (next.utimestamp, next.timestamp, next.last_execution_try) = (ctx.now, time, time);
     if save {
         next.last_try = time;
     }
     let row = save.then_some((time, value));
-    let raw = match threshold::judge(module, &text, number, reading.given_status, &state.data) {
+    let raw = match threshold::evaluate(module, &text, number, reading.given_status, &state.data) {
         Ok(raw) => raw,
-        Err(why) => return not_judged(agent, module, state, next, (text, why), row, ctx),
+        Err(why) => return evaluation_failed(agent, module, state, next, (text, why), row, ctx),
     };
     let raw = flip_flop::escalate(module, &mut next, raw);
     next.current_interval = next_interval(agent, module, ctx);
     let mut events = Vec::new();
     if flip_flop::accept(module, &mut next, raw, time, ctx.now) {
         next.known_status = raw;
-        events.extend(state_event(agent, module, state.status, raw, true, &text, ctx));
+        events.extend(status_change_event(agent, module, state.status, raw, true, &text, ctx));
         next.status = raw;
     } else if next.status == Status::NotInit {
         (next.status, next.known_status) = (Status::Normal, Status::Normal);
     } else if next.status == Status::Unknown {
-        let back = if next.known_status == Status::Unknown { raw } else { next.known_status };
-        events.extend(state_event(agent, module, Status::Unknown, back, false, &text, ctx));
-        next.status = back;
-        next.known_status = back;
+        let restored = if next.known_status == Status::Unknown { raw } else { next.known_status };
+        events.extend(status_change_event(agent, module, Status::Unknown, restored, false, &text, ctx));
+        next.status = restored;
+        next.known_status = restored;
         flip_flop::reset_counters(&mut next);
     }
     (next.last_status, next.last_known_status) = (raw, raw);
     next.data = text;
     next.last_error.clear();
-    finish(state, next, row, increment_changed, events, ctx.now)
+    build_outcome(state, next, row, increment_changed, events, ctx.now)
 }
 
 /// Handles a value that could not be evaluated: the module is unknown until its pattern is fixed.
-fn not_judged(
+fn evaluation_failed(
     agent: &Agent,
     module: &Module,
     state: &ModuleState,
@@ -206,14 +206,15 @@ fn not_judged(
     (next.status, next.known_status, next.last_status, next.last_known_status) =
         (unknown, unknown, unknown, unknown);
     let changed = state.status != unknown;
-    let event =
-        changed.then(|| state_event(agent, module, state.status, unknown, true, &text, ctx)).flatten();
+    let event = changed
+        .then(|| status_change_event(agent, module, state.status, unknown, true, &text, ctx))
+        .flatten();
     (next.data, next.last_error) = (text, why);
-    finish(state, next, row, false, event.into_iter().collect(), ctx.now)
+    build_outcome(state, next, row, false, event.into_iter().collect(), ctx.now)
 }
 
 /// Re-evaluates the newest sample of a counter after an earlier, late reading has changed its value.
-pub fn correct(
+pub fn reevaluate_counter(
     agent: &Agent,
     module: &Module,
     state: &ModuleState,
@@ -221,15 +222,15 @@ pub fn correct(
     ctx: &Context<'_>,
 ) -> Outcome {
     let mut next = state.clone();
-    let text = crate::five_decimals(number);
+    let text = crate::format_five_decimals(number);
     let mut events = Vec::new();
-    let judged = threshold::judge(module, &text, Some(number), None, &state.data);
+    let evaluated = threshold::evaluate(module, &text, Some(number), None, &state.data);
     // The sample was already counted when it arrived, so only a different status changes anything.
-    if let Some(raw) = judged.ok().filter(|raw| *raw != state.last_known_status) {
+    if let Some(raw) = evaluated.ok().filter(|raw| *raw != state.last_known_status) {
         next.status_changes = next.status_changes.saturating_sub(1);
         let raw = flip_flop::escalate(module, &mut next, raw);
         if flip_flop::accept(module, &mut next, raw, state.timestamp, ctx.now) {
-            events.extend(state_event(agent, module, state.status, raw, true, &text, ctx));
+            events.extend(status_change_event(agent, module, state.status, raw, true, &text, ctx));
             (next.status, next.known_status) = (raw, raw);
         }
         (next.last_status, next.last_known_status) = (raw, raw);
@@ -239,10 +240,10 @@ pub fn correct(
         // The first reading had no value until now.
         (next.utimestamp, next.timestamp) = (ctx.now, state.increment.map_or(ctx.now, |(_, at)| at));
     }
-    finish(state, next, None, false, events, ctx.now)
+    build_outcome(state, next, None, false, events, ctx.now)
 }
 
-pub(crate) fn finish(
+pub(crate) fn build_outcome(
     before: &ModuleState,
     mut next: ModuleState,
     row: Option<(i64, Value)>,
@@ -250,30 +251,30 @@ pub(crate) fn finish(
     events: Vec<Event>,
     now: i64,
 ) -> Outcome {
-    let changed = (before.status != next.status).then_some((before.status, next.status));
-    if changed.is_some() {
+    let status_change = (before.status != next.status).then_some((before.status, next.status));
+    if status_change.is_some() {
         next.last_status_change = now;
     }
-    let state_row_changed = row.is_some() || !next.same_row(before);
+    let state_row_changed = row.is_some() || !next.is_same_row(before);
     // The state row already exists and refers to an older sample.
     let is_newer = before.last_try > 0 && next.last_try > before.last_try;
     let only_value_changed =
-        is_newer && matches!(row, Some((_, Value::Number(_)))) && next.same_but_value(before);
+        is_newer && matches!(row, Some((_, Value::Number(_)))) && next.is_same_except_value(before);
     Outcome {
         state: next,
         row,
         increment_changed,
         events,
-        changed,
+        status_change,
         state_row_changed,
         only_value_changed,
-        refused: None,
+        rejection: None,
         duplicate: false,
         late: false,
     }
 }
 
-fn discarded(
+fn discarded_outcome(
     mut next: ModuleState,
     reason: String,
     base: Option<(f64, i64)>,
@@ -291,8 +292,8 @@ fn discarded(
         next.utimestamp = now;
     }
     next.last_error.clone_from(&reason);
-    let refused = (!reason.is_empty()).then_some(reason);
-    Outcome { state: next, increment_changed, refused, state_row_changed: true, ..Outcome::default() }
+    let rejection = (!reason.is_empty()).then_some(reason);
+    Outcome { state: next, increment_changed, rejection, state_row_changed: true, ..Outcome::default() }
 }
 
 /// Processes a network check that produced no value (no response, invalid target). Only the attempt is
@@ -318,12 +319,12 @@ pub fn process_error(
         // wait for its first value.
         let unknown = Status::Unknown;
         (next.status, next.last_status, next.last_unknown_update) = (unknown, unknown, ctx.now);
-        let event = state_event(agent, module, state.status, unknown, true, reason, ctx);
-        let outcome = finish(state, next, None, false, event.into_iter().collect(), ctx.now);
-        return Outcome { refused: Some(reason.to_owned()), ..outcome };
+        let event = status_change_event(agent, module, state.status, unknown, true, reason, ctx);
+        let outcome = build_outcome(state, next, None, false, event.into_iter().collect(), ctx.now);
+        return Outcome { rejection: Some(reason.to_owned()), ..outcome };
     }
-    let state_row_changed = !next.same_row(state);
-    Outcome { state: next, refused: Some(reason.to_owned()), state_row_changed, ..Outcome::default() }
+    let state_row_changed = !next.is_same_row(state);
+    Outcome { state: next, rejection: Some(reason.to_owned()), state_row_changed, ..Outcome::default() }
 }
 
 /// Makes a module unknown if it has sent no data for too long. Returns `None` if nothing changes
@@ -343,19 +344,19 @@ pub fn detect_unknown(
     let keep_alive = module.module_type == crate::ModuleType::KEEP_ALIVE;
     let interval = match (keep_alive, state.current_interval) {
         (true, _) => agent.interval_s.max(1),
-        (false, 0) => interval_of(agent, module),
+        (false, 0) => effective_interval(agent, module),
         (false, current) => current,
     };
-    let limit = i64::from(ctx.settings.unknown_interval) * i64::from(interval);
-    if state.utimestamp + limit >= ctx.now {
+    let timeout_s = i64::from(ctx.settings.unknown_interval) * i64::from(interval);
+    if state.utimestamp + timeout_s >= ctx.now {
         return None;
     }
     if keep_alive {
-        let own = state.last_execution_try + i64::from(state.current_interval) < ctx.now;
+        let is_overdue = state.last_execution_try + i64::from(state.current_interval) < ctx.now;
         let reading = Reading { time: ctx.now, raw: "0".to_owned(), given_status: None };
         // If 0 is already recorded, nothing changes until the agent reports again.
-        let said = state.data == "0.00000";
-        return (own && !said).then(|| process(agent, module, state, &reading, ctx));
+        let is_already_down = state.data == "0.00000";
+        return (is_overdue && !is_already_down).then(|| process(agent, module, state, &reading, ctx));
     }
     let mut next = state.clone();
     if module.module_type.is_async() {
@@ -366,17 +367,17 @@ pub fn detect_unknown(
         let normal = Status::Normal;
         (next.status, next.known_status, next.last_status, next.last_known_status) =
             (normal, normal, normal, normal);
-        let event = state_event(agent, module, state.status, Status::Normal, true, "N/A", ctx);
+        let event = status_change_event(agent, module, state.status, Status::Normal, true, "N/A", ctx);
         let event = event.map(|event| Event { severity: crate::Severity::Minor, validated: false, ..event });
-        return Some(finish(state, next, None, false, event.into_iter().collect(), ctx.now));
+        return Some(build_outcome(state, next, None, false, event.into_iter().collect(), ctx.now));
     }
     if state.status == Status::Unknown {
         return None;
     }
     (next.status, next.last_status) = (Status::Unknown, Status::Unknown);
     next.last_unknown_update = ctx.now;
-    let event = state_event(agent, module, state.status, Status::Unknown, true, &state.data, ctx);
-    Some(finish(state, next, None, false, event.into_iter().collect(), ctx.now))
+    let event = status_change_event(agent, module, state.status, Status::Unknown, true, &state.data, ctx);
+    Some(build_outcome(state, next, None, false, event.into_iter().collect(), ctx.now))
 }
 
 impl Module {
@@ -422,6 +423,6 @@ impl Module {
 
     /// Returns whether this module's values are stored in `tagent_data_string`.
     pub fn is_text(&self) -> bool {
-        self.module_type.kind() == Kind::Text
+        self.module_type.kind() == ValueKind::Text
     }
 }

@@ -6,7 +6,7 @@ use crate::{Agent, Module, Status};
 /// counts may be negative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[allow(missing_docs)] // self-explanatory
-pub struct Counts {
+pub struct StatusCounts {
     pub normal: i64,
     pub critical: i64,
     pub warning: i64,
@@ -16,7 +16,7 @@ pub struct Counts {
     pub fired: i64,
 }
 
-impl Counts {
+impl StatusCounts {
     /// Adds `n` modules with this status.
     pub fn add(&mut self, status: Status, n: i64) {
         let field = match status {
@@ -30,15 +30,15 @@ impl Counts {
     }
 
     /// Returns the delta for one module's status change.
-    pub fn change(from: Status, to: Status) -> Counts {
-        let mut counts = Counts::default();
+    pub fn change(from: Status, to: Status) -> StatusCounts {
+        let mut counts = StatusCounts::default();
         counts.add(from, -1);
         counts.add(to, 1);
         counts
     }
 
     /// Adds `other` field by field.
-    pub fn merge(&mut self, other: Counts) {
+    pub fn merge(&mut self, other: StatusCounts) {
         self.normal += other.normal;
         self.critical += other.critical;
         self.warning += other.warning;
@@ -54,7 +54,7 @@ impl Counts {
 
     /// Returns whether all counts are zero.
     pub fn is_zero(&self) -> bool {
-        *self == Counts::default()
+        *self == StatusCounts::default()
     }
 }
 
@@ -63,7 +63,7 @@ impl Counts {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum Shown {
+pub enum RollupStatus {
     /// No module has had a value yet.
     #[default]
     NotInit,
@@ -79,46 +79,46 @@ pub enum Shown {
     AlertFired,
 }
 
-impl Shown {
+impl RollupStatus {
     /// Returns the status name.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Shown::NotInit => "not_init",
-            Shown::Normal => "normal",
-            Shown::Unknown => "unknown",
-            Shown::Warning => "warning",
-            Shown::Critical => "critical",
-            Shown::AlertFired => "alert_fired",
+            RollupStatus::NotInit => "not_init",
+            RollupStatus::Normal => "normal",
+            RollupStatus::Unknown => "unknown",
+            RollupStatus::Warning => "warning",
+            RollupStatus::Critical => "critical",
+            RollupStatus::AlertFired => "alert_fired",
         }
     }
 
     /// Returns the most severe status that has a positive count.
-    pub fn of_counts(counts: &Counts) -> Shown {
+    pub fn from_counts(counts: &StatusCounts) -> RollupStatus {
         [
-            (counts.fired, Shown::AlertFired),
-            (counts.critical, Shown::Critical),
-            (counts.warning, Shown::Warning),
-            (counts.unknown, Shown::Unknown),
-            (counts.normal, Shown::Normal),
+            (counts.fired, RollupStatus::AlertFired),
+            (counts.critical, RollupStatus::Critical),
+            (counts.warning, RollupStatus::Warning),
+            (counts.unknown, RollupStatus::Unknown),
+            (counts.normal, RollupStatus::Normal),
         ]
         .into_iter()
         .find(|(n, _)| *n > 0)
-        .map_or(Shown::NotInit, |(_, shown)| shown)
+        .map_or(RollupStatus::NotInit, |(_, status)| status)
     }
 
     /// Returns an agent's status from its counts, or unknown if it has synchronous modules and has not
     /// reported for more than twice its interval. A fired alert takes precedence.
-    pub fn of_agent(counts: &Counts, agent: &Agent, has_synchronous: bool, now: i64) -> Shown {
-        let silent = agent.last_contact + 2 * i64::from(agent.interval_s) < now;
-        match Shown::of_counts(counts) {
-            Shown::AlertFired => Shown::AlertFired,
-            _ if has_synchronous && silent && agent.last_contact != 0 => Shown::Unknown,
-            shown => shown,
+    pub fn for_agent(counts: &StatusCounts, agent: &Agent, has_synchronous: bool, now: i64) -> RollupStatus {
+        let is_overdue = agent.last_contact + 2 * i64::from(agent.interval_s) < now;
+        match RollupStatus::from_counts(counts) {
+            RollupStatus::AlertFired => RollupStatus::AlertFired,
+            _ if has_synchronous && is_overdue && agent.last_contact != 0 => RollupStatus::Unknown,
+            status => status,
         }
     }
 
     /// Returns a group's status: the most severe of its agents' statuses.
-    pub fn of_group(agents: impl IntoIterator<Item = Shown>) -> Shown {
+    pub fn for_group(agents: impl IntoIterator<Item = RollupStatus>) -> RollupStatus {
         agents.into_iter().max().unwrap_or_default()
     }
 }

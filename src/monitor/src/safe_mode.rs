@@ -1,15 +1,15 @@
 //! Safe mode: while one module of an agent is critical, its other modules are paused (docs/monitoring.md, "Safe mode").
 
-use crate::process::finish;
+use crate::process::build_outcome;
 use crate::{Module, ModuleState, Outcome, Status};
 
 /// Prefix of a paused module's remark. It is stored, and after a failover it distinguishes a paused module
 /// from one without data.
-const PAUSED: &str = "paused by safe mode";
+const PAUSED_PREFIX: &str = "paused by safe mode";
 
 /// Returns whether a module with this status and remark is paused.
 pub fn is_paused(status: Status, remark: &str) -> bool {
-    status == Status::Unknown && remark.starts_with(PAUSED)
+    status == Status::Unknown && remark.starts_with(PAUSED_PREFIX)
 }
 
 /// Pauses or resumes a module. `trigger` is the name of the critical module that pauses it; `None` if there is none. Returns
@@ -21,7 +21,7 @@ pub fn apply(module: &Module, state: &ModuleState, trigger: Option<&str>, now: i
         Some(trigger) if has_value => ModuleState {
             status: Status::Unknown,
             known_status: state.status,
-            last_error: format!("{PAUSED} while '{trigger}' is critical"),
+            last_error: format!("{PAUSED_PREFIX} while '{trigger}' is critical"),
             ..state.clone()
         },
         // A resumed module gets the full unknown timeout to send its next sample.
@@ -33,5 +33,5 @@ pub fn apply(module: &Module, state: &ModuleState, trigger: Option<&str>, now: i
         },
         _ => return None,
     };
-    Some(finish(state, next, None, false, Vec::new(), now))
+    Some(build_outcome(state, next, None, false, Vec::new(), now))
 }

@@ -8,11 +8,11 @@ const TAKEOVER_SPREAD_MS: i64 = 5_000;
 /// Returns the offset of a module's grid, in `0..interval` seconds. Offsets are evenly distributed and the
 /// same on every node.
 pub fn phase(module: ModuleId, interval_s: u32) -> i64 {
-    i64::from(mix(module)) % i64::from(interval_s.max(1))
+    i64::from(hash_id(module)) % i64::from(interval_s.max(1))
 }
 
 /// Hashes a module id so that adjacent ids spread over all 32 bits (a deterministic integer finaliser).
-fn mix(module: ModuleId) -> u32 {
+fn hash_id(module: ModuleId) -> u32 {
     let mut x = module.0.wrapping_mul(0x9E37_79B9);
     x = (x ^ (x >> 16)).wrapping_mul(0x85EB_CA6B);
     x ^ (x >> 13)
@@ -36,7 +36,7 @@ pub fn current_slot(module: ModuleId, interval_s: u32, now: i64) -> i64 {
 /// after a short outage, and there is no benefit in waiting longer than the outage lasted.
 ///
 /// Only the newest overdue slot runs, because older ones can no longer be measured.
-pub fn due(module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_ms: i64) -> (i64, i64) {
+pub fn next_run(module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_ms: i64) -> (i64, i64) {
     let now = now_ms.div_euclid(1000);
     if forced {
         return (now.max(last_slot + 1), now_ms);
@@ -44,14 +44,14 @@ pub fn due(module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_
     if last_slot == 0 {
         // A new check has no earlier slots. Checks that are created together are spread out slightly.
         let spread = (i64::from(interval_s) * 250).clamp(1, TAKEOVER_SPREAD_MS);
-        return (now, now_ms + i64::from(mix(module) >> 8) % spread);
+        return (now, now_ms + i64::from(hash_id(module) >> 8) % spread);
     }
     let current = current_slot(module, interval_s, now);
     if current > last_slot {
         let late_ms = now_ms - current * 1000;
         let spread = (i64::from(interval_s) * 250).min(TAKEOVER_SPREAD_MS).min(late_ms / 2);
         // A slot that has only just been reached is on time, not overdue.
-        let wait = if late_ms < 1000 || spread == 0 { 0 } else { i64::from(mix(module) >> 8) % spread };
+        let wait = if late_ms < 1000 || spread == 0 { 0 } else { i64::from(hash_id(module) >> 8) % spread };
         return (current, now_ms + wait);
     }
     let next = next_slot(module, interval_s, now.max(last_slot));
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_grid_is_fixed_and_only_grows() {
+    fn slots_are_fixed_and_increasing() {
         for id in 1..200 {
             let module = ModuleId(id);
             let first = next_slot(module, 300, 1_700_000_000);
@@ -75,26 +75,26 @@ mod tests {
     }
 
     #[test]
-    fn forced_runs_now_and_overdue_within_the_spread() {
+    fn runs_forced_check_immediately_and_spreads_overdue_checks() {
         let module = ModuleId(7);
         let now_ms = 1_700_000_123_400;
-        assert_eq!(due(module, 300, 0, true, now_ms), (1_700_000_123, now_ms));
-        let (slot, at) = due(module, 300, 0, false, now_ms);
+        assert_eq!(next_run(module, 300, 0, true, now_ms), (1_700_000_123, now_ms));
+        let (slot, at) = next_run(module, 300, 0, false, now_ms);
         assert!(slot <= 1_700_000_123 && at >= now_ms && at < now_ms + 5_000);
-        let (slot, at) = due(module, 4, 0, false, now_ms);
+        let (slot, at) = next_run(module, 4, 0, false, now_ms);
         assert!(at < now_ms + 1_000, "{slot} {at}");
         for late_ms in [1_000, 2_000, 9_000] {
             let slot = current_slot(module, 20, 1_700_000_123);
             let now_ms = slot * 1000 + late_ms;
-            let (again, at) = due(module, 20, slot - 20, false, now_ms);
-            assert!(again == slot && (now_ms..now_ms + (late_ms / 2).min(5_000)).contains(&at), "{late_ms}");
+            let (next, at) = next_run(module, 20, slot - 20, false, now_ms);
+            assert!(next == slot && (now_ms..now_ms + (late_ms / 2).min(5_000)).contains(&at), "{late_ms}");
         }
     }
 
     #[test]
-    fn a_recorded_slot_never_comes_again() {
+    fn never_repeats_recorded_slot() {
         let module = ModuleId(9);
         let slot = current_slot(module, 60, 1_700_000_000);
-        assert_eq!(due(module, 60, slot, false, 1_700_000_000_000).0, slot + 60);
+        assert_eq!(next_run(module, 60, slot, false, 1_700_000_000_000).0, slot + 60);
     }
 }

@@ -1,8 +1,8 @@
 //! The built-in agent through which the cluster monitors itself (docs/self-monitoring.md): its name, the measurements
 //! in its reports, and how a measurement changes a module's state.
 
-use crate::event::state_event;
-use crate::process::finish;
+use crate::event::status_change_event;
+use crate::process::build_outcome;
 use crate::{Agent, Context, Module, ModuleState, ModuleType, Outcome, Reading, Status, process};
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +98,7 @@ impl Observation {
                         ctx,
                     )
                 };
-                let has_thresholds = module.warning.is_on() || module.critical.is_on();
+                let has_thresholds = module.warning.is_enabled() || module.critical.is_enabled();
                 let outcome = sample(default_status.filter(|_| !has_thresholds));
                 match max_status {
                     Some(max) if severity(outcome.state.last_status) > severity(max) => sample(Some(max)),
@@ -106,7 +106,7 @@ impl Observation {
                 }
             }
         };
-        if outcome.refused.is_none() {
+        if outcome.rejection.is_none() {
             note.clone_into(&mut outcome.state.last_error);
         }
         if outcome.state.last_error != state.last_error {
@@ -141,19 +141,20 @@ fn set_status(
         next.data.clear();
     }
     let changed = state.status != status;
-    let event = changed.then(|| state_event(agent, module, state.status, status, true, &state.data, ctx));
-    finish(state, next, None, false, event.flatten().into_iter().collect(), ctx.now)
+    let event =
+        changed.then(|| status_change_event(agent, module, state.status, status, true, &state.data, ctx));
+    build_outcome(state, next, None, false, event.flatten().into_iter().collect(), ctx.now)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AgentId, Settings, Threshold, detect_unknown};
+    use crate::{AgentId, GlobalSettings, Threshold, detect_unknown};
     use Status::{Critical, Normal, NotInit, Unknown, Warning};
 
     fn module(critical: &str) -> Module {
         let mut module = Module::with_defaults(AgentId(1), "m", ModuleType::GENERIC_DATA);
-        module.critical = Threshold::typed(critical, "", false).unwrap();
+        module.critical = Threshold::parse(critical, "", false).unwrap();
         module
     }
 
@@ -162,7 +163,7 @@ mod tests {
     }
 
     fn apply(module: &Module, state: &ModuleState, observation: Observation, now: i64) -> ModuleState {
-        let ctx = Context { now, local_offset_s: 0, mute: false, settings: &Settings::default() };
+        let ctx = Context { now, local_offset_s: 0, mute: false, settings: &GlobalSettings::default() };
         observation.apply("why", (&Agent::default(), module, state), now, &ctx).state
     }
 
@@ -203,7 +204,7 @@ mod tests {
             assert_eq!(state.status, expected, "{observation:?}");
         }
         let later =
-            Context { now: now + 1000, local_offset_s: 0, mute: false, settings: &Settings::default() };
+            Context { now: now + 1000, local_offset_s: 0, mute: false, settings: &GlobalSettings::default() };
         assert_eq!(detect_unknown(&Agent::default(), &module, &state, &later).unwrap().state.status, Unknown);
     }
 }

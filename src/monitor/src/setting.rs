@@ -4,21 +4,21 @@
 mod agent;
 mod module;
 
-pub use agent::{AGENT, AgentOwn, AgentSettings, IN_FILES};
-pub use module::MODULE;
+pub use agent::{AGENT_SETTINGS, AgentOverrides, AgentSettings, REPORTED_SETTINGS};
+pub use module::MODULE_SETTINGS;
 
 use std::collections::BTreeMap;
 
 /// Requested changes: the value as entered, by setting name.
-pub type Wanted = BTreeMap<String, String>;
+pub type SettingValues = BTreeMap<String, String>;
 
 /// The input type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Typed {
+pub enum FieldType {
     /// A single line of text.
     Text,
     /// Multi-line text.
-    Lines,
+    Multiline,
     /// An integer.
     Number,
     /// An integer in the unit given in the help text, or a duration in the syntax of
@@ -27,7 +27,7 @@ pub enum Typed {
     /// Unix seconds, or a time in the syntax of [`crate::time::parse_time`].
     Time,
     /// `yes` or `no`.
-    Flag,
+    Boolean,
     /// A range in the syntax of [`Threshold::parse`](crate::Threshold::parse).
     Range,
     /// One of the listed values.
@@ -46,9 +46,9 @@ pub struct Setting<T: 'static> {
     /// The help text for the CLI and forms, without a final full stop.
     pub help: &'static str,
     /// The input type.
-    pub typed: Typed,
+    pub field_type: FieldType,
     /// Returns whether the setting applies to this object.
-    pub has: fn(&T) -> bool,
+    pub applies_to: fn(&T) -> bool,
     /// Returns the current value, formatted as input.
     pub get: fn(&T) -> String,
     /// Parses the input and stores the value.
@@ -57,7 +57,7 @@ pub struct Setting<T: 'static> {
 
 /// A change to one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Changed {
+pub struct SettingChange {
     /// The setting's name.
     pub name: &'static str,
     /// The old and new values; both are empty for a secret.
@@ -69,33 +69,34 @@ pub struct Changed {
 /// # Errors
 /// If a setting is unknown or does not apply, or its value is invalid. For a known setting, the message
 /// begins with its name. `target` may then be partly changed and must be discarded.
-pub fn change<T>(
+pub fn apply_changes<T>(
     settings: &'static [Setting<T>],
-    of: &mut T,
-    wanted: &Wanted,
-) -> Result<Vec<Changed>, String> {
-    if let Some(name) = wanted.keys().find(|name| settings.iter().all(|one| one.name != **name)) {
+    target: &mut T,
+    requested: &SettingValues,
+) -> Result<Vec<SettingChange>, String> {
+    if let Some(name) = requested.keys().find(|name| settings.iter().all(|one| one.name != **name)) {
         let known: Vec<&str> = settings.iter().map(|one| one.name).collect();
         return Err(format!("unknown setting {name:?}; valid settings are {}", known.join(", ")));
     }
     let mut changed = Vec::new();
     // Apply in table order, because a threshold is parsed with the unit that precedes it.
     for setting in settings {
-        let Some(typed) = wanted.get(setting.name) else { continue };
-        if !(setting.has)(of) {
+        let Some(input) = requested.get(setting.name) else { continue };
+        if !(setting.applies_to)(target) {
             return Err(format!("{}: this setting does not apply to this type", setting.name));
         }
-        let before = (setting.get)(of);
+        let before = (setting.get)(target);
         // A report can set a value that a user could not. Submitting it unchanged, as an export does, must
         // not fail.
-        if *typed == before {
+        if *input == before {
             continue;
         }
-        (setting.set)(of, typed).map_err(|why| format!("{}: {why}", setting.name))?;
-        let after = (setting.get)(of);
+        (setting.set)(target, input).map_err(|why| format!("{}: {why}", setting.name))?;
+        let after = (setting.get)(target);
         if before != after {
-            let values = if setting.typed == Typed::Secret { Default::default() } else { (before, after) };
-            changed.push(Changed { name: setting.name, values });
+            let values =
+                if setting.field_type == FieldType::Secret { Default::default() } else { (before, after) };
+            changed.push(SettingChange { name: setting.name, values });
         }
     }
     Ok(changed)
@@ -105,49 +106,49 @@ pub fn change<T>(
 ///
 /// # Errors
 /// If the input is not a boolean.
-pub fn flag(typed: &str) -> Result<bool, String> {
-    match typed.trim().to_ascii_lowercase().as_str() {
+pub fn parse_bool(input: &str) -> Result<bool, String> {
+    match input.trim().to_ascii_lowercase().as_str() {
         "yes" | "true" | "1" | "on" => Ok(true),
         "no" | "false" | "0" | "off" | "" => Ok(false),
-        _ => Err(format!("{typed:?} is not valid; use yes or no")),
+        _ => Err(format!("{input:?} is not valid; use yes or no")),
     }
 }
 
 /// Formats a boolean in the syntax that [`parse_bool`] accepts.
-pub fn yes_no(is: bool) -> String {
-    if is { "yes" } else { "no" }.to_owned()
+pub fn format_bool(value: bool) -> String {
+    if value { "yes" } else { "no" }.to_owned()
 }
 
 /// Parses an integer within `min..=max`.
 ///
 /// # Errors
 /// If the input is not an integer or is out of range.
-pub fn whole(typed: &str, least: u32, most: u32) -> Result<u32, String> {
-    let number = typed.trim().parse::<u32>().ok();
+pub fn parse_u32(input: &str, min: u32, max: u32) -> Result<u32, String> {
+    let number = input.trim().parse::<u32>().ok();
     number
-        .filter(|n| (least..=most).contains(n))
-        .ok_or_else(|| format!("{typed:?} is not a whole number from {least} to {most}"))
+        .filter(|n| (min..=max).contains(n))
+        .ok_or_else(|| format!("{input:?} is not a whole number from {min} to {max}"))
 }
 
 /// Trims the input and checks that it is a single line of at most `max` characters.
 ///
 /// # Errors
 /// If it contains a control character or is too long.
-pub fn line(typed: &str, most: usize) -> Result<String, String> {
-    let text = typed.trim();
+pub fn parse_line(input: &str, max: usize) -> Result<String, String> {
+    let text = input.trim();
     if text.chars().any(char::is_control) {
         return Err("the value must be a single line".to_owned());
     }
-    long(text, most)
+    check_length(text, max)
 }
 
 /// Checks that a text has at most `max` characters, and returns it.
 ///
 /// # Errors
 /// If it is too long.
-pub fn long(text: &str, most: usize) -> Result<String, String> {
+pub fn check_length(text: &str, max: usize) -> Result<String, String> {
     match text.chars().count() {
-        n if n > most => Err(format!("the value has {n} characters; the maximum is {most}")),
+        n if n > max => Err(format!("the value has {n} characters; the maximum is {max}")),
         _ => Ok(text.to_owned()),
     }
 }
@@ -157,7 +158,7 @@ mod tests {
     use super::*;
     use crate::{AgentId, Check, Module, ModuleType};
 
-    fn wanted(list: &[(&str, &str)]) -> Wanted {
+    fn setting_values(list: &[(&str, &str)]) -> SettingValues {
         list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
@@ -168,16 +169,16 @@ mod tests {
     }
 
     #[test]
-    fn each_setting_reads_what_it_shows_and_then_changes_nothing() {
+    fn every_setting_round_trips() {
         for module in [ping(), Module::with_defaults(AgentId(1), "m", ModuleType::GENERIC_DATA)] {
-            for setting in MODULE.iter().filter(|setting| (setting.has)(&module)) {
+            for setting in MODULE_SETTINGS.iter().filter(|setting| (setting.applies_to)(&module)) {
                 let mut same = module.clone();
                 (setting.set)(&mut same, &(setting.get)(&module)).unwrap();
                 assert_eq!(same, module, "{}", setting.name);
             }
         }
         let agent = AgentSettings::default();
-        for setting in AGENT {
+        for setting in AGENT_SETTINGS {
             let mut same = agent.clone();
             (setting.set)(&mut same, &(setting.get)(&agent)).unwrap();
             assert_eq!(same, agent, "{}", setting.name);
@@ -185,20 +186,21 @@ mod tests {
     }
 
     #[test]
-    fn a_change_says_what_was_and_what_is() {
+    fn change_reports_old_and_new_values() {
         let mut module = ping();
         let list = [("critical", "90 ms.."), ("unit", "ms"), ("interval", "60"), ("disabled", "no")];
-        let changed = change(MODULE, &mut module, &wanted(&list)).unwrap();
-        let shown: Vec<String> =
+        let changed = apply_changes(MODULE_SETTINGS, &mut module, &setting_values(&list)).unwrap();
+        let formatted: Vec<String> =
             changed.iter().map(|one| format!("{} {} {}", one.name, one.values.0, one.values.1)).collect();
-        assert_eq!(shown, ["unit  ms", "interval 0 60", "critical none 90.."]);
+        assert_eq!(formatted, ["unit  ms", "interval 0 60", "critical none 90.."]);
         module.module_type = ModuleType::from_name("remote_snmp").unwrap();
-        let secret = change(MODULE, &mut module, &wanted(&[("community", "new")])).unwrap();
-        assert_eq!(secret, [Changed { name: "community", values: Default::default() }]);
+        let secret =
+            apply_changes(MODULE_SETTINGS, &mut module, &setting_values(&[("community", "new")])).unwrap();
+        assert_eq!(secret, [SettingChange { name: "community", values: Default::default() }]);
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_its_name() {
+    fn rejects_invalid_setting_with_its_name() {
         for (name, value, part) in [
             ("colour", "red", "unknown setting \"colour\"; valid settings are name, "),
             ("interval", "soon", "interval: \"soon\" is not a duration"),
@@ -207,7 +209,8 @@ mod tests {
             ("name", "", "name: "),
             ("critical", "90", "critical: \"90\" is ambiguous"),
         ] {
-            let why = change(MODULE, &mut ping(), &wanted(&[(name, value)])).unwrap_err();
+            let why =
+                apply_changes(MODULE_SETTINGS, &mut ping(), &setting_values(&[(name, value)])).unwrap_err();
             assert!(why.starts_with(part), "{why}");
         }
     }

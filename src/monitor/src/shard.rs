@@ -43,9 +43,9 @@ impl Shard {
 /// `[._]digits.data`.
 pub fn data_file_prefix(file_name: &str) -> Option<&str> {
     let stem = file_name.strip_suffix(".data")?;
-    let cut = stem.rfind(['.', '_'])?;
-    let digits = &stem[cut + 1..];
-    (!digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())).then_some(&stem[..cut])
+    let separator = stem.rfind(['.', '_'])?;
+    let digits = &stem[separator + 1..];
+    (!digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())).then_some(&stem[..separator])
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_named_by_hash_and_one_named_by_agent_share_the_shard() {
+    fn hashed_and_plain_file_names_map_to_same_shard() {
         // md5("testagent") = 857d089a3c60b127c0ae73d27cde535b
         let by_name = Shard::of_agent("testagent");
         assert_eq!(by_name.number(), 0x857);
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_dots_keep_them_and_other_files_have_no_shard() {
+    fn preserves_dots_in_names_and_rejects_other_files() {
         assert_eq!(data_file_prefix("web.example.org.17.data"), Some("web.example.org"));
         for name in ["x.self1700.data", "a.conf", "a..data", ".data", "a.12.data.part"] {
             assert_eq!(Shard::of_file(name), None, "{name}");

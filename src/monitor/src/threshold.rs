@@ -1,9 +1,9 @@
 //! Evaluates a value against a module's thresholds to get its raw status (docs/monitoring.md, "Thresholds").
 
-use crate::{Kind, Module, Status, Threshold};
+use crate::{Module, Status, Threshold, ValueKind};
 
 /// Parses the content of a `<status>` tag, ignoring letter case. Returns `None` for unsupported values.
-pub fn status_from_word(word: &str) -> Option<Status> {
+pub fn parse_status_tag(word: &str) -> Option<Status> {
     match word.trim().to_ascii_uppercase().as_str() {
         "CRITICAL" => Some(Status::Critical),
         "WARNING" => Some(Status::Warning),
@@ -16,29 +16,29 @@ pub fn status_from_word(word: &str) -> Option<Status> {
 ///
 /// # Errors
 /// If a pattern that is needed for the decision cannot be evaluated, so that the status is unknown.
-pub(crate) fn judge(
+pub(crate) fn evaluate(
     module: &Module,
     text: &str,
     number: Option<f64>,
-    given: Option<Status>,
+    given_status: Option<Status>,
     previous: &str,
 ) -> Result<Status, String> {
-    if let Some(status @ (Status::Critical | Status::Warning | Status::Normal)) = given {
+    if let Some(status @ (Status::Critical | Status::Warning | Status::Normal)) = given_status {
         return Ok(status);
     }
     let kind = module.module_type.kind();
-    let hit = |threshold: &Threshold, default: Option<(f64, f64)>| match number {
+    let is_breached = |threshold: &Threshold, default: Option<(f64, f64)>| match number {
         Some(number) => Ok(in_range(threshold, default, number, previous)),
         None => matches_text(threshold, text),
     };
     let (critical, warning) = match kind {
-        Kind::Boolean => (Some((0.0, 1.0)), None),
-        Kind::Log => (Some((50.0, 61.0)), Some((40.0, 41.0))),
+        ValueKind::Boolean => (Some((0.0, 1.0)), None),
+        ValueKind::Log => (Some((50.0, 61.0)), Some((40.0, 41.0))),
         _ => (None, None),
     };
-    Ok(if hit(&module.critical, critical)? {
+    Ok(if is_breached(&module.critical, critical)? {
         Status::Critical
-    } else if hit(&module.warning, warning)? {
+    } else if is_breached(&module.warning, warning)? {
         Status::Warning
     } else {
         Status::Normal
@@ -52,7 +52,7 @@ fn matches_text(threshold: &Threshold, text: &str) -> Result<bool, String> {
 fn in_range(threshold: &Threshold, default: Option<(f64, f64)>, value: f64, previous: &str) -> bool {
     let (min, max) = (threshold.min, threshold.max);
     if threshold.percentage {
-        return in_percentage(min, max, value, previous.parse().unwrap_or(0.0));
+        return exceeds_percentage(min, max, value, previous.parse().unwrap_or(0.0));
     }
     match default {
         Some((low, high)) if min == max => value >= low && value < high,
@@ -66,7 +66,7 @@ fn in_range(threshold: &Threshold, default: Option<(f64, f64)>, value: f64, prev
     }
 }
 
-fn in_percentage(min: f64, max: f64, value: f64, previous: f64) -> bool {
+fn exceeds_percentage(min: f64, max: f64, value: f64, previous: f64) -> bool {
     if previous == 0.0 {
         return false;
     }

@@ -5,7 +5,7 @@ use crate::parse_number;
 
 /// One of the two bounds of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum RangeBound {
     /// The lower bound: `min_warning`, `min_critical`.
     Lower,
     /// The upper bound: `max_warning`, `max_critical`.
@@ -17,17 +17,17 @@ pub enum End {
 ///
 /// # Errors
 /// If the input is not a number, or its operator contradicts the bound.
-pub fn limit(typed: &str, end: End, unit: &str) -> Result<f64, String> {
-    let text = typed.trim();
+pub fn parse_threshold_bound(input: &str, bound: RangeBound, unit: &str) -> Result<f64, String> {
+    let text = input.trim();
     let bare = text.trim_start_matches(['<', '>', '=', '≤', '≥']);
-    let sign = &text[..text.len() - bare.len()];
-    let fits = match end {
-        End::Lower => !sign.contains(['<', '≤']),
-        End::Upper => !sign.contains(['>', '≥']),
+    let operator = &text[..text.len() - bare.len()];
+    let operator_fits = match bound {
+        RangeBound::Lower => !operator.contains(['<', '≤']),
+        RangeBound::Upper => !operator.contains(['>', '≥']),
     };
-    if !fits {
-        let side = if end == End::Lower { "lower" } else { "upper" };
-        return Err(format!("{typed:?} is not valid as the {side} bound of a range; enter only the number"));
+    if !operator_fits {
+        let side = if bound == RangeBound::Lower { "lower" } else { "upper" };
+        return Err(format!("{input:?} is not valid as the {side} bound of a range; enter only the number"));
     }
     let bare = bare.trim();
     let unit = unit.trim();
@@ -35,12 +35,12 @@ pub fn limit(typed: &str, end: End, unit: &str) -> Result<f64, String> {
         .into_iter()
         .flatten()
         .find_map(|text| parse_number(text.trim_end_matches(['\u{a0}', '\u{202f}'])));
-    number.ok_or_else(|| format!("{typed:?} is not a number; enter only the number, such as 90 or 23.5"))
+    number.ok_or_else(|| format!("{input:?} is not a number; enter only the number, such as 90 or 23.5"))
 }
 
 /// Returns whether version 0.1.0 could parse this bound. It stored unparsable bounds as 0.
-pub fn was_read_before(typed: &str) -> bool {
-    typed.trim().replacen(',', ".", 1).parse::<f64>().is_ok_and(f64::is_finite)
+pub fn is_legacy_parsable(input: &str) -> bool {
+    input.trim().replacen(',', ".", 1).parse::<f64>().is_ok_and(f64::is_finite)
 }
 
 #[cfg(test)]
@@ -48,26 +48,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_read_as_typed_or_refused_in_words() {
-        for (typed, end, unit, number) in [
-            ("90", End::Lower, "", Some(90.0)),
-            (" 90 % ", End::Lower, "", Some(90.0)),
-            ("90%", End::Upper, "", Some(90.0)),
-            ("> 90", End::Lower, "", Some(90.0)),
-            (">=23,5", End::Lower, "", Some(23.5)),
-            ("<= 10", End::Upper, "", Some(10.0)),
-            ("90 GB", End::Lower, "GB", Some(90.0)),
-            ("-5", End::Lower, "", Some(-5.0)),
-            ("< 10", End::Lower, "", None),
-            ("90 GB", End::Lower, "MB", None),
-            ("80:90", End::Lower, "", None),
-            ("high", End::Lower, "", None),
-            ("", End::Lower, "", None),
+    fn parses_bounds_or_rejects_with_reason() {
+        for (input, bound, unit, number) in [
+            ("90", RangeBound::Lower, "", Some(90.0)),
+            (" 90 % ", RangeBound::Lower, "", Some(90.0)),
+            ("90%", RangeBound::Upper, "", Some(90.0)),
+            ("> 90", RangeBound::Lower, "", Some(90.0)),
+            (">=23,5", RangeBound::Lower, "", Some(23.5)),
+            ("<= 10", RangeBound::Upper, "", Some(10.0)),
+            ("90 GB", RangeBound::Lower, "GB", Some(90.0)),
+            ("-5", RangeBound::Lower, "", Some(-5.0)),
+            ("< 10", RangeBound::Lower, "", None),
+            ("90 GB", RangeBound::Lower, "MB", None),
+            ("80:90", RangeBound::Lower, "", None),
+            ("high", RangeBound::Lower, "", None),
+            ("", RangeBound::Lower, "", None),
         ] {
-            let read = limit(typed, end, unit);
-            assert_eq!(read.as_ref().ok().copied(), number, "{typed:?}: {read:?}");
-            assert!(read.is_ok() || read.unwrap_err().contains(&format!("{typed:?}")));
+            let parsed = parse_threshold_bound(input, bound, unit);
+            assert_eq!(parsed.as_ref().ok().copied(), number, "{input:?}: {parsed:?}");
+            assert!(parsed.is_ok() || parsed.unwrap_err().contains(&format!("{input:?}")));
         }
-        assert!(was_read_before("23,5") && !was_read_before("90%"));
+        assert!(is_legacy_parsable("23,5") && !is_legacy_parsable("90%"));
     }
 }

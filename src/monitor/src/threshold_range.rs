@@ -1,6 +1,6 @@
 //! Parses and formats threshold ranges: `90..`, `..10`, `10..20`, `!10..20`, `none` (docs/monitoring.md).
 
-use crate::{End, Threshold, limit};
+use crate::{RangeBound, Threshold, parse_threshold_bound};
 
 const OFF: &str = "none";
 
@@ -10,47 +10,49 @@ impl Threshold {
     ///
     /// # Errors
     /// If the input is invalid or ambiguous. The message suggests valid syntax.
-    pub fn typed(typed: &str, unit: &str, is_text: bool) -> Result<Threshold, String> {
-        let text = typed.trim();
+    pub fn parse(input: &str, unit: &str, is_text: bool) -> Result<Threshold, String> {
+        let text = input.trim();
         if text.is_empty() || text.eq_ignore_ascii_case(OFF) {
             return Ok(Threshold::default());
         }
         if is_text {
-            return pattern(text);
+            return parse_pattern(text);
         }
         let (inverse, bare) = match text.strip_prefix('!') {
             Some(rest) => (true, rest.trim()),
             None => (false, text),
         };
-        if let Some(change) = relative(bare).filter(|_| !inverse) {
+        if let Some(change) = parse_percentage_change(bare).filter(|_| !inverse) {
             return change;
         }
-        let number = |typed: &str, end| limit(typed, end, unit);
-        let typed_range = if let Some((low, high)) = bare.split_once("..") {
+        let number = |input: &str, end| parse_threshold_bound(input, end, unit);
+        let parsed = if let Some((low, high)) = bare.split_once("..") {
             match (low.trim(), high.trim()) {
-                ("", "") => return Err(format!("{typed:?} has no bound; use 90.. or ..10")),
-                (low, "") => Threshold::from(number(low, End::Lower)?),
-                ("", high) => Threshold::below(number(high, End::Upper)?),
-                (low, high) => Threshold::between(number(low, End::Lower)?, number(high, End::Upper)?)?,
+                ("", "") => return Err(format!("{input:?} has no bound; use 90.. or ..10")),
+                (low, "") => Threshold::at_least(number(low, RangeBound::Lower)?),
+                ("", high) => Threshold::below(number(high, RangeBound::Upper)?),
+                (low, high) => {
+                    Threshold::between(number(low, RangeBound::Lower)?, number(high, RangeBound::Upper)?)?
+                }
             }
         } else if let Some(low) = bare.strip_prefix(">=").or_else(|| bare.strip_prefix('≥')) {
-            Threshold::from(number(low, End::Lower)?)
+            Threshold::at_least(number(low, RangeBound::Lower)?)
         } else if let Some(high) = bare.strip_prefix('<').filter(|rest| !rest.starts_with('=')) {
-            Threshold::below(number(high, End::Upper)?)
+            Threshold::below(number(high, RangeBound::Upper)?)
         } else {
-            return Err(what_instead(typed, bare, unit));
+            return Err(syntax_error(input, bare, unit));
         };
-        Ok(Threshold { inverse: typed_range.inverse != inverse, ..typed_range })
+        Ok(Threshold { inverse: parsed.inverse != inverse, ..parsed })
     }
 
     /// Returns a threshold for values of at least `min`.
-    fn from(min: f64) -> Threshold {
+    fn at_least(min: f64) -> Threshold {
         Threshold { min, max: if min > 0.0 { 0.0 } else { min - 1.0 }, ..Threshold::default() }
     }
 
     /// Returns a threshold for values below `max`.
     fn below(max: f64) -> Threshold {
-        Threshold { inverse: true, ..Threshold::from(max) }
+        Threshold { inverse: true, ..Threshold::at_least(max) }
     }
 
     fn between(min: f64, max: f64) -> Result<Threshold, String> {
@@ -61,7 +63,7 @@ impl Threshold {
     }
 
     /// Formats the threshold in the syntax that [`Threshold::parse`] accepts.
-    pub fn shown(&self) -> String {
+    pub fn format(&self) -> String {
         let pattern = self.text.as_str();
         let not = if self.inverse { "!" } else { "" };
         if !pattern.is_empty() {
@@ -84,7 +86,7 @@ impl Threshold {
 
     /// Describes the threshold as a phrase that follows "critical" or "warning"; empty = off.
     /// `AlertPayload::threshold_bounds` looks for "contains" and "at once" in this text.
-    pub fn in_words(&self, unit: &str) -> String {
+    pub fn describe(&self, unit: &str) -> String {
         let pattern = self.text.as_str();
         if !pattern.is_empty() {
             let verb = if self.inverse { "unless it contains" } else { "if it contains" };
@@ -110,12 +112,12 @@ impl Threshold {
     }
 
     /// Returns whether a pattern or a range is set.
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         !self.text.as_str().is_empty() || self.min != self.max
     }
 }
 
-fn pattern(text: &str) -> Result<Threshold, String> {
+fn parse_pattern(text: &str) -> Result<Threshold, String> {
     let (inverse, bare) = match text.strip_prefix('!') {
         Some(rest) => (true, rest),
         None => (false, text),
@@ -124,7 +126,7 @@ fn pattern(text: &str) -> Result<Threshold, String> {
         bare.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')).filter(|inner| !inner.is_empty());
     let threshold =
         Threshold { text: inner.unwrap_or(bare).to_owned().into(), inverse, ..Threshold::default() };
-    match threshold.text.problem() {
+    match threshold.text.compile_error() {
         Some(why) => Err(why.to_owned()),
         None => Ok(threshold),
     }
@@ -132,7 +134,7 @@ fn pattern(text: &str) -> Result<Threshold, String> {
 
 /// Parses `-20%`, `+30%` or `-20%+30%`: a change relative to the previous value. Returns `None` if the text
 /// has another form.
-fn relative(text: &str) -> Option<Result<Threshold, String>> {
+fn parse_percentage_change(text: &str) -> Option<Result<Threshold, String>> {
     if !text.starts_with(['+', '-']) || !text.ends_with('%') || text.contains("..") {
         return None;
     }
@@ -152,20 +154,20 @@ fn relative(text: &str) -> Option<Result<Threshold, String>> {
     Some(Ok(threshold))
 }
 
-fn what_instead(typed: &str, bare: &str, unit: &str) -> String {
+fn syntax_error(input: &str, bare: &str, unit: &str) -> String {
     if bare.contains(':') {
         return format!(
-            "{typed:?} contains a colon, but monitoring plugin ranges have the opposite meaning and \
+            "{input:?} contains a colon, but monitoring plugin ranges have the opposite meaning and \
              are not supported; use 90.. for 90 or more, or ..10 for below 10"
         );
     }
     let number = bare.trim_start_matches(['>', '<', '=']);
-    match limit(number, End::Lower, unit) {
+    match parse_threshold_bound(number, RangeBound::Lower, unit) {
         Ok(n) => {
-            format!("{typed:?} is ambiguous; use {n}.. for {n} or more, or ..{n} for below {n}")
+            format!("{input:?} is ambiguous; use {n}.. for {n} or more, or ..{n} for below {n}")
         }
         Err(_) => format!(
-            "{typed:?} is not a valid range; use 90.. (90 or more), ..10 (below 10), 10..20, !10..20 \
+            "{input:?} is not a valid range; use 90.. (90 or more), ..10 (below 10), 10..20, !10..20 \
              or none"
         ),
     }
@@ -176,8 +178,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_mean_what_they_say_and_are_shown_as_typed() {
-        for (typed, shown, words) in [
+    fn parses_formats_and_describes_ranges() {
+        for (input, formatted, description) in [
             ("90..", "90..", "at ≥ 90\u{a0}%"),
             ("90%..", "90..", "at ≥ 90\u{a0}%"),
             (">= 90", "90..", "at ≥ 90\u{a0}%"),
@@ -198,19 +200,19 @@ mod tests {
                 "when it falls by 20\u{a0}% at once or when it rises by 30\u{a0}% at once",
             ),
         ] {
-            let threshold = Threshold::typed(typed, "%", false).unwrap();
+            let threshold = Threshold::parse(input, "%", false).unwrap();
             assert_eq!(
-                (threshold.shown().as_str(), threshold.in_words("%").as_str()),
-                (shown, words),
-                "{typed}"
+                (threshold.format().as_str(), threshold.describe("%").as_str()),
+                (formatted, description),
+                "{input}"
             );
-            assert_eq!(Threshold::typed(&threshold.shown(), "%", false).unwrap(), threshold, "{typed}");
+            assert_eq!(Threshold::parse(&threshold.format(), "%", false).unwrap(), threshold, "{input}");
         }
     }
 
     #[test]
-    fn what_is_no_range_says_what_to_write() {
-        for (typed, part) in [
+    fn invalid_range_error_suggests_syntax() {
+        for (input, part) in [
             ("90", "90.. for 90 or more"),
             ("> 90", "90.. for 90 or more"),
             ("90:", "colon"),
@@ -220,18 +222,18 @@ mod tests {
             ("9O..", "not a number"),
             ("+x%", "is not a valid percentage change"),
         ] {
-            let why = Threshold::typed(typed, "", false).unwrap_err();
-            assert!(why.contains(part), "{typed}: {why}");
+            let why = Threshold::parse(input, "", false).unwrap_err();
+            assert!(why.contains(part), "{input}: {why}");
         }
     }
 
     #[test]
-    fn a_text_module_has_patterns() {
-        for typed in ["ERROR", "!^OK", "/!x/", "/none/", "//var//", "5..", "a b"] {
-            let threshold = Threshold::typed(typed, "", true).unwrap();
-            assert_eq!(threshold.shown(), typed);
+    fn text_module_thresholds_are_patterns() {
+        for input in ["ERROR", "!^OK", "/!x/", "/none/", "//var//", "5..", "a b"] {
+            let threshold = Threshold::parse(input, "", true).unwrap();
+            assert_eq!(threshold.format(), input);
         }
-        assert!(!Threshold::typed("none", "", true).unwrap().is_on());
-        assert!(Threshold::typed("(", "", true).unwrap_err().contains("is invalid"));
+        assert!(!Threshold::parse("none", "", true).unwrap().is_enabled());
+        assert!(Threshold::parse("(", "", true).unwrap_err().contains("is invalid"));
     }
 }

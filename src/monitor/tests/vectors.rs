@@ -6,7 +6,7 @@ mod run;
 
 #[test]
 fn vectors() {
-    let run::Tally { passed, failed, skipped } = run::all("tests/cases".as_ref());
+    let run::Tally { passed, failed, skipped } = run::run_all("tests/cases".as_ref());
     println!("{passed} passed, {} failed, {} skipped:\n{}", failed.len(), skipped.len(), skipped.join("\n"));
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert!(passed > 150 && skipped.len() <= 5, "{passed} {skipped:#?}");

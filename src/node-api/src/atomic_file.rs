@@ -10,22 +10,22 @@ use std::path::Path;
 ///
 /// # Errors
 /// If the file cannot be written, synced or renamed.
-pub fn write_whole(path: &Path, body: &[u8], mode: u32) -> Result<()> {
-    let new = path.with_extension("new");
+pub fn write_atomic(path: &Path, body: &[u8], mode: u32) -> Result<()> {
+    let temp_path = path.with_extension("new");
     // Do not follow symlinks: root also writes to directories owned by services, which could plant one there.
-    let no_link = nix::libc::O_NOFOLLOW;
+    let no_follow = nix::libc::O_NOFOLLOW;
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .custom_flags(no_link)
-        .open(&new)?;
+        .custom_flags(no_follow)
+        .open(&temp_path)?;
     file.write_all(body)?;
     file.set_permissions(PermissionsExt::from_mode(mode))?;
     file.sync_all()?;
-    rename(&new, path)?;
-    sync_folder_of(path)
+    rename(&temp_path, path)?;
+    sync_parent_dir(path)
 }
 
 /// Removes a file durably, so that it does not reappear after a power loss. A missing file is not an error.
@@ -37,13 +37,13 @@ pub fn remove(path: &Path) -> Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         done => done?,
     }
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }
 
 /// Syncs the parent directory of `path`, which makes creations, renames and removals in it durable.
 ///
 /// # Errors
 /// If the directory cannot be opened or synced.
-pub fn sync_folder_of(path: &Path) -> Result<()> {
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+pub fn sync_parent_dir(path: &Path) -> Result<()> {
+    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }

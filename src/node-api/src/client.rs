@@ -12,31 +12,32 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::http::{EXCHANGE, exchange, open};
+use crate::http::{SERVICE_TIMEOUT, open_stream, request_with_timeout};
 use crate::types::{
-    BackupOrder, BackupState, Frame, Hello, Map, Released, Report, Traffic, TrafficDone, VERSION, Welcome,
+    BackupRequest, BackupState, ClusterMap, EventReport, Frame, Hello, Released, Traffic, TrafficAck,
+    VERSION, Welcome,
 };
-use crate::{Both, DatabaseKind, Gate, LinkError, Progress, Role, status};
+use crate::{DatabaseKind, LeaseGuard, NodeApiError, PerDatabase, Progress, Role, status};
 
 /// Maximum length of a watch stream line, in bytes.
-const MAX_FRAME: usize = 1 << 20;
+const MAX_FRAME_BYTES: usize = 1 << 20;
 /// Time without a line after which the stream is considered dead. The daemon sends a line with every lease
 /// renewal.
-const STREAM_SILENCE: Duration = Duration::from_secs(3);
+const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before retrying a request to the node daemon.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long [`NodeClient::connect`] waits for a node daemon that is still starting.
-const FIRST_CONTACT: Duration = Duration::from_secs(30);
-const HEARTBEAT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A service's connection to its node daemon. Cheap to clone; dropping the last clone closes it.
 ///
 /// The client reconnects indefinitely. After a daemon restart, it registers again with its existing
 /// incarnation. Meanwhile, the [`LeaseGuard`] expires automatically.
 #[derive(Clone, Debug)]
-pub struct Link {
+pub struct NodeClient {
     shared: Arc<Shared>,
-    _end: Arc<DropGuard>,
+    _stop_guard: Arc<DropGuard>,
 }
 
 #[derive(Debug)]
@@ -44,66 +45,66 @@ struct Shared {
     socket: PathBuf,
     role: Role,
     welcome: Welcome,
-    gate: Gate,
+    lease_guard: LeaseGuard,
     progress: Progress,
-    map: watch::Sender<Arc<Map>>,
-    traffic: Both<watch::Sender<Option<Traffic>>>,
+    map: watch::Sender<Arc<ClusterMap>>,
+    traffic: PerDatabase<watch::Sender<Option<Traffic>>>,
     /// Release acknowledgements that the daemon has not received yet: the epoch of the move, by shard.
-    released: Mutex<BTreeMap<u16, u64>>,
-    released_more: Notify,
+    pending_releases: Mutex<BTreeMap<u16, u64>>,
+    release_added: Notify,
     superseded: CancellationToken,
     stop: CancellationToken,
 }
 
-impl Link {
+impl NodeClient {
     /// Registers this process and returns once the first map has arrived. Waits up to 30 s for the node
     /// daemon to start.
-    pub async fn connect(socket: &Path, role: Role) -> Result<Link, LinkError> {
+    pub async fn connect(socket: &Path, role: Role) -> Result<NodeClient, NodeApiError> {
         let begin = Instant::now();
-        status::say(status::WAITS.to_owned());
+        status::set(status::WAITING_FOR_DAEMON.to_owned());
         loop {
             let error = match Self::try_connect(socket, role).await {
                 Ok(link) => return Ok(link),
-                Err(e @ (LinkError::Superseded(_) | LinkError::Malformed(_))) => return Err(e),
+                Err(e @ (NodeApiError::Superseded(_) | NodeApiError::Malformed(_))) => return Err(e),
                 Err(e) => e,
             };
-            if begin.elapsed() > FIRST_CONTACT {
+            if begin.elapsed() > CONNECT_TIMEOUT {
                 return Err(error);
             }
             tracing::debug!(role = role.as_str(), %error, "the node daemon is not ready yet");
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn try_connect(socket: &Path, role: Role) -> Result<Link, LinkError> {
+    async fn try_connect(socket: &Path, role: Role) -> Result<NodeClient, NodeApiError> {
         let welcome = hello(socket, role, None).await?;
         let stop = CancellationToken::new();
         let shared = Arc::new(Shared {
             socket: socket.to_path_buf(),
             role,
             welcome,
-            gate: Gate::default(),
+            lease_guard: LeaseGuard::default(),
             progress: Progress::default(),
-            map: watch::Sender::new(Arc::new(Map::default())),
-            traffic: Both::default(),
-            released: Mutex::new(BTreeMap::new()),
-            released_more: Notify::new(),
+            map: watch::Sender::new(Arc::new(ClusterMap::default())),
+            traffic: PerDatabase::default(),
+            pending_releases: Mutex::new(BTreeMap::new()),
+            release_added: Notify::new(),
             superseded: CancellationToken::new(),
             stop: stop.clone(),
         });
-        let (first, seen) = oneshot::channel();
+        let (first, first_map) = oneshot::channel();
         let guard = stop.clone().drop_guard();
-        tokio::spawn(stop.clone().run_until_cancelled_owned(follow(shared.clone(), first)));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(beat(shared.clone())));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(watch_loop(shared.clone(), first)));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(heartbeat_loop(shared.clone())));
         tokio::spawn(stop.run_until_cancelled_owned(send_released(shared.clone())));
-        match timeout(FIRST_CONTACT, seen).await {
-            Ok(Ok(())) => Ok(Link { shared, _end: Arc::new(guard) }),
+        match timeout(CONNECT_TIMEOUT, first_map).await {
+            Ok(Ok(())) => Ok(NodeClient { shared, _stop_guard: Arc::new(guard) }),
             Ok(Err(_)) => {
-                Err(LinkError::Superseded("the node daemon closed the watch stream immediately".into()))
+                Err(NodeApiError::Superseded("the node daemon closed the watch stream immediately".into()))
             }
-            Err(_) => Err(LinkError::Timeout {
+            Err(_) => Err(NodeApiError::Timeout {
                 what: "the first map of the watch stream".into(),
-                seconds: FIRST_CONTACT.as_secs(),
+                seconds: CONNECT_TIMEOUT.as_secs(),
             }),
         }
     }
@@ -124,7 +125,7 @@ impl Link {
     }
 
     /// Subscribes to the latest cluster map.
-    pub fn map(&self) -> watch::Receiver<Arc<Map>> {
+    pub fn map(&self) -> watch::Receiver<Arc<ClusterMap>> {
         self.shared.map.subscribe()
     }
 
@@ -136,45 +137,52 @@ impl Link {
 
     /// Subscribes to the database proxy's traffic settings for the given database.
     pub fn traffic_of(&self, database: DatabaseKind) -> watch::Receiver<Option<Traffic>> {
-        self.shared.traffic.of(database).subscribe()
+        self.shared.traffic.get(database).subscribe()
     }
 
     /// Acknowledges that a command from [`traffic`](Self::traffic) has been applied.
-    pub async fn traffic_done(&self, number: u64, replication_port: u16) -> Result<(), LinkError> {
-        self.traffic_done_of(DatabaseKind::Main, number, replication_port).await
+    pub async fn ack_traffic(&self, number: u64, replication_port: u16) -> Result<(), NodeApiError> {
+        self.ack_traffic_of(DatabaseKind::Main, number, replication_port).await
     }
 
     /// Acknowledges that a command from [`traffic_of`](Self::traffic_of) has been applied.
-    pub async fn traffic_done_of(
+    pub async fn ack_traffic_of(
         &self,
         database: DatabaseKind,
         number: u64,
         replication_port: u16,
-    ) -> Result<(), LinkError> {
+    ) -> Result<(), NodeApiError> {
         let incarnation = self.shared.welcome.incarnation;
-        let done = TrafficDone { version: VERSION, incarnation, number, replication_port, database };
-        exchange::<Value>(&self.shared.socket, Method::POST, "/v1/traffic", Some(&done), EXCHANGE).await?;
+        let done = TrafficAck { version: VERSION, incarnation, number, replication_port, database };
+        request_with_timeout::<Value>(
+            &self.shared.socket,
+            Method::POST,
+            "/v1/traffic",
+            Some(&done),
+            SERVICE_TIMEOUT,
+        )
+        .await?;
         Ok(())
     }
 
     /// Returns the lease guard. Check it immediately before every probe packet and every COMMIT.
-    pub fn gate(&self) -> Gate {
-        self.shared.gate.clone()
+    pub fn lease_guard(&self) -> LeaseGuard {
+        self.shared.lease_guard.clone()
     }
 
     /// Returns cluster time in Unix milliseconds.
     pub fn cluster_now_ms(&self) -> i64 {
-        self.shared.gate.cluster_now_ms()
+        self.shared.lease_guard.cluster_now_ms()
     }
 
     /// Returns the shards that this node owns and is not releasing, with their epochs.
-    pub fn owned(&self, map: &Map) -> Vec<(u16, u64)> {
+    pub fn owned(&self, map: &ClusterMap) -> Vec<(u16, u64)> {
         map.owned(self.shared.welcome.node)
     }
 
     /// Returns the shards to stop, flush and acknowledge with [`ack_released`](Self::ack_released), with the
     /// epochs of their moves.
-    pub fn releasing(&self, map: &Map) -> Vec<(u16, u64)> {
+    pub fn releasing(&self, map: &ClusterMap) -> Vec<(u16, u64)> {
         map.releasing(self.shared.welcome.node)
     }
 
@@ -185,33 +193,52 @@ impl Link {
 
     /// Acknowledges that these shards have been stopped, flushed and unloaded for these moves. Retried in the
     /// background until the daemon confirms.
-    pub fn released(&self, shards: &[(u16, u64)]) {
-        let mut pending = self.shared.released.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn ack_released(&self, shards: &[(u16, u64)]) {
+        let mut pending = self.shared.pending_releases.lock().unwrap_or_else(PoisonError::into_inner);
         for &(shard, epoch) in shards {
             let held = pending.entry(shard).or_insert(epoch);
             *held = epoch.max(*held);
         }
         drop(pending);
-        self.shared.released_more.notify_one();
+        self.shared.release_added.notify_one();
     }
 
     /// Reports an event for operators to the node daemon.
-    pub async fn report_event(&self, kind: &str, text: &str) -> Result<(), LinkError> {
-        let report = Report {
+    pub async fn report_event(&self, kind: &str, text: &str) -> Result<(), NodeApiError> {
+        let report = EventReport {
             version: VERSION,
             role: self.shared.role,
             incarnation: self.shared.welcome.incarnation,
             kind: kind.chars().take(64).collect(),
             text: text.chars().take(1000).collect(),
         };
-        exchange::<Value>(&self.shared.socket, Method::POST, "/v1/event", Some(&report), EXCHANGE).await?;
+        request_with_timeout::<Value>(
+            &self.shared.socket,
+            Method::POST,
+            "/v1/event",
+            Some(&report),
+            SERVICE_TIMEOUT,
+        )
+        .await?;
         Ok(())
     }
 
     /// Asks the node daemon to start a backup run, or returns the progress of the run with this number.
-    pub async fn back_up(&self, number: i64, folder: &str, every_s: i64) -> Result<BackupState, LinkError> {
-        let order = BackupOrder { version: VERSION, number, folder: folder.to_owned(), every_s, look: false };
-        exchange(&self.shared.socket, Method::POST, "/v1/backup", Some(&order), EXCHANGE).await
+    pub async fn back_up(
+        &self,
+        number: i64,
+        destination: &str,
+        every_s: i64,
+    ) -> Result<BackupState, NodeApiError> {
+        let request = BackupRequest {
+            version: VERSION,
+            number,
+            folder: destination.to_owned(),
+            every_s,
+            test_only: false,
+        };
+        request_with_timeout(&self.shared.socket, Method::POST, "/v1/backup", Some(&request), SERVICE_TIMEOUT)
+            .await
     }
 
     /// Resolves when this process has been superseded, because another process holds its role or the node's
@@ -222,17 +249,18 @@ impl Link {
 }
 
 impl Shared {
-    fn doing(&self, unfit: &str) -> String {
-        let (map, leased) = (self.map.borrow(), self.gate.session_if_valid().is_some());
-        status::of_server(self.role, self.welcome.node, &map, leased, unfit)
+    fn status_text(&self, health_error: &str) -> String {
+        let (map, has_lease) = (self.map.borrow(), self.lease_guard.session_if_valid().is_some());
+        status::service_status(self.role, self.welcome.node, &map, has_lease, health_error)
     }
 }
 
-async fn hello(socket: &Path, role: Role, incarnation: Option<u64>) -> Result<Welcome, LinkError> {
+async fn hello(socket: &Path, role: Role, incarnation: Option<u64>) -> Result<Welcome, NodeApiError> {
     let hello = Hello { version: VERSION, role, pid: std::process::id(), incarnation };
-    let welcome: Welcome = exchange(socket, Method::POST, "/v1/hello", Some(&hello), EXCHANGE).await?;
+    let welcome: Welcome =
+        request_with_timeout(socket, Method::POST, "/v1/hello", Some(&hello), SERVICE_TIMEOUT).await?;
     if welcome.version != VERSION {
-        return Err(LinkError::Malformed(format!(
+        return Err(NodeApiError::Malformed(format!(
             "the node daemon uses protocol version {}, but this program uses version {VERSION}",
             welcome.version
         )));
@@ -241,52 +269,54 @@ async fn hello(socket: &Path, role: Role, incarnation: Option<u64>) -> Result<We
 }
 
 /// Keeps the watch stream open, reconnecting until this process is superseded.
-async fn follow(shared: Arc<Shared>, first: oneshot::Sender<()>) {
+async fn watch_loop(shared: Arc<Shared>, first: oneshot::Sender<()>) {
     let mut first = Some(first);
-    let mut again = false;
+    let mut is_reconnect = false;
     loop {
-        match follow_once(&shared, &mut first, again).await {
-            Err(LinkError::Superseded(why)) => {
+        match watch_once(&shared, &mut first, is_reconnect).await {
+            Err(NodeApiError::Superseded(why)) => {
                 tracing::error!(role = shared.role.as_str(), %why, "this process has been superseded");
-                shared.gate.close();
+                shared.lease_guard.close();
                 shared.superseded.cancel();
                 return;
             }
             Err(error) => tracing::warn!(role = shared.role.as_str(), %error, "watch stream lost"),
             Ok(()) => tracing::info!(role = shared.role.as_str(), "watch stream ended"),
         }
-        again = true;
-        sleep(RETRY).await;
+        is_reconnect = true;
+        sleep(RETRY_DELAY).await;
     }
 }
 
-async fn follow_once(
+async fn watch_once(
     shared: &Shared,
     first: &mut Option<oneshot::Sender<()>>,
-    again: bool,
-) -> Result<(), LinkError> {
-    let mine = &shared.welcome;
-    if again {
-        let now = hello(&shared.socket, shared.role, Some(mine.incarnation)).await?;
-        if (now.node, now.incarnation, &now.cluster) != (mine.node, mine.incarnation, &mine.cluster) {
-            return Err(LinkError::Superseded(format!(
+    is_reconnect: bool,
+) -> Result<(), NodeApiError> {
+    let original = &shared.welcome;
+    if is_reconnect {
+        let current = hello(&shared.socket, shared.role, Some(original.incarnation)).await?;
+        if (current.node, current.incarnation, &current.cluster)
+            != (original.node, original.incarnation, &original.cluster)
+        {
+            return Err(NodeApiError::Superseded(format!(
                 "the node daemon is now node {} of cluster {}, incarnation {}",
-                now.node, now.cluster, now.incarnation
+                current.node, current.cluster, current.incarnation
             )));
         }
     }
-    let path = format!("/v1/watch?role={}&incarnation={}", shared.role.as_str(), mine.incarnation);
-    let mut body = open(&shared.socket, &path).await?.into_body();
+    let path = format!("/v1/watch?role={}&incarnation={}", shared.role.as_str(), original.incarnation);
+    let mut body = open_stream(&shared.socket, &path).await?.into_body();
     let mut buffer = BytesMut::new();
     loop {
-        let Ok(part) = timeout(STREAM_SILENCE, body.frame()).await else {
-            return Err(LinkError::Timeout {
+        let Ok(part) = timeout(STREAM_IDLE_TIMEOUT, body.frame()).await else {
+            return Err(NodeApiError::Timeout {
                 what: "the watch stream".into(),
-                seconds: STREAM_SILENCE.as_secs(),
+                seconds: STREAM_IDLE_TIMEOUT.as_secs(),
             });
         };
         let Some(part) = part else { return Ok(()) };
-        let part = part.map_err(|e| LinkError::Broken(e.to_string()))?;
+        let part = part.map_err(|e| NodeApiError::Interrupted(e.to_string()))?;
         let Ok(data) = part.into_data() else { continue };
         let searched = buffer.len();
         buffer.extend_from_slice(&data);
@@ -295,33 +325,39 @@ async fn follow_once(
             let line = buffer.split_to(end);
             buffer.advance(1);
             from = 0;
-            take_line(shared, &line, first)?;
+            handle_line(shared, &line, first)?;
         }
-        if buffer.len() > MAX_FRAME {
-            return Err(LinkError::Malformed(format!("a watch stream line exceeds {MAX_FRAME} bytes")));
+        if buffer.len() > MAX_FRAME_BYTES {
+            return Err(NodeApiError::Malformed(format!(
+                "a watch stream line exceeds {MAX_FRAME_BYTES} bytes"
+            )));
         }
     }
 }
 
-fn take_line(shared: &Shared, line: &[u8], first: &mut Option<oneshot::Sender<()>>) -> Result<(), LinkError> {
+fn handle_line(
+    shared: &Shared,
+    line: &[u8],
+    first: &mut Option<oneshot::Sender<()>>,
+) -> Result<(), NodeApiError> {
     if line.is_empty() {
         return Ok(());
     }
-    let frame: Frame = serde_json::from_slice(line).map_err(|e| LinkError::Malformed(e.to_string()))?;
+    let frame: Frame = serde_json::from_slice(line).map_err(|e| NodeApiError::Malformed(e.to_string()))?;
     if frame.version != VERSION {
-        return Err(LinkError::Malformed(format!(
+        return Err(NodeApiError::Malformed(format!(
             "the frame has version {}, expected {VERSION}",
             frame.version
         )));
     }
     // Update the lease first, so that a task woken by the new map sees the lease from the same frame.
-    shared.gate.set(frame.lease);
-    crate::log::want(frame.log);
-    for (of, traffic) in DatabaseKind::ALL.into_iter().zip([frame.traffic, frame.history_traffic]) {
+    shared.lease_guard.set(frame.lease);
+    crate::log::set_override(frame.log);
+    for (kind, traffic) in DatabaseKind::ALL.into_iter().zip([frame.traffic, frame.history_traffic]) {
         let Some(traffic) = traffic else { continue };
-        shared.traffic.of(of).send_if_modified(|held| {
-            let new = held.as_ref() != Some(&traffic);
-            *held = Some(traffic);
+        shared.traffic.get(kind).send_if_modified(|stored| {
+            let new = stored.as_ref() != Some(&traffic);
+            *stored = Some(traffic);
             new
         });
     }
@@ -337,29 +373,35 @@ fn take_line(shared: &Shared, line: &[u8], first: &mut Option<oneshot::Sender<()
     Ok(())
 }
 
-async fn beat(shared: Arc<Shared>) {
-    let mut ticks = tokio::time::interval(HEARTBEAT);
+async fn heartbeat_loop(shared: Arc<Shared>) {
+    let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(beat) = shared.progress.beat(shared.role, shared.welcome.incarnation) else {
+        let Some(heartbeat) = shared.progress.next_heartbeat(shared.role, shared.welcome.incarnation) else {
             tracing::error!(
                 role = shared.role.as_str(),
                 "the main loop has stalled; not sending a heartbeat"
             );
-            status::say("hung: the main loop has stalled".to_owned());
+            status::set("hung: the main loop has stalled".to_owned());
             continue;
         };
-        let sent =
-            exchange::<Value>(&shared.socket, Method::POST, "/v1/heartbeat", Some(&beat), EXCHANGE).await;
-        status::say(match sent {
-            Ok(_) => shared.doing(&beat.unfit),
-            Err(_) => status::WAITS.to_owned(),
+        let sent = request_with_timeout::<Value>(
+            &shared.socket,
+            Method::POST,
+            "/v1/heartbeat",
+            Some(&heartbeat),
+            SERVICE_TIMEOUT,
+        )
+        .await;
+        status::set(match sent {
+            Ok(_) => shared.status_text(&heartbeat.unfit),
+            Err(_) => status::WAITING_FOR_DAEMON.to_owned(),
         });
         if let Err(error) = sent {
             tracing::debug!(role = shared.role.as_str(), %error, "failed to send a heartbeat");
-            if !beat.load.is_empty() {
-                shared.progress.load(beat.load);
+            if !heartbeat.load.is_empty() {
+                shared.progress.report_load(heartbeat.load);
             }
         }
     }
@@ -368,11 +410,11 @@ async fn beat(shared: Arc<Shared>) {
 async fn send_released(shared: Arc<Shared>) {
     loop {
         let shards: Vec<(u16, u64)> = {
-            let pending = shared.released.lock().unwrap_or_else(PoisonError::into_inner);
+            let pending = shared.pending_releases.lock().unwrap_or_else(PoisonError::into_inner);
             pending.iter().map(|(s, e)| (*s, *e)).collect()
         };
         if shards.is_empty() {
-            shared.released_more.notified().await;
+            shared.release_added.notified().await;
             continue;
         }
         let body = Released {
@@ -381,9 +423,17 @@ async fn send_released(shared: Arc<Shared>) {
             incarnation: shared.welcome.incarnation,
             shards: shards.clone(),
         };
-        match exchange::<Value>(&shared.socket, Method::POST, "/v1/released", Some(&body), EXCHANGE).await {
+        match request_with_timeout::<Value>(
+            &shared.socket,
+            Method::POST,
+            "/v1/released",
+            Some(&body),
+            SERVICE_TIMEOUT,
+        )
+        .await
+        {
             Ok(_) => {
-                let mut pending = shared.released.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut pending = shared.pending_releases.lock().unwrap_or_else(PoisonError::into_inner);
                 for (shard, epoch) in shards {
                     if pending.get(&shard) == Some(&epoch) {
                         pending.remove(&shard);
@@ -392,7 +442,7 @@ async fn send_released(shared: Arc<Shared>) {
             }
             Err(error) => {
                 tracing::warn!(role = shared.role.as_str(), %error, "failed to acknowledge a shard release; retrying");
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -16,7 +16,7 @@ impl DatabaseKind {
     pub const ALL: [DatabaseKind; 2] = [DatabaseKind::Main, DatabaseKind::History];
 
     /// Returns the database's directory, relative to the node's data directory.
-    pub const fn folder(self) -> &'static str {
+    pub const fn directory(self) -> &'static str {
         match self {
             DatabaseKind::Main => "database",
             // On the same disk as the main database, unless another disk is mounted there.
@@ -25,7 +25,7 @@ impl DatabaseKind {
     }
 
     /// Returns the base name of the server's log and PID files.
-    pub const fn server(self) -> &'static str {
+    pub const fn server_name(self) -> &'static str {
         match self {
             DatabaseKind::Main => "mariadbd",
             DatabaseKind::History => "mariadbd-history",
@@ -42,7 +42,7 @@ impl DatabaseKind {
     }
 
     /// Returns the name used in messages.
-    pub const fn words(self) -> &'static str {
+    pub const fn display_name(self) -> &'static str {
         match self {
             DatabaseKind::Main => "database",
             DatabaseKind::History => "history database",
@@ -52,14 +52,14 @@ impl DatabaseKind {
 
 /// One value for each database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Both<T> {
+pub struct PerDatabase<T> {
     pub main: T,
     pub history: T,
 }
 
-impl<T> Both<T> {
+impl<T> PerDatabase<T> {
     /// Returns the value for the given database.
-    pub const fn of(&self, kind: DatabaseKind) -> &T {
+    pub const fn get(&self, kind: DatabaseKind) -> &T {
         match kind {
             DatabaseKind::Main => &self.main,
             DatabaseKind::History => &self.history,

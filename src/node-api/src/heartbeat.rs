@@ -10,9 +10,9 @@ use crate::types::{Heartbeat, VERSION};
 use crate::{Role, ServiceMetrics, boottime_ms};
 
 /// Maximum number of load entries per heartbeat.
-const MAX_LOAD: usize = 1024;
+const MAX_LOAD_ENTRIES: usize = 1024;
 /// Maximum length of a health error, in bytes.
-const MAX_UNFIT: usize = 500;
+const MAX_ERROR_BYTES: usize = 500;
 
 /// Handle through which a service's components report progress and health. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -23,12 +23,12 @@ pub struct Progress {
 #[derive(Debug, Default)]
 struct Inner {
     count: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     bumped_boot_ms: AtomicI64,
     /// Time without progress after which heartbeats stop; 0 disables the check.
     stall_ms: AtomicI64,
     stored: Mutex<(i64, u64)>,
-    unfit: Mutex<String>,
+    health_error: Mutex<String>,
     load: Mutex<BTreeMap<u16, f32>>,
     metrics: Mutex<ServiceMetrics>,
 }
@@ -43,35 +43,35 @@ impl Progress {
     /// Enables stall detection. If the main loop does not call [`bump`](Self::bump) for this long, heartbeats
     /// stop, and the node daemon kills the process two seconds later. Only use this with a loop that also
     /// iterates when idle.
-    pub fn expect_bumps(&self, every: Duration) {
+    pub fn set_stall_timeout(&self, timeout: Duration) {
         self.bump();
-        let ms = i64::try_from(every.as_millis()).unwrap_or(i64::MAX);
+        let ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         self.inner.stall_ms.store(ms, Ordering::Relaxed);
     }
 
     /// Sets the reason why the service is unhealthy, such as an unreachable database or a full spool disk. An
     /// empty string marks it as healthy.
-    pub fn set_unfit(&self, why: impl Into<String>) {
+    pub fn set_health_error(&self, why: impl Into<String>) {
         let mut why: String = why.into();
-        if why.len() > MAX_UNFIT {
-            why = why.chars().take(MAX_UNFIT / 4).collect();
+        if why.len() > MAX_ERROR_BYTES {
+            why = why.chars().take(MAX_ERROR_BYTES / 4).collect();
         }
-        *self.inner.unfit.lock().unwrap_or_else(PoisonError::into_inner) = why;
+        *self.inner.health_error.lock().unwrap_or_else(PoisonError::into_inner) = why;
     }
 
     /// Counts values, files or settings that were rejected.
-    pub fn refused(&self, number: u64) {
-        self.inner.refused.fetch_add(number, Ordering::Relaxed);
+    pub fn add_rejected(&self, number: u64) {
+        self.inner.rejected.fetch_add(number, Ordering::Relaxed);
     }
 
     /// Records that a transaction with results was committed at this cluster time and under this map
     /// revision.
-    pub fn stored(&self, cluster_ms: i64, revision: u64) {
+    pub fn record_stored(&self, cluster_ms: i64, revision: u64) {
         *self.inner.stored.lock().unwrap_or_else(PoisonError::into_inner) = (cluster_ms, revision);
     }
 
     /// Queues the load of owned shards, in checks per second. Each heartbeat carries up to 1,024 entries.
-    pub fn load(&self, load: Vec<(u16, f32)>) {
+    pub fn report_load(&self, load: Vec<(u16, f32)>) {
         self.inner.load.lock().unwrap_or_else(PoisonError::into_inner).extend(load);
     }
 
@@ -82,11 +82,11 @@ impl Progress {
 
     fn next_loads(&self) -> Vec<(u16, f32)> {
         let mut waiting = self.inner.load.lock().unwrap_or_else(PoisonError::into_inner);
-        std::iter::from_fn(|| waiting.pop_first()).take(MAX_LOAD).collect()
+        std::iter::from_fn(|| waiting.pop_first()).take(MAX_LOAD_ENTRIES).collect()
     }
 
     /// Returns the next heartbeat, or `None` while the main loop is stalled.
-    pub(crate) fn beat(&self, role: Role, incarnation: u64) -> Option<Heartbeat> {
+    pub(crate) fn next_heartbeat(&self, role: Role, incarnation: u64) -> Option<Heartbeat> {
         let stall = self.inner.stall_ms.load(Ordering::Relaxed);
         if stall > 0 && boottime_ms() - self.inner.bumped_boot_ms.load(Ordering::Relaxed) > stall {
             return None;
@@ -97,11 +97,11 @@ impl Progress {
             role: Some(role),
             incarnation,
             progress: self.inner.count.load(Ordering::Relaxed),
-            unfit: self.inner.unfit.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            unfit: self.inner.health_error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             stored_ms,
             stored_revision,
             load: self.next_loads(),
-            refused: self.inner.refused.load(Ordering::Relaxed),
+            refused: self.inner.rejected.load(Ordering::Relaxed),
             metrics: *self.inner.metrics.lock().unwrap_or_else(PoisonError::into_inner),
         })
     }
@@ -112,23 +112,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loop_that_stands_still_falls_silent() {
+    fn stalled_loop_stops_heartbeats() {
         let progress = Progress::default();
-        assert!(progress.beat(Role::Console, 1).is_some());
-        progress.expect_bumps(Duration::from_secs(5));
-        assert!(progress.beat(Role::Console, 1).is_some());
+        assert!(progress.next_heartbeat(Role::Console, 1).is_some());
+        progress.set_stall_timeout(Duration::from_secs(5));
+        assert!(progress.next_heartbeat(Role::Console, 1).is_some());
         progress.inner.bumped_boot_ms.store(boottime_ms() - 6_000, Ordering::Relaxed);
-        assert!(progress.beat(Role::Console, 1).is_none());
+        assert!(progress.next_heartbeat(Role::Console, 1).is_none());
         progress.bump();
-        assert!(progress.beat(Role::Console, 1).is_some());
+        assert!(progress.next_heartbeat(Role::Console, 1).is_some());
     }
 
     #[test]
-    fn all_load_goes_out_once_by_and_by() {
+    fn load_entries_are_sent_once_across_heartbeats() {
         let progress = Progress::default();
-        progress.load((0..1_500).map(|i| (i, 1.0)).collect());
-        progress.load(vec![(1_400, 7.0)]);
-        let beats: Vec<_> = (0..3).map(|_| progress.beat(Role::NetworkServer, 1).unwrap().load).collect();
+        progress.report_load((0..1_500).map(|i| (i, 1.0)).collect());
+        progress.report_load(vec![(1_400, 7.0)]);
+        let beats: Vec<_> =
+            (0..3).map(|_| progress.next_heartbeat(Role::NetworkServer, 1).unwrap().load).collect();
         assert_eq!(beats.iter().map(Vec::len).collect::<Vec<_>>(), [1024, 476, 0]);
         assert!(beats[1].contains(&(1_400, 7.0)), "the latest value wins");
     }

@@ -15,18 +15,18 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use crate::types::Refusal;
+use crate::types::ErrorResponse;
 
 /// Maximum size of a buffered response, in bytes.
-const MAX_ANSWER: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Timeout for a request by a service.
-pub(crate) const EXCHANGE: Duration = Duration::from_secs(2);
+pub(crate) const SERVICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a request by the CLI, which may have to wait for a Raft commit.
-const REQUEST: Duration = Duration::from_secs(30);
+const CLI_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A failed request to the node daemon.
 #[derive(Debug, thiserror::Error)]
-pub enum LinkError {
+pub enum NodeApiError {
     #[error("cannot reach the node daemon at {path}: {source}; is `elpis node` running on this machine?")]
     Connect { path: PathBuf, source: std::io::Error },
     #[error(
@@ -35,7 +35,7 @@ pub enum LinkError {
     )]
     Timeout { what: String, seconds: u64 },
     #[error("the connection to the node daemon was interrupted: {0}; it may be restarting, so try again")]
-    Broken(String),
+    Interrupted(String),
     #[error("the node daemon rejected the request ({status}): {error}")]
     Refused { status: u16, error: String },
     #[error("cannot parse the node daemon's response: {0}; run the same version of both programs")]
@@ -50,8 +50,8 @@ pub async fn request<A: DeserializeOwned>(
     method: Method,
     path: &str,
     body: Option<&(impl Serialize + Sync)>,
-) -> Result<A, LinkError> {
-    exchange(socket, method, path, body, REQUEST).await
+) -> Result<A, NodeApiError> {
+    request_with_timeout(socket, method, path, body, CLI_TIMEOUT).await
 }
 
 /// Sends a POST request whose response may take up to `limit`.
@@ -60,25 +60,25 @@ pub async fn long_post<A: DeserializeOwned>(
     path: &str,
     body: &(impl Serialize + Sync),
     limit: Duration,
-) -> Result<A, LinkError> {
-    exchange(socket, Method::POST, path, Some(body), limit).await
+) -> Result<A, NodeApiError> {
+    request_with_timeout(socket, Method::POST, path, Some(body), limit).await
 }
 
 /// Sends a GET request and returns the response as unparsed text.
-pub async fn request_text(socket: &Path, path: &str) -> Result<String, LinkError> {
+pub async fn request_text(socket: &Path, path: &str) -> Result<String, NodeApiError> {
     let work = async {
         let bytes = read_all(send(socket, Method::GET, path, None::<&()>).await?).await?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     };
-    match timeout(REQUEST, work).await {
-        Ok(answer) => answer,
-        Err(_) => Err(LinkError::Timeout { what: format!("GET {path}"), seconds: REQUEST.as_secs() }),
+    match timeout(CLI_TIMEOUT, work).await {
+        Ok(result) => result,
+        Err(_) => Err(NodeApiError::Timeout { what: format!("GET {path}"), seconds: CLI_TIMEOUT.as_secs() }),
     }
 }
 
 /// Streams a large body, such as a file, and returns the JSON response. `limit` is the timeout for the whole
 /// request.
-pub async fn upload<A, B>(socket: &Path, path: &str, body: B, patience: Duration) -> Result<A, LinkError>
+pub async fn upload<A, B>(socket: &Path, path: &str, body: B, limit: Duration) -> Result<A, NodeApiError>
 where
     A: DeserializeOwned,
     B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -87,11 +87,11 @@ where
     let work = async {
         let response = send_body(socket, Method::PUT, path, body).await?;
         let bytes = read_all(response).await?;
-        serde_json::from_slice(&bytes).map_err(|e| LinkError::Malformed(e.to_string()))
+        serde_json::from_slice(&bytes).map_err(|e| NodeApiError::Malformed(e.to_string()))
     };
-    match timeout(patience, work).await {
-        Ok(answer) => answer,
-        Err(_) => Err(LinkError::Timeout { what: format!("PUT {path}"), seconds: patience.as_secs() }),
+    match timeout(limit, work).await {
+        Ok(result) => result,
+        Err(_) => Err(NodeApiError::Timeout { what: format!("PUT {path}"), seconds: limit.as_secs() }),
     }
 }
 
@@ -101,30 +101,32 @@ pub fn file_body(file: tokio::fs::File) -> impl Body<Data = Bytes, Error = std::
     http_body_util::StreamBody::new(tokio_util::io::ReaderStream::new(file).map_ok(Frame::data))
 }
 
-pub(crate) async fn exchange<A: DeserializeOwned>(
+pub(crate) async fn request_with_timeout<A: DeserializeOwned>(
     socket: &Path,
     method: Method,
     path: &str,
     body: Option<&(impl Serialize + Sync)>,
     limit: Duration,
-) -> Result<A, LinkError> {
+) -> Result<A, NodeApiError> {
     let what = format!("{method} {path}");
     let work = async {
         let response = send(socket, method, path, body).await?;
         let bytes = read_all(response).await?;
-        serde_json::from_slice(&bytes).map_err(|e| LinkError::Malformed(e.to_string()))
+        serde_json::from_slice(&bytes).map_err(|e| NodeApiError::Malformed(e.to_string()))
     };
     match timeout(limit, work).await {
-        Ok(answer) => answer,
-        Err(_) => Err(LinkError::Timeout { what, seconds: limit.as_secs() }),
+        Ok(result) => result,
+        Err(_) => Err(NodeApiError::Timeout { what, seconds: limit.as_secs() }),
     }
 }
 
 /// Opens a streaming response, such as the watch stream. An error response is read and returned as an error.
-pub(crate) async fn open(socket: &Path, path: &str) -> Result<Response<Incoming>, LinkError> {
-    match timeout(EXCHANGE, send(socket, Method::GET, path, None::<&()>)).await {
+pub(crate) async fn open_stream(socket: &Path, path: &str) -> Result<Response<Incoming>, NodeApiError> {
+    match timeout(SERVICE_TIMEOUT, send(socket, Method::GET, path, None::<&()>)).await {
         Ok(response) => response,
-        Err(_) => Err(LinkError::Timeout { what: format!("GET {path}"), seconds: EXCHANGE.as_secs() }),
+        Err(_) => {
+            Err(NodeApiError::Timeout { what: format!("GET {path}"), seconds: SERVICE_TIMEOUT.as_secs() })
+        }
     }
 }
 
@@ -133,9 +135,9 @@ async fn send(
     method: Method,
     path: &str,
     body: Option<&(impl Serialize + Sync)>,
-) -> Result<Response<Incoming>, LinkError> {
+) -> Result<Response<Incoming>, NodeApiError> {
     let bytes = match body {
-        Some(body) => serde_json::to_vec(body).map_err(|e| LinkError::Malformed(e.to_string()))?,
+        Some(body) => serde_json::to_vec(body).map_err(|e| NodeApiError::Malformed(e.to_string()))?,
         None => Vec::new(),
     };
     send_body(socket, method, path, Full::new(Bytes::from(bytes))).await
@@ -146,15 +148,15 @@ async fn send_body<B>(
     method: Method,
     path: &str,
     body: B,
-) -> Result<Response<Incoming>, LinkError>
+) -> Result<Response<Incoming>, NodeApiError>
 where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let stream = UnixStream::connect(socket)
         .await
-        .map_err(|source| LinkError::Connect { path: socket.to_path_buf(), source })?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+        .map_err(|source| NodeApiError::Connect { path: socket.to_path_buf(), source })?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(interrupted)?;
     // The task ends when the sender and the response are dropped.
     tokio::spawn(async move {
         if let Err(e) = connection.await {
@@ -167,31 +169,31 @@ where
         .header(HOST, "node")
         .header(CONTENT_TYPE, "application/json")
         .body(body)
-        .map_err(|e| LinkError::Malformed(e.to_string()))?;
-    let response = sender.send_request(request).await.map_err(broken)?;
+        .map_err(|e| NodeApiError::Malformed(e.to_string()))?;
+    let response = sender.send_request(request).await.map_err(interrupted)?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);
     }
     let bytes = read_all(response).await?;
-    let error = match serde_json::from_slice::<Refusal>(&bytes) {
-        Ok(refusal) => refusal.error,
+    let error = match serde_json::from_slice::<ErrorResponse>(&bytes) {
+        Ok(parsed) => parsed.error,
         Err(_) => String::from_utf8_lossy(&bytes).chars().take(500).collect(),
     };
     if status == StatusCode::CONFLICT {
-        return Err(LinkError::Superseded(error));
+        return Err(NodeApiError::Superseded(error));
     }
-    Err(LinkError::Refused { status: status.as_u16(), error })
+    Err(NodeApiError::Refused { status: status.as_u16(), error })
 }
 
-async fn read_all(response: Response<Incoming>) -> Result<Bytes, LinkError> {
-    match Limited::new(response.into_body(), MAX_ANSWER).collect().await {
+async fn read_all(response: Response<Incoming>) -> Result<Bytes, NodeApiError> {
+    match Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await {
         Ok(collected) => Ok(collected.to_bytes()),
-        Err(e) => Err(LinkError::Broken(e.to_string())),
+        Err(e) => Err(NodeApiError::Interrupted(e.to_string())),
     }
 }
 
 #[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value
-fn broken(e: hyper::Error) -> LinkError {
-    LinkError::Broken(e.to_string())
+fn interrupted(e: hyper::Error) -> NodeApiError {
+    NodeApiError::Interrupted(e.to_string())
 }

@@ -10,14 +10,14 @@ use crate::{Lease, boottime_ms};
 ///
 /// The guard needs no explicit closing: when frames stop arriving, the lease expires.
 #[derive(Clone, Debug, Default)]
-pub struct Gate {
+pub struct LeaseGuard {
     lease: Arc<Mutex<Lease>>,
 }
 
-impl Gate {
+impl LeaseGuard {
     /// Creates a guard with a fixed lease, for tests and for programs without a cluster.
     pub fn with_lease(lease: Lease) -> Self {
-        Gate { lease: Arc::new(Mutex::new(lease)) }
+        LeaseGuard { lease: Arc::new(Mutex::new(lease)) }
     }
 
     /// Returns the session to act in, or `None` if the lease has expired.
@@ -41,11 +41,11 @@ impl Gate {
     /// Stores the lease from a frame. Sessions never go backwards, so a lease with an older session closes
     /// the guard.
     pub fn set(&self, lease: Lease) {
-        let mut held = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
-        if lease.session < held.session {
-            held.until_boot_ms = 0;
+        let mut current = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        if lease.session < current.session {
+            current.until_boot_ms = 0;
         } else {
-            *held = lease;
+            *current = lease;
         }
     }
 
@@ -60,15 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn closes_by_time_and_never_takes_an_older_session() {
-        let gate = Gate::default();
-        assert_eq!(gate.session_if_valid(), None);
+    fn expires_and_rejects_older_sessions() {
+        let guard = LeaseGuard::default();
+        assert_eq!(guard.session_if_valid(), None);
         let until = boottime_ms() + 60_000;
-        gate.set(Lease { session: 7, until_boot_ms: until, ..Lease::default() });
-        assert_eq!(gate.session_if_valid(), Some(7));
-        gate.set(Lease { session: 6, until_boot_ms: until, ..Lease::default() });
-        assert_eq!(gate.session_if_valid(), None);
-        gate.set(Lease { session: 7, until_boot_ms: boottime_ms() - 1, ..Lease::default() });
-        assert_eq!(gate.session_if_valid(), None);
+        guard.set(Lease { session: 7, until_boot_ms: until, ..Lease::default() });
+        assert_eq!(guard.session_if_valid(), Some(7));
+        guard.set(Lease { session: 6, until_boot_ms: until, ..Lease::default() });
+        assert_eq!(guard.session_if_valid(), None);
+        guard.set(Lease { session: 7, until_boot_ms: boottime_ms() - 1, ..Lease::default() });
+        assert_eq!(guard.session_if_valid(), None);
     }
 }

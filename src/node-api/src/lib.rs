@@ -18,13 +18,13 @@ mod role;
 pub mod status;
 mod types;
 
-pub use client::Link;
+pub use client::NodeClient;
 pub use clock::boottime_ms;
-pub use database_kind::{Both, DatabaseKind};
+pub use database_kind::{DatabaseKind, PerDatabase};
 pub use heartbeat::Progress;
-pub use http::{LinkError, file_body, long_post, request, request_text, upload};
+pub use http::{NodeApiError, file_body, long_post, request, request_text, upload};
 pub use hyper::Method;
-pub use lease_guard::Gate;
+pub use lease_guard::LeaseGuard;
 pub use metrics::{ServiceHealth, ServiceMetrics};
-pub use role::{Chosen, Duty, Role};
+pub use role::{Role, RoleSelection, RoleSpec};
 pub use types::*;

@@ -11,39 +11,39 @@ use tokio::sync::watch;
 use crate::boottime_ms;
 
 /// Maximum length of the directives, in bytes.
-pub const LONGEST: usize = 500;
+pub const MAX_DIRECTIVES_BYTES: usize = 500;
 /// Maximum duration of an override, in seconds.
-pub const LONGEST_S: u64 = 24 * 3600;
+pub const MAX_DURATION_S: u64 = 24 * 3600;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Log directives that apply until a deadline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogOrder {
+pub struct LogOverride {
     /// Directives accepted by [`validate`].
     pub directives: String,
     /// `CLOCK_BOOTTIME` in milliseconds at which the process reverts to its startup level.
     pub until_boot_ms: i64,
 }
 
-impl LogOrder {
+impl LogOverride {
     /// Returns the remaining time in milliseconds, or 0 if the override has expired.
     pub fn ms_left(&self) -> u64 {
         u64::try_from(self.until_boot_ms.saturating_sub(boottime_ms())).unwrap_or(0)
     }
 }
 
-static WANTED: LazyLock<watch::Sender<Option<LogOrder>>> = LazyLock::new(watch::Sender::default);
+static OVERRIDE: LazyLock<watch::Sender<Option<LogOverride>>> = LazyLock::new(watch::Sender::default);
 
 /// Subscribes to this process's override; `None` means the startup level.
-pub fn wanted() -> watch::Receiver<Option<LogOrder>> {
-    WANTED.subscribe()
+pub fn subscribe() -> watch::Receiver<Option<LogOverride>> {
+    OVERRIDE.subscribe()
 }
 
 /// Sets or clears this process's override.
-pub fn want(order: Option<LogOrder>) {
-    WANTED.send_if_modified(|held| {
-        let changed = *held != order;
-        *held = order;
+pub fn set_override(log_override: Option<LogOverride>) {
+    OVERRIDE.send_if_modified(|current| {
+        let changed = *current != log_override;
+        *current = log_override;
         changed
     });
 }
@@ -53,10 +53,10 @@ pub fn want(order: Option<LogOrder>) {
 ///
 /// # Errors
 /// If the directives are too long or invalid. The message describes the expected format.
-pub fn check(directives: &str) -> Result<(), String> {
-    if directives.len() > LONGEST {
+pub fn validate(directives: &str) -> Result<(), String> {
+    if directives.len() > MAX_DIRECTIVES_BYTES {
         return Err(format!(
-            "log directives must be at most {LONGEST} bytes long, but {} were given",
+            "log directives must be at most {MAX_DIRECTIVES_BYTES} bytes long, but {} were given",
             directives.len()
         ));
     }
@@ -64,10 +64,10 @@ pub fn check(directives: &str) -> Result<(), String> {
     for part in directives.split(',').map(str::trim) {
         let (target, level) =
             part.rsplit_once('=').map_or((None, part), |(target, level)| (Some(target), level));
-        let said: String = part.chars().take(64).flat_map(char::escape_default).collect();
+        let escaped: String = part.chars().take(64).flat_map(char::escape_default).collect();
         if !LEVELS.contains(&level) {
             return Err(format!(
-                "{said:?} is not a valid log directive; use a level ({levels}) or TARGET=LEVEL, e.g. \
+                "{escaped:?} is not a valid log directive; use a level ({levels}) or TARGET=LEVEL, e.g. \
                  debug or elpis_probe=trace,openraft=info"
             ));
         }
@@ -76,7 +76,7 @@ pub fn check(directives: &str) -> Result<(), String> {
         };
         if target.is_some_and(|target| !is_path(target)) {
             return Err(format!(
-                "{said:?} has an invalid target; use a module path, e.g. elpis_data_server::network"
+                "{escaped:?} has an invalid target; use a module path, e.g. elpis_data_server::network"
             ));
         }
     }
@@ -88,29 +88,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_level_is_no_target() {
+    fn rejects_mistyped_levels_and_invalid_targets() {
         for good in
             ["debug", "off", "info,elpis_probe=trace", "elpis_data_server::network=debug, openraft=warn"]
         {
-            assert_eq!(check(good), Ok(()), "{good}");
+            assert_eq!(validate(good), Ok(()), "{good}");
         }
         for bad in
             ["", "noisy", "DEBUG", "elpis_probe", "elpis[x{a=1}]=debug", "=debug", "info,,debug", "a b=info"]
         {
-            let why = check(bad).unwrap_err();
+            let why = validate(bad).unwrap_err();
             assert!(
                 why.contains("not a valid log directive") || why.contains("invalid target"),
                 "{bad}: {why}"
             );
         }
-        assert!(check(&"a=info,".repeat(100)).unwrap_err().contains("at most"));
-        assert!(!check("\u{1b}[2J=info").unwrap_err().contains('\u{1b}'));
+        assert!(validate(&"a=info,".repeat(100)).unwrap_err().contains("at most"));
+        assert!(!validate("\u{1b}[2J=info").unwrap_err().contains('\u{1b}'));
     }
 
     #[test]
-    fn an_order_is_over_by_time_alone() {
-        let order = |ms| LogOrder { directives: "debug".into(), until_boot_ms: boottime_ms() + ms };
-        assert!((1..=60_000).contains(&order(60_000).ms_left()));
-        assert_eq!((order(-1).ms_left(), LogOrder::default().ms_left()), (0, 0));
+    fn override_expires_at_its_deadline() {
+        let log_override = |ms| LogOverride { directives: "debug".into(), until_boot_ms: boottime_ms() + ms };
+        assert!((1..=60_000).contains(&log_override(60_000).ms_left()));
+        assert_eq!((log_override(-1).ms_left(), LogOverride::default().ms_left()), (0, 0));
     }
 }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 /// The properties of a role that the node daemon needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Duty {
+pub struct RoleSpec {
     /// Name used on the command line, in fence rows and in the status. The service's user and systemd unit
     /// are named `elpis-<name>`.
     pub name: &'static str,
@@ -31,9 +31,9 @@ macro_rules! roles {
         impl Role {
             /// Returns the role's properties.
             #[must_use]
-            pub fn duty(self) -> Duty {
+            pub fn duty(self) -> RoleSpec {
                 match self {
-                    $(Role::$role => Duty {
+                    $(Role::$role => RoleSpec {
                         name: $name,
                         bears_shards: $bears,
                         releases_shards: $releases,
@@ -77,7 +77,7 @@ impl Role {
     ];
 
     /// The roles that can be disabled on a running node.
-    pub const SWITCHED: [Role; 3] = [Role::DataServer, Role::NetworkServer, Role::Console];
+    pub const SWITCHABLE: [Role; 3] = [Role::DataServer, Role::NetworkServer, Role::Console];
 
     /// Returns the role's name.
     #[must_use]
@@ -94,66 +94,66 @@ impl Role {
 /// The roles that an operator selects for a node, written as a comma-separated list: `all`, `none` or names
 /// from [`Role::SWITCHABLE`], plus `database` or `no-database`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct RoleSelection {
     /// The enabled roles, a subset of [`Role::SWITCHABLE`].
     pub roles: BTreeSet<Role>,
     /// Whether the node runs a replica of the managed database; `None` leaves this unchanged.
-    pub copy: Option<bool>,
+    pub replica: Option<bool>,
 }
 
-const COPY: &str = "database";
-const NO_COPY: &str = "no-database";
+const WITH_DATABASE: &str = "database";
+const WITHOUT_DATABASE: &str = "no-database";
 
-impl Chosen {
+impl RoleSelection {
     /// Returns whether everything is enabled, which is the default for a node.
     #[must_use]
     pub fn is_all(&self) -> bool {
-        self.copy != Some(false) && self.roles.len() == Role::SWITCHED.len()
+        self.replica != Some(false) && self.roles.len() == Role::SWITCHABLE.len()
     }
 }
 
-impl FromStr for Chosen {
+impl FromStr for RoleSelection {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Chosen, String> {
+    fn from_str(text: &str) -> Result<RoleSelection, String> {
         let role = |name: &&str| {
-            let known = Role::SWITCHED.into_iter().find(|role| role.as_str() == *name);
+            let known = Role::SWITCHABLE.into_iter().find(|role| role.as_str() == *name);
             known.ok_or_else(|| {
                 let name: String = name.chars().take(64).collect();
-                let names = Role::SWITCHED.map(Role::as_str).join(", ");
+                let names = Role::SWITCHABLE.map(Role::as_str).join(", ");
                 format!(
-                    "{name:?} is not a selectable role; choose from {names}, all, none, {COPY} and \
-                 {NO_COPY}"
+                    "{name:?} is not a selectable role; choose from {names}, all, none, {WITH_DATABASE} and \
+                 {WITHOUT_DATABASE}"
                 )
             })
         };
-        let (copies, names): (Vec<&str>, Vec<&str>) =
-            text.split(',').map(str::trim).partition(|name| [COPY, NO_COPY].contains(name));
-        let copy = match copies[..] {
+        let (database_words, names): (Vec<&str>, Vec<&str>) =
+            text.split(',').map(str::trim).partition(|name| [WITH_DATABASE, WITHOUT_DATABASE].contains(name));
+        let replica = match database_words[..] {
             [] if names == ["all"] => Some(true),
             [] => None,
-            [one] => Some(one == COPY),
-            _ => return Err(format!("specify only one of {COPY} and {NO_COPY}")),
+            [one] => Some(one == WITH_DATABASE),
+            _ => return Err(format!("specify only one of {WITH_DATABASE} and {WITHOUT_DATABASE}")),
         };
         let roles = match names[..] {
-            [] | ["all"] => Role::SWITCHED.into(),
+            [] | ["all"] => Role::SWITCHABLE.into(),
             ["none"] => BTreeSet::new(),
             _ => names.iter().map(role).collect::<Result<_, _>>()?,
         };
-        Ok(Chosen { roles, copy })
+        Ok(RoleSelection { roles, replica })
     }
 }
 
-impl fmt::Display for Chosen {
+impl fmt::Display for RoleSelection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.roles.len() {
             0 => f.write_str("none")?,
-            all if all == Role::SWITCHED.len() => f.write_str("all")?,
+            all if all == Role::SWITCHABLE.len() => f.write_str("all")?,
             _ => f.write_str(&self.roles.iter().map(|role| role.as_str()).collect::<Vec<_>>().join(","))?,
         }
-        match self.copy {
-            Some(false) => write!(f, ",{NO_COPY}"),
-            Some(true) if self.roles.len() < Role::SWITCHED.len() => write!(f, ",{COPY}"),
+        match self.replica {
+            Some(false) => write!(f, ",{WITHOUT_DATABASE}"),
+            Some(true) if self.roles.len() < Role::SWITCHABLE.len() => write!(f, ",{WITH_DATABASE}"),
             _ => Ok(()),
         }
     }
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_wire() {
+    fn names_match_serialized_names() {
         for role in Role::ALL {
             assert_eq!(serde_json::to_value(role).unwrap(), role.as_str());
         }
@@ -172,22 +172,26 @@ mod tests {
     }
 
     #[test]
-    fn people_choose_roles_by_name() {
-        for (text, roles, copy, said) in [
+    fn parses_and_formats_role_selections() {
+        for (text, roles, replica, formatted) in [
             ("console, data-server", &[Role::DataServer, Role::Console][..], None, "data-server,console"),
-            ("all", &Role::SWITCHED, Some(true), "all"),
+            ("all", &Role::SWITCHABLE, Some(true), "all"),
             ("none", &[], None, "none"),
-            ("no-database", &Role::SWITCHED, Some(false), "all,no-database"),
+            ("no-database", &Role::SWITCHABLE, Some(false), "all,no-database"),
             ("console , no-database", &[Role::Console], Some(false), "console,no-database"),
             ("none,database", &[], Some(true), "none,database"),
         ] {
-            let chosen: Chosen = text.parse().unwrap();
-            assert_eq!(chosen, Chosen { roles: roles.iter().copied().collect(), copy }, "{text}");
-            assert_eq!(chosen.to_string(), said);
-            assert_eq!(said.parse(), Ok(chosen), "{said}");
+            let selection: RoleSelection = text.parse().unwrap();
+            assert_eq!(
+                selection,
+                RoleSelection { roles: roles.iter().copied().collect(), replica },
+                "{text}"
+            );
+            assert_eq!(selection.to_string(), formatted);
+            assert_eq!(formatted.parse(), Ok(selection), "{formatted}");
         }
         for text in ["", "db-gate", "console,", "all,console"] {
-            let why = text.parse::<Chosen>().unwrap_err();
+            let why = text.parse::<RoleSelection>().unwrap_err();
             assert!(why.contains("choose from data-server, network-server, console"), "{text}");
         }
     }

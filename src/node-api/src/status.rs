@@ -7,31 +7,37 @@ use std::sync::LazyLock;
 use tokio::sync::watch;
 
 use crate::Role;
-use crate::types::{Map, NodeId, SHARDS};
+use crate::types::{ClusterMap, NodeId, SHARDS};
 
-pub(crate) const WAITS: &str = "waiting for the node daemon";
+pub(crate) const WAITING_FOR_DAEMON: &str = "waiting for the node daemon";
 
-static SAID: LazyLock<watch::Sender<String>> = LazyLock::new(watch::Sender::default);
+static STATUS_TEXT: LazyLock<watch::Sender<String>> = LazyLock::new(watch::Sender::default);
 
 /// Subscribes to this process's status text, which is empty until it is first set.
-pub fn said() -> watch::Receiver<String> {
-    SAID.subscribe()
+pub fn subscribe() -> watch::Receiver<String> {
+    STATUS_TEXT.subscribe()
 }
 
 /// Sets this process's status text.
-pub fn say(text: String) {
-    SAID.send_if_modified(|held| {
-        let changed = *held != text;
-        *held = text;
+pub fn set(text: String) {
+    STATUS_TEXT.send_if_modified(|current| {
+        let changed = *current != text;
+        *current = text;
         changed
     });
 }
 
 /// Returns the status text of the service with this role on node `me`. `health_error` is empty if the service
 /// is healthy.
-pub(crate) fn of_server(role: Role, me: NodeId, map: &Map, leased: bool, unfit: &str) -> String {
-    if !unfit.is_empty() {
-        return format!("unhealthy: {unfit}");
+pub(crate) fn service_status(
+    role: Role,
+    me: NodeId,
+    map: &ClusterMap,
+    has_lease: bool,
+    health_error: &str,
+) -> String {
+    if !health_error.is_empty() {
+        return format!("unhealthy: {health_error}");
     }
     let busy = match role {
         Role::DataServer => !map.owned(me).is_empty(),
@@ -42,21 +48,25 @@ pub(crate) fn of_server(role: Role, me: NodeId, map: &Map, leased: bool, unfit: 
         return "idle: the role is disabled on this node".to_owned();
     }
     match role {
-        Role::DataServer | Role::NetworkServer | Role::AddressKeeper | Role::Worker if !leased => {
+        Role::DataServer | Role::NetworkServer | Role::AddressKeeper | Role::Worker if !has_lease => {
             "waiting: this node has no lease".to_owned()
         }
         Role::DataServer => {
-            format!("running, owns {} of {} shards", grouped(map.owned(me).len()), grouped(SHARDS))
+            format!(
+                "running, owns {} of {} shards",
+                with_separator(map.owned(me).len()),
+                with_separator(SHARDS)
+            )
         }
         Role::NetworkServer => {
-            let shards = grouped(map.probed(me).len());
-            format!("running checks for {shards} of {} shards", grouped(SHARDS))
+            let shards = with_separator(map.probed(me).len());
+            format!("running checks for {shards} of {} shards", with_separator(SHARDS))
         }
-        Role::AddressKeeper => match map.addresses(me).collect::<Vec<_>>().join(", ") {
+        Role::AddressKeeper => match map.virtual_ips(me).collect::<Vec<_>>().join(", ") {
             none if none.is_empty() => "running, no virtual IP assigned".to_owned(),
             addresses => format!("running, holds {addresses}"),
         },
-        Role::Worker => match map.work(me).map(|(name, _)| name).collect::<Vec<_>>().join(", ") {
+        Role::Worker => match map.worker_jobs(me).map(|(name, _)| name).collect::<Vec<_>>().join(", ") {
             none if none.is_empty() => "running, no jobs assigned".to_owned(),
             jobs => format!("running, jobs: {jobs}"),
         },
@@ -67,13 +77,15 @@ pub(crate) fn of_server(role: Role, me: NodeId, map: &Map, leased: bool, unfit: 
                 |node| format!("running, database primary is on {}", node.name),
             ),
         },
-        Role::TentacleServer | Role::Console if !leased => "running, but this node has no lease".to_owned(),
+        Role::TentacleServer | Role::Console if !has_lease => {
+            "running, but this node has no lease".to_owned()
+        }
         Role::TentacleServer | Role::Console => "running".to_owned(),
     }
 }
 
 /// Formats a number with a thousands separator, such as `4,096`.
-fn grouped(number: usize) -> String {
+fn with_separator(number: usize) -> String {
     match number {
         ..1000 => number.to_string(),
         _ => format!("{},{:03}", number / 1000, number % 1000),
@@ -86,51 +98,52 @@ mod tests {
     use crate::types::{Database, Job, Move, Node, Owner};
 
     #[test]
-    fn a_server_says_what_it_does() {
-        let mut map = Map { shards: vec![Owner { node: 2, epoch: 1 }; SHARDS], ..Map::default() };
+    fn describes_each_service() {
+        let mut map =
+            ClusterMap { shards: vec![Owner { node: 2, epoch: 1 }; SHARDS], ..ClusterMap::default() };
         map.shards[..1367].fill(Owner { node: 1, epoch: 1 });
         map.moves.push(Move { shard: 0, from: 1, to: 2, epoch: 2 });
-        let said = |role, map: &Map, leased| of_server(role, 1, map, leased, "");
-        assert_eq!(said(Role::DataServer, &map, true), "running, owns 1,366 of 4,096 shards");
+        let text_of = |role, map: &ClusterMap, has_lease| service_status(role, 1, map, has_lease, "");
+        assert_eq!(text_of(Role::DataServer, &map, true), "running, owns 1,366 of 4,096 shards");
         map.probers.insert(9, Owner { node: 2, epoch: 1 });
         let probes = "running checks for 1,366 of 4,096 shards";
-        assert_eq!(said(Role::NetworkServer, &map, true), probes);
+        assert_eq!(text_of(Role::NetworkServer, &map, true), probes);
         let mut off = map.clone();
-        off.off.insert(1, Role::SWITCHED.into());
+        off.off.insert(1, Role::SWITCHABLE.into());
         assert_eq!(
-            said(Role::DataServer, &off, true),
+            text_of(Role::DataServer, &off, true),
             "running, owns 1,366 of 4,096 shards",
             "a disabled role runs until its shards have moved"
         );
-        let rests = "idle: the role is disabled on this node";
-        assert_eq!(said(Role::Console, &off, true), rests);
+        let idle = "idle: the role is disabled on this node";
+        assert_eq!(text_of(Role::Console, &off, true), idle);
         off.shards.fill(Owner { node: 2, epoch: 1 });
         assert_eq!(
-            (said(Role::DataServer, &off, true), said(Role::NetworkServer, &off, true)),
-            (rests.into(), rests.into())
+            (text_of(Role::DataServer, &off, true), text_of(Role::NetworkServer, &off, true)),
+            (idle.into(), idle.into())
         );
-        assert_eq!(said(Role::DataServer, &map, false), "waiting: this node has no lease");
-        assert_eq!(said(Role::Console, &map, true), "running");
-        assert_eq!(said(Role::TentacleServer, &map, false), "running, but this node has no lease");
+        assert_eq!(text_of(Role::DataServer, &map, false), "waiting: this node has no lease");
+        assert_eq!(text_of(Role::Console, &map, true), "running");
+        assert_eq!(text_of(Role::TentacleServer, &map, false), "running, but this node has no lease");
         let why = "the database is not responding";
-        assert_eq!(of_server(Role::DataServer, 1, &map, true, why), format!("unhealthy: {why}"));
+        assert_eq!(service_status(Role::DataServer, 1, &map, true, why), format!("unhealthy: {why}"));
 
-        assert_eq!(said(Role::AddressKeeper, &map, true), "running, no virtual IP assigned");
+        assert_eq!(text_of(Role::AddressKeeper, &map, true), "running, no virtual IP assigned");
         for (address, node) in [("10.0.0.50", 1), ("10.0.0.51", 2), ("10.0.0.52", 1)] {
-            map.jobs.insert(format!("{}{address}", crate::ADDRESS_JOB), Job { node, epoch: 1 });
+            map.jobs.insert(format!("{}{address}", crate::VIP_JOB_PREFIX), Job { node, epoch: 1 });
         }
-        assert_eq!(said(Role::AddressKeeper, &map, true), "running, holds 10.0.0.50, 10.0.0.52");
-        assert_eq!(said(Role::AddressKeeper, &map, false), "waiting: this node has no lease");
+        assert_eq!(text_of(Role::AddressKeeper, &map, true), "running, holds 10.0.0.50, 10.0.0.52");
+        assert_eq!(text_of(Role::AddressKeeper, &map, false), "waiting: this node has no lease");
 
-        assert_eq!(said(Role::Worker, &map, true), "running, no jobs assigned");
+        assert_eq!(text_of(Role::Worker, &map, true), "running, no jobs assigned");
         map.jobs.insert("purge".into(), Job { node: 1, epoch: 1 });
-        assert_eq!(said(Role::Worker, &map, true), "running, jobs: purge");
+        assert_eq!(text_of(Role::Worker, &map, true), "running, jobs: purge");
     }
 
     #[test]
-    fn the_gate_names_the_primary() {
-        let mut map = Map::default();
-        assert_eq!(of_server(Role::DbGate, 1, &map, true, ""), "waiting: the database has no primary");
+    fn proxy_status_names_the_primary() {
+        let mut map = ClusterMap::default();
+        assert_eq!(service_status(Role::DbGate, 1, &map, true, ""), "waiting: the database has no primary");
         let node = Node {
             name: "north".into(),
             session: 1,
@@ -149,8 +162,8 @@ mod tests {
             ready: true,
             primary: 2,
         });
-        assert_eq!(of_server(Role::DbGate, 1, &map, false, ""), "running, database primary is on north");
+        assert_eq!(service_status(Role::DbGate, 1, &map, false, ""), "running, database primary is on north");
         map.database.as_mut().unwrap().mode = "endpoint".into();
-        assert_eq!(of_server(Role::DbGate, 1, &map, true, ""), "idle: the database is external");
+        assert_eq!(service_status(Role::DbGate, 1, &map, true, ""), "idle: the database is external");
     }
 }

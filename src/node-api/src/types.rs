@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::log::LogOrder;
+use crate::log::LogOverride;
 use crate::{DatabaseKind, Role, ServiceMetrics};
 
 /// Protocol version of `node.sock`. A peer with a different version is rejected with an error that states
@@ -45,10 +45,10 @@ pub struct Frame {
     pub version: u32,
     pub lease: Lease,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub map: Option<Map>,
+    pub map: Option<ClusterMap>,
     /// The process's log level override, while it is active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log: Option<LogOrder>,
+    pub log: Option<LogOverride>,
     /// Traffic settings for the main database, sent only to the database proxy; `None` means unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<Traffic>,
@@ -76,7 +76,7 @@ pub struct Traffic {
 
 /// Body of `POST /v1/traffic`: confirms that the proxy now allows only the traffic of the given command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TrafficDone {
+pub struct TrafficAck {
     pub version: u32,
     pub incarnation: u64,
     pub number: u64,
@@ -112,14 +112,14 @@ pub struct Lease {
 /// 1. The latest values of modules are stored in their agents' rows.
 /// 2. The cluster state may contain a second database group.
 /// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
-pub const LEVEL: u16 = 3;
+pub const COMPATIBILITY_LEVEL: u16 = 3;
 
 /// From this level on, services report metrics and data servers accept the reports of the built-in agent.
 pub const SELF_MONITORING_LEVEL: u16 = 3;
 
 /// The cluster map: nodes, shard and job assignments, and database locations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Map {
+pub struct ClusterMap {
     /// The Raft index that the map was built from, which increases with every change.
     pub revision: u64,
     pub nodes: BTreeMap<NodeId, Node>,
@@ -149,11 +149,11 @@ pub struct Map {
     pub consoles: BTreeMap<NodeId, String>,
 }
 
-impl Map {
+impl ClusterMap {
     /// Returns the console's URL for users: a virtual IP, or else a live node that runs a console, trying
     /// `preferred` first.
     pub fn console_url(&self, preferred: NodeId) -> Option<String> {
-        if let Some(ip) = self.jobs.keys().find_map(|job| job.strip_prefix(ADDRESS_JOB)) {
+        if let Some(ip) = self.jobs.keys().find_map(|job| job.strip_prefix(VIP_JOB_PREFIX)) {
             return Some(if ip.contains(':') { format!("https://[{ip}]") } else { format!("https://{ip}") });
         }
         let serves = |id: NodeId| {
@@ -165,16 +165,16 @@ impl Map {
     }
 
     /// Returns the virtual IPs assigned to `node`, such as `10.0.0.50`.
-    pub fn addresses(&self, node: NodeId) -> impl Iterator<Item = &str> {
-        let held = self.jobs.iter().filter(move |(_, job)| job.node == node);
-        held.filter_map(|(name, _)| name.strip_prefix(ADDRESS_JOB))
+    pub fn virtual_ips(&self, node: NodeId) -> impl Iterator<Item = &str> {
+        let assigned = self.jobs.iter().filter(move |(_, job)| job.node == node);
+        assigned.filter_map(|(name, _)| name.strip_prefix(VIP_JOB_PREFIX))
     }
 
     /// Returns the names and epochs of the jobs assigned to the worker of `node`.
-    pub fn work(&self, node: NodeId) -> impl Iterator<Item = (&str, u64)> {
-        let held =
-            self.jobs.iter().filter(move |(name, job)| job.node == node && !name.starts_with(ADDRESS_JOB));
-        held.map(|(name, job)| (name.as_str(), job.epoch))
+    pub fn worker_jobs(&self, node: NodeId) -> impl Iterator<Item = (&str, u64)> {
+        let assigned =
+            self.jobs.iter().filter(move |(name, job)| job.node == node && !name.starts_with(VIP_JOB_PREFIX));
+        assigned.map(|(name, job)| (name.as_str(), job.epoch))
     }
 
     /// Returns the shards that `node` owns and is not releasing, with their epochs.
@@ -274,7 +274,7 @@ impl std::fmt::Debug for Database {
 }
 
 /// Prefix of the name of a job that holds a virtual IP, as in `address/10.0.0.50`.
-pub const ADDRESS_JOB: &str = "address/";
+pub const VIP_JOB_PREFIX: &str = "address/";
 
 /// A singleton job: the worker of `node` runs it, under fence row `job/<name>` with `epoch` as its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -333,7 +333,7 @@ pub struct Released {
 
 /// Body of `POST /v1/event`: an event for operators, which the node daemon logs and shows in its status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Report {
+pub struct EventReport {
     pub version: u32,
     pub role: Role,
     pub incarnation: u64,
@@ -344,7 +344,7 @@ pub struct Report {
 /// Body of `POST /v1/backup`. The worker schedules backups, and the node daemon, which has access to the
 /// database, creates them. The worker repeats the request with the same number until the run has finished.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct BackupOrder {
+pub struct BackupRequest {
     pub version: u32,
     /// Number of the job run. A different number starts a new run.
     pub number: i64,
@@ -353,7 +353,8 @@ pub struct BackupOrder {
     pub every_s: i64,
     /// Whether to only test the destination and list its contents, without creating or deleting anything.
     #[serde(default)]
-    pub look: bool,
+    #[serde(rename = "look")]
+    pub test_only: bool,
 }
 
 /// Response to [`BackupRequest`].
@@ -368,7 +369,7 @@ pub struct BackupState {
     /// unreadable.
     pub verified: Option<i64>,
     /// This cluster's backups at the destination, newest first.
-    pub backups: Vec<BackupSeen>,
+    pub backups: Vec<BackupInfo>,
     /// Number of the last transaction archived at the destination; 0 if there is none. Later binary logs must
     /// be retained.
     pub saved: u64,
@@ -377,7 +378,7 @@ pub struct BackupState {
 /// A backup as shown in a list. Times are Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BackupSeen {
+pub struct BackupInfo {
     pub id: String,
     pub at: i64,
     pub bytes: u64,
@@ -394,7 +395,7 @@ pub struct BackupSeen {
 
 /// Body of every error response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct ErrorResponse {
     pub version: u32,
     /// What happened, why, and what to do.
     pub error: String,

@@ -2,8 +2,8 @@
 //! I/O.
 
 use crate::notification::{Entry, State, single_line};
-use crate::{Curve, Notification};
-use elpis_monitor::format::short;
+use crate::{Notification, Sparkline};
+use elpis_monitor::format::ellipsize;
 
 /// Maximum number of problems listed in a body. Further problems are only counted.
 const MAX_ENTRIES: usize = 50;
@@ -81,7 +81,7 @@ impl Notification {
     }
 
     fn lines(&self, title: Option<&str>, entries: &[Entry], listed: usize, line_chars: usize) -> Vec<Line> {
-        let text = |text: &str| Line::Text(short(text, line_chars));
+        let text = |text: &str| Line::Text(ellipsize(text, line_chars));
         let mut paragraphs: Vec<Vec<Line>> = title.iter().map(|title| vec![text(title)]).collect();
         if self.is_repeat {
             paragraphs.push(vec![text(REPEAT_NOTICE)]);
@@ -90,7 +90,7 @@ impl Notification {
             let mut lines =
                 vec![text(&format!("{}: {}", entry.state.label(), entry.subject)), text(&entry.detail)];
             lines.extend(entry.notes.iter().map(|note| text(note)));
-            lines.extend(self.curve(entry).map(|curve| text(&single_line(&curve.text()))));
+            lines.extend(self.sparkline(entry).map(|sparkline| text(&single_line(&sparkline.text()))));
             lines.extend((!entry.link.is_empty()).then(|| Line::Link(entry.link.clone())));
             paragraphs.push(lines);
         }
@@ -108,8 +108,8 @@ impl Notification {
         format!("Elpis, cluster {}", single_line(&self.cluster))
     }
 
-    fn curve(&self, entry: &Entry) -> Option<&Curve> {
-        self.curves.iter().find(|(module, _)| *module == entry.module).map(|(_, curve)| curve)
+    fn sparkline(&self, entry: &Entry) -> Option<&Sparkline> {
+        self.curves.iter().find(|(module, _)| *module == entry.module).map(|(_, sparkline)| sparkline)
     }
 
     /// Renders the body as the basic HTML that email clients support. Its colours are legible on both white
@@ -134,7 +134,7 @@ impl Notification {
                  <td style=\"padding:6px 0\">{subject}<br><span style=\"opacity:.7\">{}</span>{}</td></tr>",
                 entry.state.label(),
                 details.join("<br>"),
-                self.curve(entry).map_or_else(String::new, |curve| curve.html(escape_attribute))
+                self.sparkline(entry).map_or_else(String::new, |sparkline| sparkline.html(escape_attribute))
             )
         };
         let rows: String = entries.iter().take(MAX_ENTRIES).map(row).collect();
@@ -163,7 +163,7 @@ mod tests {
     use elpis_monitor::Status;
 
     #[test]
-    fn a_body_has_its_links_and_counts_what_it_omits() {
+    fn body_keeps_links_and_counts_omitted_problems() {
         let ping = |n: usize| item(Cause::Fired, &format!("s{n}"), "ping", Status::Critical);
         let many = notification((0..200).map(ping).collect());
         let end = "\n\nAcknowledge: https://elpis.example.org/p/0A\n\nElpis, cluster north";
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_stays_text() {
+    fn values_cannot_inject_headers_or_html() {
         let mut hostile = item(Cause::Fired, "a\r\nBcc: all@example.org", "<b>x</b>", Status::Critical);
         hostile.news.value = "1\n\nSubject: <script>alert(1)</script>".into();
         let hostile = notification(vec![hostile]);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_counts_in_the_given_unit() {
+    fn truncates_by_given_unit() {
         assert_eq!(truncate("ääää", 8, char::len_utf8), "ääää");
         assert_eq!(truncate("äääää", 8, char::len_utf8), "ää…");
         assert_eq!(truncate("🔥🔥🔥", 5, char::len_utf16), "🔥🔥…");

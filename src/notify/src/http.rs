@@ -2,7 +2,7 @@
 
 use crate::notification::single_line;
 use crate::{Outcome, Retry};
-use elpis_monitor::format::short;
+use elpis_monitor::format::ellipsize;
 use elpis_tls::outbound::Outbound;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
@@ -99,7 +99,12 @@ impl Response {
         let secrets = secrets.iter().filter(|secret| secret.len() > 1);
         let body = secrets.fold(self.body.clone(), |body, secret| body.replace(secret, "…"));
         let separator = if body.is_empty() { "" } else { ", " };
-        format!("{}: {}{separator}{}", self.host, self.status, single_line(&short(&body, MAX_LOGGED_CHARS)))
+        format!(
+            "{}: {}{separator}{}",
+            self.host,
+            self.status,
+            single_line(&ellipsize(&body, MAX_LOGGED_CHARS))
+        )
     }
 
     /// Classifies the response. `body_error` is the status that corresponds to an error reported inside a 2xx response.

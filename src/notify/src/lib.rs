@@ -22,6 +22,6 @@ mod transport;
 pub use elpis_tls::outbound::OutboundSettings;
 pub use notification::{Cause, Item, Notification};
 pub use sender::{Channel, Sender, Settings, SmtpSettings};
-pub use snmp_engine::{BootCounter, Engine};
-pub use sparkline::Curve;
+pub use snmp_engine::{BootCounter, SnmpEngine};
+pub use sparkline::Sparkline;
 pub use transport::{Outcome, Properties, Retry, Transport};

@@ -1,9 +1,9 @@
 //! A notification, and the entries in which it lists its problems. PURE.
 
-use crate::Curve;
+use crate::Sparkline;
 use elpis_monitor::Status;
-use elpis_monitor::alert::News;
-use elpis_monitor::format::short;
+use elpis_monitor::alert::AlertPayload;
+use elpis_monitor::format::ellipsize;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{HashMap, HashSet};
@@ -35,7 +35,7 @@ pub struct Item {
     /// Identifies the problem. A trigger and its resolve have the same value.
     pub problem: String,
     /// The alert's payload.
-    pub news: News,
+    pub news: AlertPayload,
 }
 
 /// A notification about one or more problems.
@@ -54,7 +54,7 @@ pub struct Notification {
     /// At least one item, oldest first.
     pub items: Vec<Item>,
     /// Graphs by module ID. Only emails show them.
-    pub curves: Vec<(u32, Curve)>,
+    pub curves: Vec<(u32, Sparkline)>,
     /// The zone in which times are shown; `None` means UTC.
     pub time_zone: Option<TimeZone>,
 }
@@ -167,7 +167,7 @@ impl Item {
     }
 
     fn detail(&self) -> String {
-        let News { value, limit, condition, reason, resolution, forced, .. } = &self.news;
+        let AlertPayload { value, threshold: limit, condition, reason, resolution, forced, .. } = &self.news;
         let state = self.state();
         let parts = match state {
             State::Test => return "This is a test: alerts go this way.".to_owned(),
@@ -186,7 +186,7 @@ impl Item {
     }
 
     fn rule_note(&self) -> Option<String> {
-        let News { rule, priority, description, .. } = &self.news;
+        let AlertPayload { rule, priority, description, .. } = &self.news;
         let priority = if priority.is_empty() { String::new() } else { format!(", priority {priority}") };
         let description = if description.is_empty() { String::new() } else { format!(": {description}") };
         (self.cause == Cause::Fired && !rule.is_empty())
@@ -218,7 +218,7 @@ impl Notification {
                 )
             }
         };
-        short(&format!("{}{text}", self.repeat_marker()), MAX_TITLE_CHARS)
+        ellipsize(&format!("{}{text}", self.repeat_marker()), MAX_TITLE_CHARS)
     }
 
     pub(crate) fn repeat_marker(&self) -> &'static str {
@@ -349,13 +349,13 @@ pub(crate) mod tests {
             .bytes()
             .chain(module.bytes())
             .fold(1_u32, |id, byte| id.wrapping_mul(131) ^ u32::from(byte));
-        let news = News {
+        let news = AlertPayload {
             agent: agent.into(),
             module: module.into(),
             status,
             value: "94.3 %".into(),
-            limit: "critical from 90 %".into(),
-            ..News::default()
+            threshold: "critical from 90 %".into(),
+            ..AlertPayload::default()
         };
         Item { cause, module: id, problem: format!("{id}-1795000000"), news }
     }
@@ -371,7 +371,7 @@ pub(crate) mod tests {
         }
     }
 
-    fn title(cause: Cause, status: Status, change: impl FnOnce(&mut News)) -> String {
+    fn title(cause: Cause, status: Status, change: impl FnOnce(&mut AlertPayload)) -> String {
         let mut one = item(cause, "db-2", "disk /", status);
         change(&mut one.news);
         notification(vec![one]).title()
@@ -381,8 +381,8 @@ pub(crate) mod tests {
     fn the_title_of_one_problem_has_its_value_and_cause() {
         use {Cause::*, Status::*};
         assert_eq!(title(Fired, Critical, |_| {}), "critical: disk / on db-2 (94.3 %, critical from 90 %)");
-        let failed = |news: &mut News| {
-            (news.value, news.limit, news.reason) =
+        let failed = |news: &mut AlertPayload| {
+            (news.value, news.threshold, news.reason) =
                 ("down".into(), String::new(), "connection refused".into());
         };
         assert_eq!(title(Fired, Critical, failed), "critical: disk / on db-2 (down, connection refused)");

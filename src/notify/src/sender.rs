@@ -10,7 +10,7 @@ use crate::snmp_engine::{BootCounter, EngineCache};
 use crate::transport::Guarded;
 use crate::{Transport, http};
 use elpis_command_runner::Runner;
-use elpis_monitor::alert::Form;
+use elpis_monitor::alert::SyslogSnmpProtocol;
 use elpis_monitor::channel::{Target, parse_url};
 use elpis_tls::outbound::{Outbound, OutboundSettings};
 use serde::{Deserialize, Serialize};
@@ -116,10 +116,10 @@ impl Sender {
         Ok(match Target::parse(&channel.to, &channel.service)? {
             Target::Email(recipients) => guarded(EmailTransport::new(recipients, self.smtp.clone())),
             Target::Webhook(webhook) => guarded(WebhookTransport::new(webhook, channel, outbound)),
-            Target::Receiver(manager) if manager.form == Form::Traps => {
+            Target::SyslogSnmp(manager) if manager.protocol == SyslogSnmpProtocol::SnmpTrap => {
                 guarded(SnmpTransport::new(manager, channel, self.engine.clone()))
             }
-            Target::Receiver(server) => guarded(SyslogTransport::new(server, outbound)),
+            Target::SyslogSnmp(server) => guarded(SyslogTransport::new(server, outbound)),
             Target::Command(program) => guarded(CommandTransport::new(program, runner)),
             Target::Sms(phones) => guarded(SmsTransport::new(phones, channel, outbound, runner)),
             Target::Rotation(_) => return Err("no member of this on-call rotation is enabled".to_owned()),

@@ -21,20 +21,20 @@ pub type BootCounter = Arc<dyn Fn() -> BoxFuture<'static, Result<u32, String>> +
 /// An SNMPv3 engine. All nodes of a cluster share one engine ID, and a receiver uses the boot count to
 /// identify the most recent start.
 #[derive(Clone, Debug)]
-pub struct Engine(pub(crate) AuthoritativeEngine);
+pub struct SnmpEngine(pub(crate) AuthoritativeEngine);
 
-impl Engine {
-    fn start(cluster_id: &str, boots: u32) -> Result<Engine, String> {
-        let before = PersistedAuthoritativeEngine::new(engine_id(cluster_id), boots.saturating_sub(1));
+impl SnmpEngine {
+    fn start(cluster_id: &str, boots: u32) -> Result<SnmpEngine, String> {
+        let previous = PersistedAuthoritativeEngine::new(engine_id(cluster_id), boots.saturating_sub(1));
         // The library persists only when the engine's time wraps, after 68 years.
         let persist = |_: &PersistedAuthoritativeEngine| Ok::<(), Infallible>(());
-        let engine = before.and_then(|before| AuthoritativeEngine::restart(before, persist));
-        engine.map(Engine).map_err(|error| error.to_string())
+        let engine = previous.and_then(|previous| AuthoritativeEngine::restart(previous, persist));
+        engine.map(SnmpEngine).map_err(|error| error.to_string())
     }
 
     /// Returns the boot count that follows `last`. It is at least the number of minutes since the start of
     /// 2026, so it increases even if `last` is lost, for example after a restore or without a database.
-    pub fn boots(last: u32, now_s: i64) -> u32 {
+    pub fn next_boot_count(last: u32, now_s: i64) -> u32 {
         let minutes = u32::try_from((now_s - EPOCH_S).max(0) / 60).unwrap_or(0);
         last.saturating_add(1).max(minutes)
     }
@@ -48,7 +48,7 @@ fn engine_id(cluster_id: &str) -> Vec<u8> {
 }
 
 /// Formats the engine ID as net-snmp's `createUser -e` expects it.
-impl fmt::Display for Engine {
+impl fmt::Display for SnmpEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("0x")?;
         self.0.engine_id().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -61,7 +61,7 @@ pub(crate) struct EngineCache {
     pub(crate) cluster_id: String,
     counter: Option<BootCounter>,
     /// The engine, and the minute in which it started.
-    current: Mutex<Option<(Engine, i64)>>,
+    current: Mutex<Option<(SnmpEngine, i64)>>,
 }
 
 impl fmt::Debug for EngineCache {
@@ -75,7 +75,7 @@ impl EngineCache {
         EngineCache { cluster_id: cluster_id.to_owned(), counter, current: Mutex::default() }
     }
 
-    pub(crate) async fn current(&self) -> Result<Engine, String> {
+    pub(crate) async fn current(&self) -> Result<SnmpEngine, String> {
         let mut current = self.current.lock().await;
         let now_s = Timestamp::now().as_second();
         if let Some((engine, _)) = current.as_ref().filter(|(_, minute)| *minute == now_s / 60) {
@@ -83,9 +83,9 @@ impl EngineCache {
         }
         let boots = match &self.counter {
             Some(counter) => counter().await?,
-            None => Engine::boots(0, now_s),
+            None => SnmpEngine::next_boot_count(0, now_s),
         };
-        let engine = Engine::start(&self.cluster_id, boots)?;
+        let engine = SnmpEngine::start(&self.cluster_id, boots)?;
         *current = Some((engine.clone(), now_s / 60));
         Ok(engine)
     }
@@ -96,12 +96,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engine_id_follows_from_the_uuid_and_the_boot_count_increases() {
-        let engine = Engine::start("a7882873-fada-4c1e-9d1b-5f0c2a6e7b11", 7).unwrap();
+    fn derives_engine_id_from_uuid_and_increases_boot_count() {
+        let engine = SnmpEngine::start("a7882873-fada-4c1e-9d1b-5f0c2a6e7b11", 7).unwrap();
         assert_eq!(engine.0.engine_id(), b"\x80\0\0\0\x04elpis-a7882873-fada-4c1e-9d");
         assert_eq!(engine.0.engine_boots(), 7);
-        assert_eq!((Engine::boots(0, 0), Engine::boots(7, 0)), (1, 8));
-        assert_eq!(Engine::boots(7, EPOCH_S + 6_000), 100);
-        assert_eq!(Engine::boots(100, EPOCH_S + 6_000), 101);
+        assert_eq!((SnmpEngine::next_boot_count(0, 0), SnmpEngine::next_boot_count(7, 0)), (1, 8));
+        assert_eq!(SnmpEngine::next_boot_count(7, EPOCH_S + 6_000), 100);
+        assert_eq!(SnmpEngine::next_boot_count(100, EPOCH_S + 6_000), 101);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 /// A request to run the check of a module of type `kind` against `target`.
 #[derive(Clone, Copy, Debug)]
-pub struct Question<'a> {
+pub struct ProbeRequest<'a> {
     /// The check's parameters.
     pub check: &'a Check,
     /// The module type, which selects the protocol and how the response is interpreted.
@@ -18,7 +18,7 @@ pub struct Question<'a> {
 /// The parameters that SNMP checks must share to be sent in one request. They include the timeout and
 /// retries, which apply to the request as a whole.
 #[derive(PartialEq, Eq, Hash)]
-struct Common<'a> {
+struct BatchKey<'a> {
     target: &'a str,
     port: u16,
     version: snmp::Version,
@@ -27,9 +27,9 @@ struct Common<'a> {
     retries: u32,
 }
 
-impl<'a> Common<'a> {
-    fn of(Question { check, kind, target }: Question<'a>) -> Option<Common<'a>> {
-        Some(Common {
+impl<'a> BatchKey<'a> {
+    fn for_request(ProbeRequest { check, kind, target }: ProbeRequest<'a>) -> Option<BatchKey<'a>> {
+        Some(BatchKey {
             target: target.trim(),
             port: snmp::port(check),
             version: is_snmp(kind).then(|| snmp::version(check))??,
@@ -47,32 +47,32 @@ pub(crate) fn is_snmp(kind: ModuleType) -> bool {
 /// Groups checks that are due at the same time into batches for
 /// [`Prober::run_batch`](crate::Prober::run_batch). Order is preserved. A check that cannot share a request
 /// gets its own batch.
-pub fn together<T>(due: Vec<T>, question: impl Fn(&T) -> Question<'_>) -> Vec<Vec<T>> {
+pub fn batch_requests<T>(due: Vec<T>, to_request: impl Fn(&T) -> ProbeRequest<'_>) -> Vec<Vec<T>> {
     let mut sizes: Vec<usize> = Vec::with_capacity(due.len());
-    let mut open: HashMap<Common<'_>, usize> = HashMap::new();
-    let places: Vec<usize> = due
+    let mut open_batches: HashMap<BatchKey<'_>, usize> = HashMap::new();
+    let batch_indexes: Vec<usize> = due
         .iter()
-        .map(|one| {
-            let common = Common::of(question(one));
-            if let Some(place) = common.as_ref().and_then(|common| open.get(common))
-                && sizes[*place] < snmp::MOST
+        .map(|item| {
+            let key = BatchKey::for_request(to_request(item));
+            if let Some(index) = key.as_ref().and_then(|key| open_batches.get(key))
+                && sizes[*index] < snmp::MAX_OIDS_PER_REQUEST
             {
-                sizes[*place] += 1;
-                return *place;
+                sizes[*index] += 1;
+                return *index;
             }
             sizes.push(1);
-            if let Some(common) = common {
-                open.insert(common, sizes.len() - 1);
+            if let Some(key) = key {
+                open_batches.insert(key, sizes.len() - 1);
             }
             sizes.len() - 1
         })
         .collect();
-    drop(open);
-    let mut groups: Vec<Vec<T>> = sizes.into_iter().map(Vec::with_capacity).collect();
-    for (one, place) in due.into_iter().zip(places) {
-        groups[place].push(one);
+    drop(open_batches);
+    let mut batches: Vec<Vec<T>> = sizes.into_iter().map(Vec::with_capacity).collect();
+    for (item, index) in due.into_iter().zip(batch_indexes) {
+        batches[index].push(item);
     }
-    groups
+    batches
 }
 
 #[cfg(test)]
@@ -81,12 +81,12 @@ mod tests {
 
     type Due = (usize, Check, &'static str, &'static str);
 
-    fn groups(due: Vec<Due>) -> Vec<Vec<usize>> {
-        fn question((_, check, kind, target): &Due) -> Question<'_> {
-            Question { check, kind: ModuleType::from_name(kind).unwrap(), target }
+    fn batches(due: Vec<Due>) -> Vec<Vec<usize>> {
+        fn to_request((_, check, kind, target): &Due) -> ProbeRequest<'_> {
+            ProbeRequest { check, kind: ModuleType::from_name(kind).unwrap(), target }
         }
-        let numbers = |group: Vec<Due>| group.into_iter().map(|due| due.0).collect();
-        together(due, question).into_iter().map(numbers).collect()
+        let numbers = |batch: Vec<Due>| batch.into_iter().map(|due| due.0).collect();
+        batch_requests(due, to_request).into_iter().map(numbers).collect()
     }
 
     fn snmp(number: usize, change: impl FnOnce(&mut Check)) -> Due {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn only_checks_that_differ_in_their_object_share_a_request() {
+    fn batches_only_checks_that_differ_in_oid() {
         let due = vec![
             snmp(0, |_| {}),
             snmp(1, |check| check.community = "private".into()),
@@ -113,15 +113,15 @@ mod tests {
             snmp(11, |check| check.send = "3".into()),
         ];
         let expected = [&[0, 2, 9][..], &[1], &[3], &[4, 5], &[6], &[7], &[8], &[10], &[11]];
-        assert_eq!(groups(due), expected);
+        assert_eq!(batches(due), expected);
         let pings = (0..3).map(|number| (number, Check::default(), "remote_icmp_proc", "10.0.0.1"));
-        assert_eq!(groups(pings.collect()), [[0], [1], [2]]);
+        assert_eq!(batches(pings.collect()), [[0], [1], [2]]);
     }
 
     #[test]
-    fn a_group_is_no_larger_than_a_request() {
+    fn batch_size_is_limited_to_one_request() {
         let sizes: Vec<usize> =
-            groups((0..40).map(|n| snmp(n, |_| {})).collect()).iter().map(Vec::len).collect();
+            batches((0..40).map(|n| snmp(n, |_| {})).collect()).iter().map(Vec::len).collect();
         assert_eq!(sizes, [16, 16, 8]);
     }
 }

@@ -3,7 +3,7 @@
 
 mod codec;
 
-use crate::{Ask, Failure, Found};
+use crate::{Failure, LeaseGuard, ProbeValue};
 use codec::Echo;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
@@ -32,10 +32,10 @@ pub(crate) struct Job<'a> {
 }
 
 /// Interval between two echo requests, so that one burst of packet loss does not drop them all.
-const APART: Duration = Duration::from_secs(1);
+const PACKET_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Job<'_> {
-    fn silence(&self) -> String {
+    fn timeout_message(&self) -> String {
         let seconds = self.timeout.as_secs_f32();
         let addresses: Vec<String> = self.addresses.iter().map(IpAddr::to_string).collect();
         format!("no reply from {} to {} echo requests within {seconds} s", addresses.join(", "), self.packets)
@@ -44,9 +44,9 @@ impl Job<'_> {
 
 /// Sends pings over one socket per address family. Each socket is opened on first use.
 #[derive(Default)]
-pub(crate) struct Engine {
-    four: OnceCell<Arc<Family>>,
-    six: OnceCell<Arc<Family>>,
+pub(crate) struct Pinger {
+    ipv4: OnceCell<Arc<IcmpSocket>>,
+    ipv6: OnceCell<Arc<IcmpSocket>>,
 }
 
 /// Identifies an echo request by address, ID and sequence number. The ID is 0 for ping sockets, where the
@@ -54,71 +54,71 @@ pub(crate) struct Engine {
 type Key = (IpAddr, u16, u16);
 /// Outstanding requests: the token, the send time, and the channel for the round-trip time, which the reader
 /// task measures.
-type Waiting = HashMap<Key, (u64, Instant, mpsc::Sender<Duration>)>;
+type PendingMap = HashMap<Key, (u64, Instant, mpsc::Sender<Duration>)>;
 
-struct Family {
+struct IcmpSocket {
     socket: UdpSocket,
     v6: bool,
     /// Whether this is a raw socket. A raw socket receives IP headers and the replies to all processes, and
     /// the kernel does not overwrite the echo ID.
     raw: bool,
-    next: AtomicU32,
-    base: u16,
-    waiting: Mutex<Waiting>,
+    next_number: AtomicU32,
+    base_id: u16,
+    pending: Mutex<PendingMap>,
 }
 
-impl Engine {
+impl Pinger {
     /// Returns 1 as soon as a reply arrives, or 0 if all packets are lost.
-    pub(crate) async fn reachable(&self, job: &Job<'_>, ask: &Ask) -> Result<Found, Failure> {
-        let mut flight = self.flight(job).await?;
-        for left in (0..job.packets).rev() {
-            flight.send(ask).await?;
-            let wait = if left == 0 { job.timeout } else { job.timeout.min(APART) };
-            if flight.answer(Instant::now() + wait).await.is_some() {
+    pub(crate) async fn reachable(&self, job: &Job<'_>, guard: &LeaseGuard) -> Result<ProbeValue, Failure> {
+        let mut ping = self.prepare_ping(job).await?;
+        for remaining in (0..job.packets).rev() {
+            ping.send(guard).await?;
+            let wait = if remaining == 0 { job.timeout } else { job.timeout.min(PACKET_INTERVAL) };
+            if ping.next_reply(Instant::now() + wait).await.is_some() {
                 return Ok("1".to_owned().into());
             }
         }
-        Ok(Found::down(job.silence()))
+        Ok(ProbeValue::down(job.timeout_message()))
     }
 
     /// Returns the mean round-trip time of the answered requests, in milliseconds.
-    pub(crate) async fn round_trip(&self, job: &Job<'_>, ask: &Ask) -> Result<String, Failure> {
-        let mut flight = self.flight(job).await?;
+    pub(crate) async fn round_trip(&self, job: &Job<'_>, guard: &LeaseGuard) -> Result<String, Failure> {
+        let mut ping = self.prepare_ping(job).await?;
         let deadline = Instant::now() + job.timeout;
         for _ in 0..job.packets {
-            flight.send(ask).await?;
+            ping.send(guard).await?;
         }
         let (mut sum, mut count) = (Duration::ZERO, 0_u32);
         while count < job.packets {
-            let Some(trip) = flight.answer(deadline).await else { break };
-            sum += trip;
+            let Some(rtt) = ping.next_reply(deadline).await else { break };
+            sum += rtt;
             count += 1;
         }
         if count == 0 {
-            return Err(Failure::failed(job.silence()));
+            return Err(Failure::failed(job.timeout_message()));
         }
         Ok(format!("{:.3}", sum.as_secs_f64() * 1000.0 / f64::from(count)))
     }
 
     /// Prepares a ping of all target addresses for which this node can open a socket.
-    async fn flight(&self, job: &Job<'_>) -> Result<Flight, Failure> {
-        let (mut towards, mut why) = (Vec::new(), Failure::failed("the target has no address"));
+    async fn prepare_ping(&self, job: &Job<'_>) -> Result<Ping, Failure> {
+        let (mut destinations, mut last_failure) = (Vec::new(), Failure::failed("the target has no address"));
         for address in job.addresses {
-            match self.family(*address).await {
-                Ok(family) => towards.push((family, *address)),
-                Err(failure) => why = failure,
+            match self.socket_for(*address).await {
+                Ok(icmp) => destinations.push((icmp, *address)),
+                Err(failure) => last_failure = failure,
             }
         }
-        if towards.is_empty() {
-            return Err(why);
+        if destinations.is_empty() {
+            return Err(last_failure);
         }
-        let (give, take) = mpsc::channel((job.packets as usize).max(1) * towards.len());
-        Ok(Flight { towards, keys: Vec::new(), give, take })
+        let (rtt_tx, rtt_rx) = mpsc::channel((job.packets as usize).max(1) * destinations.len());
+        Ok(Ping { destinations, keys: Vec::new(), rtt_tx, rtt_rx })
     }
 
-    async fn family(&self, address: IpAddr) -> Result<Arc<Family>, Failure> {
-        let (cell, v6) = if address.is_ipv4() { (&self.four, false) } else { (&self.six, true) };
-        let opened = cell.get_or_try_init(|| async { Family::open(v6) }).await;
+    async fn socket_for(&self, address: IpAddr) -> Result<Arc<IcmpSocket>, Failure> {
+        let (cell, v6) = if address.is_ipv4() { (&self.ipv4, false) } else { (&self.ipv6, true) };
+        let opened = cell.get_or_try_init(|| async { IcmpSocket::open(v6) }).await;
         opened.cloned().map_err(|error| {
             Failure::failed(match error.kind() {
                 io::ErrorKind::PermissionDenied => format!(
@@ -132,8 +132,8 @@ impl Engine {
     }
 }
 
-impl Family {
-    fn open(v6: bool) -> io::Result<Arc<Family>> {
+impl IcmpSocket {
+    fn open(v6: bool) -> io::Result<Arc<IcmpSocket>> {
         let (domain, protocol) =
             if v6 { (Domain::IPV6, Protocol::ICMPV6) } else { (Domain::IPV4, Protocol::ICMPV4) };
         let (socket, raw) = match Socket::new(domain, Type::RAW, Some(protocol)) {
@@ -146,26 +146,32 @@ impl Family {
         let _ = socket.set_send_buffer_size(4 << 20);
         let socket = UdpSocket::from_std(socket.into())?;
         #[allow(clippy::cast_possible_truncation)] // truncation is fine, any 16 bits work as an ID
-        let base = std::process::id() as u16;
-        let family =
-            Arc::new(Family { socket, v6, raw, next: AtomicU32::new(0), base, waiting: Mutex::default() });
-        tokio::spawn(read(Arc::downgrade(&family)));
-        Ok(family)
+        let base_id = std::process::id() as u16;
+        let icmp = Arc::new(IcmpSocket {
+            socket,
+            v6,
+            raw,
+            next_number: AtomicU32::new(0),
+            base_id,
+            pending: Mutex::default(),
+        });
+        tokio::spawn(read_replies(Arc::downgrade(&icmp)));
+        Ok(icmp)
     }
 
-    fn waiting(&self) -> std::sync::MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending(&self) -> std::sync::MutexGuard<'_, PendingMap> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Receives replies and routes them to the waiting checks. Runs until the socket is dropped.
-async fn read(family: Weak<Family>) {
+async fn read_replies(icmp: Weak<IcmpSocket>) {
     let mut packet = [0_u8; 2048];
     loop {
-        let Some(family) = family.upgrade() else { return };
+        let Some(icmp) = icmp.upgrade() else { return };
         // Wake up periodically to check whether the socket is still in use.
-        let soon = Instant::now() + Duration::from_secs(1);
-        let Ok(received) = timeout_at(soon, family.socket.recv_from(&mut packet)).await else { continue };
+        let deadline = Instant::now() + Duration::from_secs(1);
+        let Ok(received) = timeout_at(deadline, icmp.socket.recv_from(&mut packet)).await else { continue };
         let (length, from) = match received {
             Ok(received) => received,
             Err(error) => {
@@ -177,56 +183,56 @@ async fn read(family: Weak<Family>) {
             }
         };
         let now = Instant::now();
-        let Some(echo) = codec::reply(&packet[..length], family.v6, family.raw) else { continue };
-        let key = (from.ip(), if family.raw { echo.id } else { 0 }, echo.sequence);
-        let mut waiting = family.waiting();
-        if waiting.get(&key).is_some_and(|(token, ..)| *token == echo.token)
-            && let Some((_, sent, to)) = waiting.remove(&key)
+        let Some(echo) = codec::decode_reply(&packet[..length], icmp.v6, icmp.raw) else { continue };
+        let key = (from.ip(), if icmp.raw { echo.id } else { 0 }, echo.sequence);
+        let mut pending = icmp.pending();
+        if pending.get(&key).is_some_and(|(token, ..)| *token == echo.token)
+            && let Some((_, sent, rtt_tx)) = pending.remove(&key)
         {
             // The channel has capacity for every packet sent, so it is never full.
-            let _ = to.try_send(now.saturating_duration_since(sent));
+            let _ = rtt_tx.try_send(now.saturating_duration_since(sent));
         }
     }
 }
 
 /// The outstanding echo requests of one check. They are unregistered on drop.
-struct Flight {
-    towards: Vec<(Arc<Family>, IpAddr)>,
-    keys: Vec<(Arc<Family>, Key)>,
-    give: mpsc::Sender<Duration>,
-    take: mpsc::Receiver<Duration>,
+struct Ping {
+    destinations: Vec<(Arc<IcmpSocket>, IpAddr)>,
+    keys: Vec<(Arc<IcmpSocket>, Key)>,
+    rtt_tx: mpsc::Sender<Duration>,
+    rtt_rx: mpsc::Receiver<Duration>,
 }
 
-impl Flight {
+impl Ping {
     /// Sends one request to each address. A packet that cannot be sent counts as unanswered.
-    async fn send(&mut self, ask: &Ask) -> Result<(), Failure> {
-        for (family, address) in &self.towards {
-            let number = family.next.fetch_add(1, Ordering::Relaxed);
+    async fn send(&mut self, guard: &LeaseGuard) -> Result<(), Failure> {
+        for (icmp, address) in &self.destinations {
+            let number = icmp.next_number.fetch_add(1, Ordering::Relaxed);
             #[allow(clippy::cast_possible_truncation)] // split into the lower and upper 16 bits
-            let (sequence, turn) = (number as u16, (number >> 16) as u16);
-            let id = family.base.wrapping_add(turn);
-            let token = u64::from(number) << 16 | u64::from(family.base);
-            let key = (*address, if family.raw { id } else { 0 }, sequence);
-            let packet = codec::request(Echo { id, sequence, token }, family.v6);
-            ask.may_send()?;
-            family.waiting().insert(key, (token, Instant::now(), self.give.clone()));
-            self.keys.push((family.clone(), key));
-            if let Err(error) = family.socket.send_to(&packet, SocketAddr::new(*address, 0)).await {
+            let (sequence, wraps) = (number as u16, (number >> 16) as u16);
+            let id = icmp.base_id.wrapping_add(wraps);
+            let token = u64::from(number) << 16 | u64::from(icmp.base_id);
+            let key = (*address, if icmp.raw { id } else { 0 }, sequence);
+            let packet = codec::encode_request(Echo { id, sequence, token }, icmp.v6);
+            guard.ensure_valid()?;
+            icmp.pending().insert(key, (token, Instant::now(), self.rtt_tx.clone()));
+            self.keys.push((icmp.clone(), key));
+            if let Err(error) = icmp.socket.send_to(&packet, SocketAddr::new(*address, 0)).await {
                 tracing::debug!(%address, %error, "failed to send an echo request");
             }
         }
         Ok(())
     }
 
-    async fn answer(&mut self, deadline: Instant) -> Option<Duration> {
-        timeout_at(deadline, self.take.recv()).await.ok().flatten()
+    async fn next_reply(&mut self, deadline: Instant) -> Option<Duration> {
+        timeout_at(deadline, self.rtt_rx.recv()).await.ok().flatten()
     }
 }
 
-impl Drop for Flight {
+impl Drop for Ping {
     fn drop(&mut self) {
-        for (family, key) in &self.keys {
-            family.waiting().remove(key);
+        for (icmp, key) in &self.keys {
+            icmp.pending().remove(key);
         }
     }
 }

@@ -23,11 +23,11 @@ use elpis_monitor::{Check, ModuleType};
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-pub use batching::{Question, together};
+pub use batching::{ProbeRequest, batch_requests};
 
 /// Callback that is invoked immediately before each packet is sent. If it returns `false`, the packet must
 /// not be sent.
-pub type Gate = Arc<dyn Fn() -> bool + Send + Sync>;
+pub type LeaseCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Concurrency limits, and the default timeouts and attempt counts for modules that do not set their own. The
 /// names in the field docs are those of `pandora_server.conf`.
@@ -82,7 +82,7 @@ pub enum Outcome {
     /// There is no value. The text says what happened and why.
     Error(String),
     /// The lease expired before the probe finished, so there is no result to record.
-    Withdrawn,
+    Cancelled,
 }
 
 /// The outcome and duration of a probe.
@@ -98,21 +98,21 @@ pub struct ProbeResult {
 
 /// A probe's value, with the reason if a boolean check is 0.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct ProbeValue {
     pub(crate) value: String,
     pub(crate) note: String,
 }
 
-impl Found {
+impl ProbeValue {
     /// Returns the value 0, with `note` as the reason.
-    pub(crate) fn down(note: impl Into<String>) -> Found {
-        Found { value: "0".to_owned(), note: note.into() }
+    pub(crate) fn down(note: impl Into<String>) -> ProbeValue {
+        ProbeValue { value: "0".to_owned(), note: note.into() }
     }
 }
 
-impl From<String> for Found {
-    fn from(value: String) -> Found {
-        Found { value, note: String::new() }
+impl From<String> for ProbeValue {
+    fn from(value: String) -> ProbeValue {
+        ProbeValue { value, note: String::new() }
     }
 }
 
@@ -122,7 +122,7 @@ pub(crate) enum Failure {
     #[error("{0}")]
     Failed(String),
     #[error("the lease expired while the probe was running")]
-    Withdrawn,
+    Cancelled,
 }
 
 impl Failure {
@@ -133,23 +133,23 @@ impl Failure {
 
 /// Wraps the [`LeaseCheck`] for the protocol modules, turning a failed check into an error.
 #[derive(Clone)]
-pub(crate) struct Ask(Gate);
+pub(crate) struct LeaseGuard(LeaseCheck);
 
-impl Ask {
-    pub(crate) fn may_send(&self) -> Result<(), Failure> {
-        if (self.0)() { Ok(()) } else { Err(Failure::Withdrawn) }
+impl LeaseGuard {
+    pub(crate) fn ensure_valid(&self) -> Result<(), Failure> {
+        if (self.0)() { Ok(()) } else { Err(Failure::Cancelled) }
     }
 }
 
 /// Runs network checks. Cheap to share; all methods take `&self`.
 pub struct Prober {
     limits: Limits,
-    ask: Ask,
-    places: Arc<Semaphore>,
-    targets: concurrency::Targets,
+    guard: LeaseGuard,
+    permits: Arc<Semaphore>,
+    target_limiter: concurrency::TargetLimiter,
     resolver: resolve::Resolver,
-    icmp: icmp::Engine,
-    snmp: snmp::Snmp,
+    icmp: icmp::Pinger,
+    snmp: snmp::SnmpClient,
 }
 
 impl fmt::Debug for Prober {
@@ -160,14 +160,14 @@ impl fmt::Debug for Prober {
 
 impl Prober {
     /// Creates a prober that calls `lease_check` before sending each packet. Sockets are opened on first use.
-    pub fn new(limits: Limits, gate: Gate) -> Prober {
+    pub fn new(limits: Limits, lease_check: LeaseCheck) -> Prober {
         Prober {
-            places: Arc::new(Semaphore::new(limits.in_flight.max(1))),
-            targets: concurrency::Targets::new(limits.per_target.max(1)),
+            permits: Arc::new(Semaphore::new(limits.in_flight.max(1))),
+            target_limiter: concurrency::TargetLimiter::new(limits.per_target.max(1)),
             resolver: resolve::Resolver::default(),
-            icmp: icmp::Engine::default(),
-            snmp: snmp::Snmp::default(),
-            ask: Ask(gate),
+            icmp: icmp::Pinger::default(),
+            snmp: snmp::SnmpClient::default(),
+            guard: LeaseGuard(lease_check),
             limits,
         }
     }
@@ -180,89 +180,91 @@ impl Prober {
     /// Runs one check of a module of type `kind` against `target`, a host name or IP address. The caller must
     /// already have replaced `auto`.
     pub async fn run(&self, check: &Check, kind: ModuleType, target: &str) -> ProbeResult {
-        let mut found = result(Err(Failure::Withdrawn), Duration::ZERO);
-        self.run_together(&[Question { check, kind, target }], |_, result| found = result).await;
-        found
+        let mut probe_result = make_result(Err(Failure::Cancelled), Duration::ZERO);
+        self.run_batch(&[ProbeRequest { check, kind, target }], |_, result| probe_result = result).await;
+        probe_result
     }
 
     /// Runs a batch of checks created by [`batch_requests`]. Calls `on_result` exactly once per check, with
     /// its index in the batch, as soon as its result is available.
-    pub async fn run_together(
+    pub async fn run_batch(
         &self,
-        group: &[Question<'_>],
-        mut give: impl FnMut(usize, ProbeResult) + Send,
+        batch: &[ProbeRequest<'_>],
+        mut on_result: impl FnMut(usize, ProbeResult) + Send,
     ) {
-        let Some(Question { check, target, .. }) = group.first() else { return };
+        let Some(ProbeRequest { check, target, .. }) = batch.first() else { return };
         let mut fail = |failure: Failure| {
-            (0..group.len()).for_each(|at| give(at, result(Err(failure.clone()), Duration::ZERO)));
+            (0..batch.len())
+                .for_each(|index| on_result(index, make_result(Err(failure.clone()), Duration::ZERO)));
         };
         // Take one permit per check, because the batch may be split into individual requests.
-        let places = concurrency::permits(group.len(), self.limits.in_flight.max(1));
-        let Ok(mut places) = self.places.clone().acquire_many_owned(places).await else {
-            return fail(Failure::Withdrawn);
+        let permits = concurrency::permit_count(batch.len(), self.limits.in_flight.max(1));
+        let Ok(mut permits) = self.permits.clone().acquire_many_owned(permits).await else {
+            return fail(Failure::Cancelled);
         };
-        let limit = self.timeout_of(check, self.limits.tcp_timeout);
-        let addresses = match self.resolver.resolve(target, limit).await {
+        let resolve_timeout = self.effective_timeout(check, self.limits.tcp_timeout);
+        let addresses = match self.resolver.resolve(target, resolve_timeout).await {
             Ok(addresses) => addresses,
             Err(failure) => return fail(failure),
         };
-        let mut turn = match addresses.first() {
-            Some(address) => self.targets.acquire(*address, group.len()).await,
+        let mut target_permit = match addresses.first() {
+            Some(address) => self.target_limiter.acquire(*address, batch.len()).await,
             None => return fail(Failure::failed("the target has no address")),
         };
         let start = tokio::time::Instant::now();
-        if !batching::is_snmp(group[0].kind) {
-            for (at, question) in group.iter().enumerate() {
-                let found = self.probe(question, &addresses).await;
-                give(at, result(found, start.elapsed()));
+        if !batching::is_snmp(batch[0].kind) {
+            for (index, request) in batch.iter().enumerate() {
+                let value = self.probe(request, &addresses).await;
+                on_result(index, make_result(value, start.elapsed()));
             }
             return;
         }
         let job = snmp::Job {
-            checks: &group.iter().map(|question| question.check).collect::<Vec<_>>(),
+            checks: &batch.iter().map(|request| request.check).collect::<Vec<_>>(),
             addresses: &addresses,
-            timeout: self.timeout_of(check, self.limits.snmp_timeout),
-            tries: tries(check, self.limits.snmp_checks),
+            timeout: self.effective_timeout(check, self.limits.snmp_timeout),
+            attempts: attempts(check, self.limits.snmp_checks),
         };
-        let mut left = group.len();
-        let mut judge = |at: usize, got| {
+        let mut remaining = batch.len();
+        let mut on_snmp_result = |index: usize, fetched| {
             // Release permits as results arrive, so that one slow OID does not hold the permits of the whole
             // batch.
-            left -= 1;
-            concurrency::keep(&mut places, left);
-            turn.keep(left);
-            let found = snmp::judge(got, group[at].kind.kind(), self.limits.snmp_dead_is_zero);
-            give(at, result(found, start.elapsed()));
+            remaining -= 1;
+            concurrency::shrink_to(&mut permits, remaining);
+            target_permit.shrink_to(remaining);
+            let value =
+                snmp::to_module_value(fetched, batch[index].kind.kind(), self.limits.snmp_dead_is_zero);
+            on_result(index, make_result(value, start.elapsed()));
         };
         // This future is large and comparatively rare. Box it so that it does not increase the size of every
         // waiting TCP probe.
-        Box::pin(self.snmp.get(&job, &self.ask, &mut judge)).await;
+        Box::pin(self.snmp.get(&job, &self.guard, &mut on_snmp_result)).await;
     }
 
     /// Runs a check that cannot be batched: ICMP, TCP or UDP.
-    async fn probe(&self, question: &Question<'_>, addresses: &[IpAddr]) -> Result<Found, Failure> {
-        let Question { check, kind, .. } = *question;
+    async fn probe(&self, request: &ProbeRequest<'_>, addresses: &[IpAddr]) -> Result<ProbeValue, Failure> {
+        let ProbeRequest { check, kind, .. } = *request;
         match kind.id() {
             6 | 7 => {
                 let packets = self.limits.icmp_packets.saturating_mul(self.limits.icmp_checks);
                 let job = icmp::Job {
                     addresses,
-                    timeout: self.timeout_of(check, self.limits.icmp_timeout),
-                    packets: tries(check, packets),
+                    timeout: self.effective_timeout(check, self.limits.icmp_timeout),
+                    packets: attempts(check, packets),
                 };
                 if kind.id() == 6 {
-                    self.icmp.reachable(&job, &self.ask).await
+                    self.icmp.reachable(&job, &self.guard).await
                 } else {
-                    self.icmp.round_trip(&job, &self.ask).await.map(Found::from)
+                    self.icmp.round_trip(&job, &self.guard).await.map(ProbeValue::from)
                 }
             }
             8..=14 => {
-                let timeout = self.timeout_of(check, self.limits.tcp_timeout);
-                let tries = tries(check, self.limits.tcp_checks);
+                let timeout = self.effective_timeout(check, self.limits.tcp_timeout);
+                let attempt_count = attempts(check, self.limits.tcp_checks);
                 if kind.id() < 12 {
-                    tcp::run(check, kind.kind(), addresses, timeout, tries, &self.ask).await
+                    tcp::run(check, kind.kind(), addresses, timeout, attempt_count, &self.guard).await
                 } else {
-                    udp::run(check, kind.kind(), addresses, timeout, tries, &self.ask).await
+                    udp::run(check, kind.kind(), addresses, timeout, attempt_count, &self.guard).await
                 }
             }
             id => Err(Failure::failed(format!(
@@ -273,21 +275,21 @@ impl Prober {
         }
     }
 
-    fn timeout_of(&self, check: &Check, default: Duration) -> Duration {
+    fn effective_timeout(&self, check: &Check, default: Duration) -> Duration {
         // Cap the timeout at an hour, so that a malicious or mistyped value cannot hold a permit forever.
         if check.timeout_s > 0 { Duration::from_secs(u64::from(check.timeout_s.min(3600))) } else { default }
     }
 }
 
-fn tries(check: &Check, default: u32) -> u32 {
+fn attempts(check: &Check, default: u32) -> u32 {
     (if check.retries > 0 { check.retries } else { default }).clamp(1, 100)
 }
 
-fn result(found: Result<Found, Failure>, elapsed: Duration) -> ProbeResult {
-    let (outcome, note) = match found {
-        Ok(Found { value, note }) => (Outcome::Data(value), note),
+fn make_result(probed: Result<ProbeValue, Failure>, elapsed: Duration) -> ProbeResult {
+    let (outcome, note) = match probed {
+        Ok(ProbeValue { value, note }) => (Outcome::Data(value), note),
         Err(Failure::Failed(text)) => (Outcome::Error(text), String::new()),
-        Err(Failure::Withdrawn) => (Outcome::Withdrawn, String::new()),
+        Err(Failure::Cancelled) => (Outcome::Cancelled, String::new()),
     };
     ProbeResult { outcome, note, elapsed }
 }

@@ -2,7 +2,7 @@
 //! separates the exchanges. `^M` stands for CR LF.
 
 use crate::Failure;
-use elpis_monitor::{Check, Kind, Pattern};
+use elpis_monitor::{Check, Pattern, ValueKind};
 use elpis_regex::Budget;
 use std::borrow::Cow;
 use tokio::sync::Semaphore;
@@ -19,9 +19,9 @@ pub(crate) struct Exchange {
 
 /// Parses the exchanges of a check. There is always at least one. With a single exchange, `|` in the expected
 /// text means "or".
-pub(crate) fn exchanges(check: &Check) -> Result<Vec<Exchange>, Failure> {
-    let sends = apart(&check.send);
-    let expects = if sends.len() > 1 { apart(&check.expect) } else { vec![check.expect.clone()] };
+pub(crate) fn parse_exchanges(check: &Check) -> Result<Vec<Exchange>, Failure> {
+    let sends = split_unescaped(&check.send);
+    let expects = if sends.len() > 1 { split_unescaped(&check.expect) } else { vec![check.expect.clone()] };
     let count = sends.len().max(expects.len());
     (0..count)
         .map(|i| {
@@ -33,7 +33,7 @@ pub(crate) fn exchanges(check: &Check) -> Result<Vec<Exchange>, Failure> {
 }
 
 /// Splits `text` at each `|` that is not escaped as `\|`.
-fn apart(text: &str) -> Vec<String> {
+fn split_unescaped(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let mut escaped = false;
     for c in text.chars() {
@@ -47,8 +47,8 @@ fn apart(text: &str) -> Vec<String> {
 }
 
 fn compile(text: String) -> Result<Pattern, Failure> {
-    let pattern = Pattern::in_any_case(text);
-    match pattern.problem() {
+    let pattern = Pattern::case_insensitive(text);
+    match pattern.compile_error() {
         Some(why) => Err(Failure::failed(format!("expected text: {why}; fix it in the module's settings"))),
         None => Ok(pattern),
     }
@@ -69,10 +69,10 @@ pub(crate) async fn is_expected(
         return Ok(found == Some(true));
     }
     let permit = EXPENSIVE_SEARCH.acquire().await;
-    let (expect, text, mut left) = (expect.clone(), text.into_owned(), *budget);
+    let (expect, text, mut remaining) = (expect.clone(), text.into_owned(), *budget);
     let search = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        (left.run(|| expect.find(&text)), left)
+        (remaining.run(|| expect.find(&text)), remaining)
     });
     let found;
     (found, *budget) = search.await.map_err(|error| Failure::failed(format!("expected text: {error}")))?;
@@ -80,49 +80,49 @@ pub(crate) async fn is_expected(
 }
 
 /// Decodes a response as UTF-8, falling back to Latin-1, in which every byte is a valid character.
-pub(crate) fn text(answer: &[u8]) -> Cow<'_, str> {
-    match std::str::from_utf8(answer) {
+pub(crate) fn text(response: &[u8]) -> Cow<'_, str> {
+    match std::str::from_utf8(response) {
         Ok(text) => text.into(),
-        Err(_) => answer.iter().map(|byte| char::from(*byte)).collect::<String>().into(),
+        Err(_) => response.iter().map(|byte| char::from(*byte)).collect::<String>().into(),
     }
 }
 
 /// Returns the start of a response, quoted for use in a message.
-pub(crate) fn short(answer: &[u8]) -> String {
-    format!("{:?}", text(answer).trim().chars().take(60).collect::<String>())
+pub(crate) fn excerpt(response: &[u8]) -> String {
+    format!("{:?}", text(response).trim().chars().take(60).collect::<String>())
 }
 
 /// Parses the value of a numeric check. The whole response must be a decimal number. Otherwise its first
 /// integer is used, provided that the response contains no letters and no punctuation that could change the
 /// number's meaning.
-pub(crate) fn number(answer: &[u8]) -> Result<String, Failure> {
-    let text = text(answer);
+pub(crate) fn number(response: &[u8]) -> Result<String, Failure> {
+    let text = text(response);
     let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\0');
     if text.is_empty() {
         return Err(Failure::failed("expected a number, but the response is empty"));
     }
-    let plain = text.replace(',', ".");
-    let digits = plain.strip_prefix(['-', '+']).unwrap_or(&plain);
-    let decimal = digits.starts_with(|c: char| c.is_ascii_digit())
+    let normalized = text.replace(',', ".");
+    let digits = normalized.strip_prefix(['-', '+']).unwrap_or(&normalized);
+    let is_decimal = digits.starts_with(|c: char| c.is_ascii_digit())
         && digits.ends_with(|c: char| c.is_ascii_digit())
         && digits.bytes().all(|b| b.is_ascii_digit() || b == b'.')
         && digits.bytes().filter(|b| *b == b'.').count() <= 1;
-    if decimal {
-        return Ok(plain.trim_start_matches('+').to_owned());
+    if is_decimal {
+        return Ok(normalized.trim_start_matches('+').to_owned());
     }
-    let unclear = text.chars().any(|c| c.is_alphabetic() || ".,-/\\()[]".contains(c));
+    let is_ambiguous = text.chars().any(|c| c.is_alphabetic() || ".,-/\\()[]".contains(c));
     let first = text.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty());
     match first {
-        Some(number) if !unclear => Ok(number.to_owned()),
-        _ => Err(Failure::failed(format!("the response is not a number: {}", short(answer)))),
+        Some(number) if !is_ambiguous => Ok(number.to_owned()),
+        _ => Err(Failure::failed(format!("the response is not a number: {}", excerpt(response)))),
     }
 }
 
 /// Converts a response to the value of a text or numeric module.
-pub(crate) fn value(answer: &[u8], kind: Kind) -> Result<String, Failure> {
+pub(crate) fn to_value(response: &[u8], kind: ValueKind) -> Result<String, Failure> {
     match kind {
-        Kind::Text => Ok(text(answer).into_owned()),
-        _ => number(answer),
+        ValueKind::Text => Ok(text(response).into_owned()),
+        _ => number(response),
     }
 }
 
@@ -140,40 +140,40 @@ mod tests {
     #[case("1/2", None)]
     #[case("", None)]
     #[case("1.2.3", None)]
-    fn a_number_is_taken_only_where_it_is_clear(#[case] answer: &str, #[case] wanted: Option<&str>) {
-        assert_eq!(number(answer.as_bytes()).ok().as_deref(), wanted);
+    fn parses_only_unambiguous_numbers(#[case] response: &str, #[case] expected: Option<&str>) {
+        assert_eq!(number(response.as_bytes()).ok().as_deref(), expected);
     }
 
-    fn all(send: &str, expect: &str) -> Result<Vec<Exchange>, Failure> {
-        exchanges(&Check { send: send.into(), expect: expect.into(), ..Check::default() })
+    fn parse(send: &str, expect: &str) -> Result<Vec<Exchange>, Failure> {
+        parse_exchanges(&Check { send: send.into(), expect: expect.into(), ..Check::default() })
     }
 
     #[test]
-    fn several_texts_are_several_exchanges() {
-        let all = all("HELO x^M|QUIT\\|now^M", "^250|^221").unwrap();
-        assert_eq!(all.len(), 2);
+    fn splits_multiple_exchanges() {
+        let parsed = parse("HELO x^M|QUIT\\|now^M", "^250|^221").unwrap();
+        assert_eq!(parsed.len(), 2);
         assert_eq!(
-            (all[0].send.as_slice(), all[1].send.as_slice()),
+            (parsed[0].send.as_slice(), parsed[1].send.as_slice()),
             (&b"HELO x\r\n"[..], &b"QUIT|now\r\n"[..])
         );
-        assert_eq!(all[0].expect.as_ref().unwrap().is_in("250 hello"), Some(true));
-        assert_eq!(all[0].expect.as_ref().unwrap().is_in("221 bye"), Some(false));
+        assert_eq!(parsed[0].expect.as_ref().unwrap().is_match("250 hello"), Some(true));
+        assert_eq!(parsed[0].expect.as_ref().unwrap().is_match("221 bye"), Some(false));
     }
 
     #[test]
-    fn one_or_the_other_is_expected_of_a_single_exchange() {
-        let one = all("", "ready|busy").unwrap();
-        let expect = one[0].expect.as_ref().unwrap();
+    fn pipe_means_alternation_in_single_exchange() {
+        let single = parse("", "ready|busy").unwrap();
+        let expect = single[0].expect.as_ref().unwrap();
         assert_eq!(
-            (one.len(), expect.is_in("READY"), expect.is_in("busy"), expect.is_in("no")),
+            (single.len(), expect.is_match("READY"), expect.is_match("busy"), expect.is_match("no")),
             (1, Some(true), Some(true), Some(false))
         );
-        assert_eq!(all("", r"a\|b").unwrap()[0].expect.as_ref().unwrap().is_in("a|b"), Some(true));
-        assert!(all("", "(").is_err());
+        assert_eq!(parse("", r"a\|b").unwrap()[0].expect.as_ref().unwrap().is_match("a|b"), Some(true));
+        assert!(parse("", "(").is_err());
     }
 
     #[test]
-    fn bytes_that_are_no_utf_8_are_latin_1() {
+    fn decodes_invalid_utf_8_as_latin_1() {
         assert_eq!(text(b"K\xfcche"), "Küche");
     }
 }

@@ -7,12 +7,12 @@ mod transport;
 mod value;
 
 pub(crate) use async_snmp::CommunityVersion as Version;
-pub(crate) use capacity::MOST;
-pub(crate) use value::judge;
+pub(crate) use capacity::MAX_OIDS_PER_REQUEST;
+pub(crate) use value::to_module_value;
 
-use crate::{Ask, Failure};
+use crate::{Failure, LeaseGuard};
 use async_snmp::{Community, Oid};
-use batch::Group;
+use batch::Batch;
 use capacity::Capacities;
 use elpis_monitor::Check;
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -22,19 +22,19 @@ use std::str::FromStr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use transport::{Device, Sockets};
+use transport::{Device, SocketPool};
 
 /// If a multi-OID request is still unanswered after the timeout divided by this number, its OIDs are also
 /// requested individually.
-const PATIENCE: u32 = 4;
+const FALLBACK_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The result of fetching one OID.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Got {
+pub(crate) enum GetResult {
     /// The value as plain text.
     Value(String),
     /// The target did not respond, for the given reason.
-    Nothing(String),
+    NoResponse(String),
     /// The target responded without a value, for the given reason.
     Missing(String),
 }
@@ -45,13 +45,13 @@ pub(crate) struct Job<'a> {
     pub(crate) addresses: &'a [IpAddr],
     /// Timeout for each attempt.
     pub(crate) timeout: Duration,
-    pub(crate) tries: u32,
+    pub(crate) attempts: u32,
 }
 
 /// Fetches OIDs, and remembers how many each device accepts per request.
 #[derive(Default)]
-pub(crate) struct Snmp {
-    sockets: Sockets,
+pub(crate) struct SnmpClient {
+    sockets: SocketPool,
     capacities: Mutex<Capacities>,
 }
 
@@ -69,19 +69,19 @@ pub(crate) fn version(check: &Check) -> Option<Version> {
     }
 }
 
-impl Snmp {
+impl SnmpClient {
     /// Fetches the OIDs of all checks, and calls `on_result` for each check as soon as its result is known.
     pub(crate) async fn get(
         &self,
         job: &Job<'_>,
-        ask: &Ask,
-        give: &mut (impl FnMut(usize, Result<Got, Failure>) + Send),
+        guard: &LeaseGuard,
+        on_result: &mut (impl FnMut(usize, Result<GetResult, Failure>) + Send),
     ) {
-        let mut group = Group::default();
-        for (number, check) in job.checks.iter().enumerate() {
-            match object(check) {
-                Ok(oid) => group.add(number, oid),
-                Err(failure) => give(number, Err(failure)),
+        let mut batch = Batch::default();
+        for (index, check) in job.checks.iter().enumerate() {
+            match parse_oid(check) {
+                Ok(oid) => batch.add(index, oid),
+                Err(failure) => on_result(index, Err(failure)),
             }
         }
         let Some((first, version)) = job.checks.first().and_then(|first| Some((first, version(first)?)))
@@ -89,9 +89,9 @@ impl Snmp {
             return;
         };
         let community = Community::from(first.community.as_str());
-        let tries = job.addresses.len().max(job.tries as usize);
-        for (turn, address) in job.addresses.iter().cycle().take(tries).enumerate() {
-            if group.is_done() {
+        let attempts = job.addresses.len().max(job.attempts as usize);
+        for (attempt, address) in job.addresses.iter().cycle().take(attempts).enumerate() {
+            if batch.is_done() {
                 return;
             }
             let device = Device {
@@ -101,61 +101,62 @@ impl Snmp {
                 timeout: job.timeout,
             };
             // When retrying an address, request one OID at a time, which every device supports.
-            let capacity = if turn < job.addresses.len() {
-                self.capacities().of(device.peer, Instant::now())
+            let capacity = if attempt < job.addresses.len() {
+                self.capacities().get(device.peer, Instant::now())
             } else {
                 1
             };
-            if let Err(failure) = self.visit(&device, &mut group, capacity, ask, give).await {
-                group.rest().for_each(|(number, _)| give(number, Err(failure.clone())));
+            if let Err(failure) = self.run_attempt(&device, &mut batch, capacity, guard, on_result).await {
+                batch.into_unresolved().for_each(|(index, _)| on_result(index, Err(failure.clone())));
                 return;
             }
         }
-        group.rest().for_each(|(number, why)| give(number, Ok(Got::Nothing(why))));
+        batch.into_unresolved().for_each(|(index, why)| on_result(index, Ok(GetResult::NoResponse(why))));
     }
 
     /// Makes one attempt to fetch all pending OIDs of a batch.
-    async fn visit(
+    async fn run_attempt(
         &self,
         device: &Device,
-        group: &mut Group,
+        batch: &mut Batch,
         capacity: usize,
-        ask: &Ask,
-        give: &mut (impl FnMut(usize, Result<Got, Failure>) + Send),
+        guard: &LeaseGuard,
+        on_result: &mut (impl FnMut(usize, Result<GetResult, Failure>) + Send),
     ) -> Result<(), Failure> {
         let socket =
-            self.sockets.open(device.peer.ip()).await.map_err(|error| {
+            self.sockets.get_or_open(device.peer.ip()).await.map_err(|error| {
                 Failure::failed(format!("cannot open an SNMP socket on this node: {error}"))
             })?;
         let deadline = Instant::now() + device.timeout;
-        let mut asked = FuturesUnordered::new();
-        let mut requests = group.begin(capacity);
-        let mut may_doubt = requests.iter().any(|request| request.len() > 1);
-        let mut doubt = pin!(sleep(device.timeout / PATIENCE));
+        let mut in_flight = FuturesUnordered::new();
+        let mut requests = batch.start_attempt(capacity);
+        let mut can_fall_back = requests.iter().any(|request| request.len() > 1);
+        let mut fallback_timer = pin!(sleep(device.timeout / FALLBACK_TIMEOUT_DIVISOR));
         loop {
             for request in requests.drain(..) {
-                ask.may_send()?;
-                let oids = group.oids(&request);
-                asked.push(async move { (request, transport::get(socket, device, &oids, deadline).await) });
+                guard.ensure_valid()?;
+                let oids = batch.oids(&request);
+                in_flight
+                    .push(async move { (request, transport::get(socket, device, &oids, deadline).await) });
             }
             requests = tokio::select! {
-                answered = asked.next() => {
-                    let Some((request, answer)) = answered else { return Ok(()) };
-                    let next = group.answered(device.peer, &request, answer);
-                    if let Some(objects) = next.capacity
+                completed = in_flight.next() => {
+                    let Some((request, response)) = completed else { return Ok(()) };
+                    let step = batch.handle_response(device.peer, &request, response);
+                    if let Some(objects) = step.capacity
                         && self.capacities().learn(device.peer, objects, Instant::now())
                     {
                         tracing::debug!(device = %device.peer, objects, "reduced the number of OIDs per request for an SNMP device");
                     }
-                    next.got.into_iter().for_each(|(number, got)| give(number, Ok(got)));
-                    if group.is_done() {
+                    step.results.into_iter().for_each(|(index, result)| on_result(index, Ok(result)));
+                    if batch.is_done() {
                         return Ok(());
                     }
-                    next.requests
+                    step.requests
                 }
-                () = &mut doubt, if may_doubt => {
-                    may_doubt = false;
-                    group.hurry()
+                () = &mut fallback_timer, if can_fall_back => {
+                    can_fall_back = false;
+                    batch.fall_back()
                 }
             };
         }
@@ -166,7 +167,7 @@ impl Snmp {
     }
 }
 
-fn object(check: &Check) -> Result<Oid, Failure> {
+fn parse_oid(check: &Check) -> Result<Oid, Failure> {
     if version(check).is_none() {
         return Err(Failure::failed("SNMP version 3 is not supported yet; use version 1 or 2c"));
     }

@@ -5,41 +5,41 @@ use crate::Reading;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Maximum number of readings per delivery.
-const DELIVERY: usize = 1_000;
+const MAX_DELIVERY_SIZE: usize = 1_000;
 /// Number of in-flight readings at which no further delivery is started.
-const ON_THEIR_WAY: usize = 20_000;
+const MAX_IN_FLIGHT: usize = 20_000;
 
 /// Queue of uncommitted readings. It preserves the order of each module's readings across disconnects and
 /// redeliveries.
 #[derive(Debug, Default)]
 pub struct Backlog {
     /// Unsent readings in arrival order, each with its sequence number.
-    waiting: VecDeque<(u64, Reading)>,
-    sent: BTreeMap<u64, Sent>,
-    sent_readings: usize,
-    came: u64,
-    last: u64,
+    queued: VecDeque<(u64, Reading)>,
+    in_flight: BTreeMap<u64, Delivery>,
+    in_flight_readings: usize,
+    last_sequence: u64,
+    last_delivery: u64,
     /// Shards for which the data server accepts readings.
-    judged: BTreeSet<u16>,
+    accepted_shards: BTreeSet<u16>,
 }
 
 /// An in-flight delivery, with the sequence number of each reading.
 #[derive(Debug)]
-struct Sent {
-    numbers: Vec<u64>,
+struct Delivery {
+    sequences: Vec<u64>,
     readings: Vec<Reading>,
 }
 
 impl Backlog {
     /// Appends a reading to the queue.
     pub fn push(&mut self, reading: Reading) {
-        self.came += 1;
-        self.waiting.push_back((self.came, reading));
+        self.last_sequence += 1;
+        self.queued.push_back((self.last_sequence, reading));
     }
 
     /// Returns the number of uncommitted readings, both queued and in flight.
     pub fn len(&self) -> usize {
-        self.waiting.len() + self.sent_readings
+        self.queued.len() + self.in_flight_readings
     }
 
     /// Returns whether all readings have been committed.
@@ -48,160 +48,160 @@ impl Backlog {
     }
 
     /// Returns the number of readings that have not been sent yet.
-    pub fn waiting(&self) -> usize {
-        self.waiting.len()
+    pub fn queued(&self) -> usize {
+        self.queued.len()
     }
 
     /// Records that the data server accepts readings for these shards.
-    pub fn judges(&mut self, shards: &[u16]) {
-        self.judged.extend(shards);
+    pub fn add_shards(&mut self, shards: &[u16]) {
+        self.accepted_shards.extend(shards);
     }
 
     /// Records that the data server no longer accepts readings for these shards.
-    pub fn leaves(&mut self, shards: &[u16]) {
+    pub fn remove_shards(&mut self, shards: &[u16]) {
         shards.iter().for_each(|shard| {
-            self.judged.remove(shard);
+            self.accepted_shards.remove(shard);
         });
     }
 
     /// Returns whether any of these shards has unsent readings.
-    pub fn waits_for(&self, shards: &[u16]) -> bool {
-        self.waiting.iter().any(|(_, reading)| shards.contains(&reading.shard()))
+    pub fn has_queued(&self, shards: &[u16]) -> bool {
+        self.queued.iter().any(|(_, reading)| shards.contains(&reading.shard()))
     }
 
     /// Starts the next delivery and returns its number and readings. Returns `None` if no queued reading
     /// belongs to an accepted shard, or if too many readings are in flight.
-    pub fn delivery(&mut self) -> Option<(u64, &[Reading])> {
-        if self.sent_readings >= ON_THEIR_WAY {
+    pub fn next_delivery(&mut self) -> Option<(u64, &[Reading])> {
+        if self.in_flight_readings >= MAX_IN_FLIGHT {
             return None;
         }
-        let (mut numbers, mut readings) = (Vec::new(), Vec::new());
-        let mut rest = VecDeque::new();
-        while readings.len() < DELIVERY {
-            let Some((number, reading)) = self.waiting.pop_front() else { break };
-            if self.judged.contains(&reading.shard()) {
-                numbers.push(number);
+        let (mut sequences, mut readings) = (Vec::new(), Vec::new());
+        let mut skipped = VecDeque::new();
+        while readings.len() < MAX_DELIVERY_SIZE {
+            let Some((number, reading)) = self.queued.pop_front() else { break };
+            if self.accepted_shards.contains(&reading.shard()) {
+                sequences.push(number);
                 readings.push(reading);
             } else {
-                rest.push_back((number, reading));
+                skipped.push_back((number, reading));
             }
         }
         // Put the readings of unaccepted shards back at the front, so that they stay ahead of later ones.
-        while let Some(reading) = rest.pop_back() {
-            self.waiting.push_front(reading);
+        while let Some(reading) = skipped.pop_back() {
+            self.queued.push_front(reading);
         }
         // Release the memory that the queue grew to during startup or an outage.
-        if self.waiting.is_empty() {
-            self.waiting.shrink_to(4 * DELIVERY);
+        if self.queued.is_empty() {
+            self.queued.shrink_to(4 * MAX_DELIVERY_SIZE);
         }
         if readings.is_empty() {
             return None;
         }
-        self.last += 1;
-        self.sent_readings += readings.len();
-        let sent = self.sent.entry(self.last).or_insert(Sent { numbers, readings });
-        Some((self.last, &sent.readings))
+        self.last_delivery += 1;
+        self.in_flight_readings += readings.len();
+        let sent = self.in_flight.entry(self.last_delivery).or_insert(Delivery { sequences, readings });
+        Some((self.last_delivery, &sent.readings))
     }
 
     /// Removes a delivery that was committed, and returns its readings.
-    pub fn taken(&mut self, number: u64) -> Vec<Reading> {
-        let readings = self.sent.remove(&number).map(|sent| sent.readings).unwrap_or_default();
-        self.sent_readings -= readings.len();
+    pub fn ack(&mut self, number: u64) -> Vec<Reading> {
+        let readings = self.in_flight.remove(&number).map(|sent| sent.readings).unwrap_or_default();
+        self.in_flight_readings -= readings.len();
         readings
     }
 
     /// Requeues the readings of a delivery in their original order.
-    pub fn back(&mut self, number: u64) {
-        let Some(Sent { numbers, readings }) = self.sent.remove(&number) else { return };
-        self.sent_readings -= readings.len();
-        self.waiting.extend(numbers.into_iter().zip(readings));
-        self.waiting.make_contiguous().sort_by_key(|(number, _)| *number);
+    pub fn requeue(&mut self, number: u64) {
+        let Some(Delivery { sequences, readings }) = self.in_flight.remove(&number) else { return };
+        self.in_flight_readings -= readings.len();
+        self.queued.extend(sequences.into_iter().zip(readings));
+        self.queued.make_contiguous().sort_by_key(|(number, _)| *number);
     }
 
     /// Handles a lost connection by requeueing all unacknowledged readings for whichever data server accepts
     /// them next.
-    pub fn lost(&mut self) {
-        for Sent { numbers, readings } in std::mem::take(&mut self.sent).into_values() {
-            self.waiting.extend(numbers.into_iter().zip(readings));
+    pub fn requeue_all(&mut self) {
+        for Delivery { sequences, readings } in std::mem::take(&mut self.in_flight).into_values() {
+            self.queued.extend(sequences.into_iter().zip(readings));
         }
-        self.sent_readings = 0;
-        self.waiting.make_contiguous().sort_by_key(|(number, _)| *number);
-        self.judged.clear();
+        self.in_flight_readings = 0;
+        self.queued.make_contiguous().sort_by_key(|(number, _)| *number);
+        self.accepted_shards.clear();
     }
 
     /// Removes and returns, in order, the uncommitted readings for which `is_owned` is false because this
     /// data server no longer owns them. If it commits some of them anyway, they are deduplicated.
-    pub fn take_back(&mut self, is_his: impl Fn(&Reading) -> bool) -> Vec<Reading> {
-        let mut goes = Vec::new();
-        for sent in self.sent.values_mut() {
-            let all = std::mem::take(&mut sent.numbers).into_iter().zip(std::mem::take(&mut sent.readings));
+    pub fn extract_unowned(&mut self, is_owned: impl Fn(&Reading) -> bool) -> Vec<Reading> {
+        let mut extracted = Vec::new();
+        for sent in self.in_flight.values_mut() {
+            let all = std::mem::take(&mut sent.sequences).into_iter().zip(std::mem::take(&mut sent.readings));
             for (number, reading) in all {
-                if is_his(&reading) {
-                    sent.numbers.push(number);
+                if is_owned(&reading) {
+                    sent.sequences.push(number);
                     sent.readings.push(reading);
                 } else {
-                    self.sent_readings -= 1;
-                    goes.push((number, reading));
+                    self.in_flight_readings -= 1;
+                    extracted.push((number, reading));
                 }
             }
         }
-        let (stays, more): (VecDeque<_>, VecDeque<_>) =
-            self.waiting.drain(..).partition(|(_, reading)| is_his(reading));
-        self.waiting = stays;
-        goes.extend(more);
-        goes.sort_by_key(|(number, _)| *number);
-        goes.into_iter().map(|(_, reading)| reading).collect()
+        let (owned, unowned): (VecDeque<_>, VecDeque<_>) =
+            self.queued.drain(..).partition(|(_, reading)| is_owned(reading));
+        self.queued = owned;
+        extracted.extend(unowned);
+        extracted.sort_by_key(|(number, _)| *number);
+        extracted.into_iter().map(|(_, reading)| reading).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Checked;
+    use crate::CheckResult;
     use elpis_monitor::ModuleId;
 
     fn reading(shard: u16, slot: i64) -> Reading {
         let (module, found) = (ModuleId(u32::from(shard)), Ok("1".to_owned()));
-        Reading::Check(Checked { module, shard, slot, forced: false, found, note: String::new() })
+        Reading::Check(CheckResult { module, shard, slot, forced: false, found, note: String::new() })
     }
 
     #[test]
-    fn nothing_is_lost_and_the_order_stays() {
+    fn preserves_readings_and_order_across_reconnects() {
         let mut backlog = Backlog::default();
         (1..=5).for_each(|slot| backlog.push(reading(7, slot)));
         backlog.push(reading(8, 1));
-        assert_eq!(backlog.delivery(), None, "no shard is accepted yet");
-        backlog.judges(&[7]);
-        assert_eq!(backlog.delivery().map(|(number, readings)| (number, readings.len())), Some((1, 5)));
-        assert_eq!(backlog.delivery(), None);
+        assert_eq!(backlog.next_delivery(), None, "no shard is accepted yet");
+        backlog.add_shards(&[7]);
+        assert_eq!(backlog.next_delivery().map(|(number, readings)| (number, readings.len())), Some((1, 5)));
+        assert_eq!(backlog.next_delivery(), None);
         backlog.push(reading(7, 6));
-        assert_eq!(backlog.delivery().map(|(number, readings)| (number, readings.len())), Some((2, 1)));
-        backlog.lost();
-        backlog.judges(&[7, 8]);
-        let (number, again) = backlog.delivery().unwrap();
-        let wanted: Vec<Reading> =
+        assert_eq!(backlog.next_delivery().map(|(number, readings)| (number, readings.len())), Some((2, 1)));
+        backlog.requeue_all();
+        backlog.add_shards(&[7, 8]);
+        let (number, redelivered) = backlog.next_delivery().unwrap();
+        let expected: Vec<Reading> =
             (1..=5).map(|slot| reading(7, slot)).chain([reading(8, 1), reading(7, 6)]).collect();
-        assert_eq!((number, again), (3, &wanted[..]));
-        backlog.taken(2);
+        assert_eq!((number, redelivered), (3, &expected[..]));
+        backlog.ack(2);
         assert_eq!(backlog.len(), 7, "an acknowledgement from the old connection must be ignored");
-        backlog.back(3);
-        assert_eq!(backlog.take_back(|reading| reading.shard() == 8).len(), 6);
-        assert_eq!(backlog.delivery().map(|(number, readings)| (number, readings.len())), Some((4, 1)));
-        backlog.taken(4);
+        backlog.requeue(3);
+        assert_eq!(backlog.extract_unowned(|reading| reading.shard() == 8).len(), 6);
+        assert_eq!(backlog.next_delivery().map(|(number, readings)| (number, readings.len())), Some((4, 1)));
+        backlog.ack(4);
         assert!(backlog.is_empty());
     }
 
     #[test]
-    fn what_comes_back_keeps_its_order_and_its_next_judge() {
+    fn requeued_and_extracted_readings_keep_their_order() {
         let mut backlog = Backlog::default();
-        backlog.judges(&[7, 8]);
+        backlog.add_shards(&[7, 8]);
         for slot in 1..=2 {
             backlog.push(reading(7, slot));
             backlog.push(reading(8, slot));
-            backlog.delivery().unwrap();
+            backlog.next_delivery().unwrap();
         }
-        backlog.back(2);
-        backlog.back(1);
+        backlog.requeue(2);
+        backlog.requeue(1);
         backlog.push(reading(7, 3));
         let slots = |readings: &[Reading]| -> Vec<i64> {
             let slot = |reading: &Reading| match reading {
@@ -210,10 +210,10 @@ mod tests {
             };
             readings.iter().map(slot).collect()
         };
-        assert_eq!(backlog.delivery().map(|(_, readings)| slots(readings)), Some(vec![1, 1, 2, 2, 3]));
+        assert_eq!(backlog.next_delivery().map(|(_, readings)| slots(readings)), Some(vec![1, 1, 2, 2, 3]));
         // Some readings are in flight to a data server that no longer owns their shard.
         backlog.push(reading(7, 4));
-        assert_eq!(slots(&backlog.take_back(|reading| reading.shard() == 8)), [1, 2, 3, 4]);
-        assert_eq!((backlog.len(), backlog.taken(3).len(), backlog.len()), (2, 2, 0));
+        assert_eq!(slots(&backlog.extract_unowned(|reading| reading.shard() == 8)), [1, 2, 3, 4]);
+        assert_eq!((backlog.len(), backlog.ack(3).len(), backlog.len()), (2, 2, 0));
     }
 }

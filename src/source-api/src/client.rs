@@ -2,8 +2,8 @@
 //! readings.
 
 use crate::{
-    AgentChecks, Backlog, ClusterReport, Frames, Named, Reading, Report, ToJudge, ToSource, VERSION,
-    WireError, frame,
+    AgentChecks, Backlog, ClusterReport, FrameReader, NamedValue, Reading, Report, ToDataServer, ToSource,
+    VERSION, WireError, encode_frame,
 };
 use elpis_monitor::ModuleId;
 use elpis_monitor::self_monitoring::Measurement;
@@ -21,30 +21,30 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Initial and maximum delay before reconnecting. The delay doubles only for a data server on another node.
-const AGAIN: Duration = Duration::from_millis(50);
-const LONGEST: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for the data server to respond to a new connection.
-const ANSWER: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Capacity of the queue of outgoing messages.
-const UNDER_WAY: usize = 64;
+const OUTGOING_CAPACITY: usize = 64;
 /// Number of incoming messages to read ahead. Kept small because a shard's checks take several times more
 /// memory once decoded.
 const READ_AHEAD: usize = 4;
 
 /// The route to a data server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Route {
     /// The data server on this node, through its socket.
-    Here(PathBuf),
+    Local(PathBuf),
     /// The data server on the node with this ID, through this node's relay socket.
-    Through(PathBuf, u64),
+    Relay(PathBuf, u64),
 }
 
-impl Way {
-    async fn go(&self) -> io::Result<UnixStream> {
+impl Route {
+    async fn connect(&self) -> io::Result<UnixStream> {
         match self {
-            Way::Here(socket) => UnixStream::connect(socket).await,
-            Way::Through(relay, node) => {
+            Route::Local(socket) => UnixStream::connect(socket).await,
+            Route::Relay(relay, node) => {
                 let mut stream = UnixStream::connect(relay).await?;
                 stream.write_u64(*node).await?;
                 Ok(stream)
@@ -53,24 +53,24 @@ impl Way {
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Way::Here(socket) => write!(f, "at {}", socket.display()),
-            Way::Through(relay, node) => write!(f, "on node {node} through {}", relay.display()),
+            Route::Local(socket) => write!(f, "at {}", socket.display()),
+            Route::Relay(relay, node) => write!(f, "on node {node} through {}", relay.display()),
         }
     }
 }
 
 /// A message from the data server, or a change in the state of the connection.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Heard {
+pub enum SourceEvent {
     /// The connection is established. The data server will resend all check assignments.
-    Met,
+    Connected,
     /// The data server is unreachable, for the given reason. Readings stay queued.
-    Lost(String),
+    Disconnected(String),
     /// The data server accepts readings for these shards.
-    Judges(Vec<u16>),
+    Accepting(Vec<u16>),
     /// These shards are moving away from the data server. Stop their checks, then call
     /// [`DataServerClient::finish`].
     Leaving(Vec<u16>),
@@ -79,108 +79,108 @@ pub enum Heard {
     /// The complete check assignments of these agents.
     Agents(Vec<AgentChecks>),
     /// These readings have been committed.
-    Taken(Vec<Reading>),
+    Committed(Vec<Reading>),
     /// Some readings were requeued for redelivery.
-    Back,
+    Requeued,
 }
 
-enum Event {
-    Met(mpsc::Sender<Vec<u8>>),
-    Lost(String),
-    Said(ToSource),
+enum ConnectionEvent {
+    Connected(mpsc::Sender<Vec<u8>>),
+    Disconnected(String),
+    Message(ToSource),
 }
 
 /// A source's connection to a data server.
-pub struct Judge {
+pub struct DataServerClient {
     backlog: Backlog,
-    events: mpsc::Receiver<Event>,
-    out: Option<mpsc::Sender<Vec<u8>>>,
+    events: mpsc::Receiver<ConnectionEvent>,
+    outgoing: Option<mpsc::Sender<Vec<u8>>>,
     /// Control messages, which are sent before any further readings.
-    first: VecDeque<Vec<u8>>,
+    control_messages: VecDeque<Vec<u8>>,
     /// The latest unsent list of long-running checks. A newer list replaces it.
-    under_way: Option<Vec<u8>>,
-    wants: Vec<u16>,
+    in_progress: Option<Vec<u8>>,
+    subscribed_shards: Vec<u16>,
     finished: Vec<u16>,
-    reports: u64,
-    _end: DropGuard,
+    last_report_number: u64,
+    _cancel_guard: DropGuard,
 }
 
-impl fmt::Debug for Judge {
+impl fmt::Debug for DataServerClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DataServerClient").field("backlog", &self.backlog.len()).finish_non_exhaustive()
     }
 }
 
-impl Judge {
+impl DataServerClient {
     /// Creates a client that connects over `route` in the background. `source` is the type of source, and
     /// `node` is the name of the node that it runs on. The connection is closed when the client is dropped.
-    pub fn open(way: Way, source: &str, node: &str) -> Judge {
-        let (to, events) = mpsc::channel(READ_AHEAD);
-        let end = CancellationToken::new();
-        let keep = keep(way, source.to_owned(), node.to_owned(), to);
-        tokio::spawn(end.clone().run_until_cancelled_owned(keep));
-        Judge {
+    pub fn open(route: Route, source: &str, node: &str) -> DataServerClient {
+        let (events_tx, events) = mpsc::channel(READ_AHEAD);
+        let cancel = CancellationToken::new();
+        let task = maintain_connection(route, source.to_owned(), node.to_owned(), events_tx);
+        tokio::spawn(cancel.clone().run_until_cancelled_owned(task));
+        DataServerClient {
             backlog: Backlog::default(),
             events,
-            out: None,
-            first: VecDeque::new(),
-            under_way: None,
-            wants: Vec::new(),
+            outgoing: None,
+            control_messages: VecDeque::new(),
+            in_progress: None,
+            subscribed_shards: Vec::new(),
             finished: Vec::new(),
-            reports: 0,
-            _end: end.drop_guard(),
+            last_report_number: 0,
+            _cancel_guard: cancel.drop_guard(),
         }
     }
 
     /// Waits for the next event. This method is cancel safe.
-    pub async fn hear(&mut self) -> Heard {
-        std::future::poll_fn(|context| self.poll_hear(context)).await
+    pub async fn next_event(&mut self) -> SourceEvent {
+        std::future::poll_fn(|context| self.poll_event(context)).await
     }
 
     /// Polls for the next event, for callers that multiplex several clients.
-    pub fn poll_hear(&mut self, context: &mut Context<'_>) -> Poll<Heard> {
+    pub fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<SourceEvent> {
         loop {
             let Some(event) = ready!(self.events.poll_recv(context)) else { return Poll::Pending };
-            let heard = match event {
-                Event::Met(out) => {
-                    self.out = Some(out);
-                    self.say_wants();
-                    Heard::Met
+            let source_event = match event {
+                ConnectionEvent::Connected(outgoing) => {
+                    self.outgoing = Some(outgoing);
+                    self.send_subscription();
+                    SourceEvent::Connected
                 }
-                Event::Lost(why) => {
-                    self.out = None;
-                    self.first.clear();
-                    self.under_way = None;
+                ConnectionEvent::Disconnected(reason) => {
+                    self.outgoing = None;
+                    self.control_messages.clear();
+                    self.in_progress = None;
                     self.finished.clear();
-                    self.backlog.lost();
-                    Heard::Lost(why)
+                    self.backlog.requeue_all();
+                    SourceEvent::Disconnected(reason)
                 }
-                Event::Said(said) => match said {
+                ConnectionEvent::Message(message) => match message {
                     ToSource::Welcome { .. } => continue,
-                    ToSource::Judges(shards) => {
-                        self.backlog.judges(&shards);
-                        Heard::Judges(shards)
+                    ToSource::Accepting(shards) => {
+                        self.backlog.add_shards(&shards);
+                        SourceEvent::Accepting(shards)
                     }
-                    ToSource::Leaving(shards) => Heard::Leaving(shards),
-                    ToSource::Shards(shards) => Heard::Shards(shards),
-                    ToSource::Agents(agents) => Heard::Agents(agents),
-                    ToSource::Taken(number) => Heard::Taken(self.backlog.taken(number)),
-                    ToSource::Back(number) => {
-                        self.backlog.back(number);
-                        Heard::Back
+                    ToSource::Leaving(shards) => SourceEvent::Leaving(shards),
+                    ToSource::Shards(shards) => SourceEvent::Shards(shards),
+                    ToSource::Agents(agents) => SourceEvent::Agents(agents),
+                    ToSource::Committed(number) => SourceEvent::Committed(self.backlog.ack(number)),
+                    ToSource::Redeliver(number) => {
+                        self.backlog.requeue(number);
+                        SourceEvent::Requeued
                     }
                 },
             };
             self.send();
-            return Poll::Ready(heard);
+            return Poll::Ready(source_event);
         }
     }
 
     /// Sets the shards whose checks this source runs.
-    pub fn want(&mut self, shards: Vec<u16>) {
-        if self.wants != shards {
-            self.wants = shards;
-            self.say_wants();
+    pub fn subscribe(&mut self, shards: Vec<u16>) {
+        if self.subscribed_shards != shards {
+            self.subscribed_shards = shards;
+            self.send_subscription();
         }
     }
 
@@ -190,24 +190,29 @@ impl Judge {
     }
 
     /// Queues a report for the named agent, with values measured at `time` (Unix seconds).
-    pub fn report(&mut self, agent: &str, time: i64, values: Vec<Named>) {
-        self.reports += 1;
-        self.push(Reading::Report(Report { number: self.reports, agent: agent.to_owned(), time, values }));
+    pub fn report(&mut self, agent: &str, time: i64, values: Vec<NamedValue>) {
+        self.last_report_number += 1;
+        self.push(Reading::Report(Report {
+            number: self.last_report_number,
+            agent: agent.to_owned(),
+            time,
+            values,
+        }));
     }
 
     /// Queues a report of the built-in agent, measured at this time (Unix seconds).
     pub fn report_cluster(&mut self, time: i64, measurements: Vec<Measurement>) {
-        self.reports += 1;
-        self.push(Reading::Cluster(ClusterReport { number: self.reports, time, measurements }));
+        self.last_report_number += 1;
+        self.push(Reading::Cluster(ClusterReport { number: self.last_report_number, time, measurements }));
     }
 
     /// Queues the list of long-running checks that are still in progress.
-    pub fn under_way(&mut self, checks: &[(u16, ModuleId)]) {
-        if self.out.is_none() {
+    pub fn in_progress(&mut self, checks: &[(u16, ModuleId)]) {
+        if self.outgoing.is_none() {
             return;
         }
-        match frame(&ToJudge::UnderWay(Cow::Borrowed(checks))) {
-            Ok(message) => self.under_way = Some(message),
+        match encode_frame(&ToDataServer::InProgress(Cow::Borrowed(checks))) {
+            Ok(message) => self.in_progress = Some(message),
             Err(error) => tracing::error!(%error, "cannot encode a message for the data server"),
         }
     }
@@ -220,22 +225,22 @@ impl Judge {
 
     /// Sends queued messages and readings, as far as the data server accepts them.
     pub fn send(&mut self) {
-        let Some(out) = self.out.clone() else { return };
-        while let Ok(permit) = out.try_reserve() {
-            if let Some(message) = self.first.pop_front().or_else(|| self.under_way.take()) {
+        let Some(outgoing) = self.outgoing.clone() else { return };
+        while let Ok(permit) = outgoing.try_reserve() {
+            if let Some(message) = self.control_messages.pop_front().or_else(|| self.in_progress.take()) {
                 permit.send(message);
-            } else if let Some((number, readings)) = self.backlog.delivery() {
-                match frame(&ToJudge::Readings { number, readings: Cow::Borrowed(readings) }) {
+            } else if let Some((number, readings)) = self.backlog.next_delivery() {
+                match encode_frame(&ToDataServer::Readings { number, readings: Cow::Borrowed(readings) }) {
                     Ok(message) => permit.send(message),
                     Err(error) => {
                         tracing::error!(%error, "cannot encode readings; dropping them");
-                        self.backlog.taken(number);
+                        self.backlog.ack(number);
                     }
                 }
-            } else if !self.finished.is_empty() && !self.backlog.waits_for(&self.finished) {
+            } else if !self.finished.is_empty() && !self.backlog.has_queued(&self.finished) {
                 let finished = std::mem::take(&mut self.finished);
-                self.backlog.leaves(&finished);
-                self.order(&ToJudge::Finished(Cow::Owned(finished)));
+                self.backlog.remove_shards(&finished);
+                self.queue_control(&ToDataServer::Finished(Cow::Owned(finished)));
             } else {
                 return;
             }
@@ -248,78 +253,85 @@ impl Judge {
     }
 
     /// Returns the number of readings that have not been sent yet.
-    pub fn waiting(&self) -> usize {
-        self.backlog.waiting()
+    pub fn queued(&self) -> usize {
+        self.backlog.queued()
     }
 
     /// Removes and returns the uncommitted readings that this data server no longer owns.
-    pub fn take_back(&mut self, is_his: impl Fn(&Reading) -> bool) -> Vec<Reading> {
-        self.backlog.take_back(is_his)
+    pub fn extract_unowned(&mut self, is_owned: impl Fn(&Reading) -> bool) -> Vec<Reading> {
+        self.backlog.extract_unowned(is_owned)
     }
 
-    fn say_wants(&mut self) {
-        let wants = std::mem::take(&mut self.wants);
-        self.order(&ToJudge::Wants(Cow::Borrowed(&wants)));
-        self.wants = wants;
+    fn send_subscription(&mut self) {
+        let subscribed_shards = std::mem::take(&mut self.subscribed_shards);
+        self.queue_control(&ToDataServer::Subscribe(Cow::Borrowed(&subscribed_shards)));
+        self.subscribed_shards = subscribed_shards;
         self.send();
     }
 
-    fn order(&mut self, order: &ToJudge<'_>) {
-        if self.out.is_none() {
+    fn queue_control(&mut self, control: &ToDataServer<'_>) {
+        if self.outgoing.is_none() {
             return;
         }
-        match frame(order) {
-            Ok(message) => self.first.push_back(message),
+        match encode_frame(control) {
+            Ok(message) => self.control_messages.push_back(message),
             Err(error) => tracing::error!(%error, "cannot encode a message for the data server"),
         }
     }
 }
 
 /// Keeps a connection open, reconnecting as needed, until the client is dropped.
-async fn keep(way: Way, source: String, node: String, events: mpsc::Sender<Event>) {
-    let mut run = [0; 16];
-    if aws_lc_rs::rand::fill(&mut run).is_err() {
+async fn maintain_connection(
+    route: Route,
+    source: String,
+    node: String,
+    events: mpsc::Sender<ConnectionEvent>,
+) {
+    let mut run_id = [0; 16];
+    if aws_lc_rs::rand::fill(&mut run_id).is_err() {
         tracing::error!("the system's random number generator failed; no readings can be delivered");
         return;
     }
     let (source, node) = (Cow::Borrowed(&*source), Cow::Borrowed(&*node));
-    let hello = ToJudge::Hello { version: VERSION, source, node, run };
-    let (mut told, mut pause) = (String::new(), AGAIN);
+    let hello = ToDataServer::Hello { version: VERSION, source, node, run: run_id };
+    let (mut last_error, mut delay) = (String::new(), RECONNECT_DELAY);
     loop {
-        let mut met = false;
-        let why = match way.go().await {
-            Err(error) => format!("cannot reach the data server {way}: {error}"),
-            Ok(stream) => match talk(stream, &hello, &events, &mut met).await {
+        let mut connected = false;
+        let reason = match route.connect().await {
+            Err(error) => format!("cannot reach the data server {route}: {error}"),
+            Ok(stream) => match run_connection(stream, &hello, &events, &mut connected).await {
                 Ok(()) => "the data server closed the connection".to_owned(),
                 Err(error) => error.to_string(),
             },
         };
         // Report a recurring error only once.
-        if (met || told != why) && events.send(Event::Lost(why.clone())).await.is_err() {
+        if (connected || last_error != reason)
+            && events.send(ConnectionEvent::Disconnected(reason.clone())).await.is_err()
+        {
             return;
         }
-        told = why;
-        pause = match way {
-            Way::Through(..) if !met => (pause * 2).min(LONGEST),
-            _ => AGAIN,
+        last_error = reason;
+        delay = match route {
+            Route::Relay(..) if !connected => (delay * 2).min(MAX_RECONNECT_DELAY),
+            _ => RECONNECT_DELAY,
         };
-        sleep(pause).await;
+        sleep(delay).await;
     }
 }
 
 /// Runs one connection until it ends. Sets `connected` once the handshake has succeeded.
-async fn talk(
+async fn run_connection(
     stream: UnixStream,
-    hello: &ToJudge<'_>,
-    events: &mpsc::Sender<Event>,
-    met: &mut bool,
+    hello: &ToDataServer<'_>,
+    events: &mpsc::Sender<ConnectionEvent>,
+    connected: &mut bool,
 ) -> Result<(), WireError> {
-    let (reads, mut writes) = stream.into_split();
-    writes.write_all(&frame(hello)?).await?;
-    let mut frames = Frames::new(reads);
-    match timeout(ANSWER, frames.next::<ToSource>()).await {
+    let (reader, mut writer) = stream.into_split();
+    writer.write_all(&encode_frame(hello)?).await?;
+    let mut frames = FrameReader::new(reader);
+    match timeout(HANDSHAKE_TIMEOUT, frames.next::<ToSource>()).await {
         Err(_) => return Err(io::Error::from(io::ErrorKind::TimedOut).into()),
-        Ok(said) => match said? {
+        Ok(message) => match message? {
             Some(ToSource::Welcome { version: VERSION }) => {}
             Some(ToSource::Welcome { version }) => {
                 return Err(WireError::Version { theirs: version, ours: VERSION });
@@ -327,14 +339,14 @@ async fn talk(
             _ => return Ok(()),
         },
     }
-    *met = true;
-    let (out, messages) = mpsc::channel(UNDER_WAY);
-    if events.send(Event::Met(out)).await.is_err() {
+    *connected = true;
+    let (outgoing, messages) = mpsc::channel(OUTGOING_CAPACITY);
+    if events.send(ConnectionEvent::Connected(outgoing)).await.is_err() {
         return Ok(());
     }
-    let hears = async {
-        while let Some(said) = frames.next().await? {
-            if events.send(Event::Said(said)).await.is_err() {
+    let read_loop = async {
+        while let Some(message) = frames.next().await? {
+            if events.send(ConnectionEvent::Message(message)).await.is_err() {
                 break;
             }
         }
@@ -342,17 +354,17 @@ async fn talk(
     };
     // Stop both directions as soon as either one ends.
     tokio::select! {
-        ended = hears => ended,
-        ended = write(writes, messages) => ended,
+        result = read_loop => result,
+        result = write_loop(writer, messages) => result,
     }
 }
 
-async fn write(
-    mut to: impl AsyncWrite + Unpin,
+async fn write_loop(
+    mut writer: impl AsyncWrite + Unpin,
     mut messages: mpsc::Receiver<Vec<u8>>,
 ) -> Result<(), WireError> {
     while let Some(message) = messages.recv().await {
-        to.write_all(&message).await?;
+        writer.write_all(&message).await?;
     }
     Ok(())
 }

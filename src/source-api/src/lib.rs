@@ -18,20 +18,20 @@ mod types;
 mod wire;
 
 pub use backlog::Backlog;
-pub use client::{Heard, Judge, Way};
+pub use client::{DataServerClient, Route, SourceEvent};
 pub use types::*;
-pub use wire::{Frames, WireError, frame};
+pub use wire::{FrameReader, WireError, encode_frame};
 
 use std::path::{Path, PathBuf};
 
 /// Returns the path of the relay socket, through which the data servers of other nodes are reached.
 /// `node_socket` is the path of this node's `node.sock`.
-pub fn relay_beside(node_socket: &Path) -> PathBuf {
+pub fn relay_socket_path(node_socket: &Path) -> PathBuf {
     node_socket.parent().unwrap_or_else(|| Path::new("")).join("relay/readings.sock")
 }
 
 /// Returns the path of the data server's socket, given the path of the node's `node.sock`. The socket has its
 /// own directory, in which only the data server's user may create it.
-pub fn socket_beside(node_socket: &Path) -> PathBuf {
+pub fn data_server_socket_path(node_socket: &Path) -> PathBuf {
     node_socket.parent().unwrap_or_else(|| Path::new("")).join("judge/readings.sock")
 }

@@ -10,7 +10,7 @@ pub const VERSION: u16 = 1;
 
 /// A message from a source to the data server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum ToJudge<'a> {
+pub enum ToDataServer<'a> {
     /// The first message.
     Hello {
         /// The source's [`VERSION`].
@@ -23,7 +23,8 @@ pub enum ToJudge<'a> {
         run: [u8; 16],
     },
     /// Sets the shards whose checks this source runs, replacing the previous set.
-    Wants(Cow<'a, [u16]>),
+    #[serde(rename = "Wants")]
+    Subscribe(Cow<'a, [u16]>),
     /// A delivery of readings, in order for each module.
     Readings {
         /// Identifies the delivery in the data server's response.
@@ -33,7 +34,8 @@ pub enum ToJudge<'a> {
     },
     /// The complete list of long-running checks that are still in progress. Their missing results must not be
     /// treated as a lack of data.
-    UnderWay(Cow<'a, [(u16, ModuleId)]>),
+    #[serde(rename = "UnderWay")]
+    InProgress(Cow<'a, [(u16, ModuleId)]>),
     /// The source will send no more readings for these shards.
     Finished(Cow<'a, [u16]>),
 }
@@ -47,7 +49,8 @@ pub enum ToSource {
         version: u16,
     },
     /// The data server now accepts readings for these shards.
-    Judges(Vec<u16>),
+    #[serde(rename = "Judges")]
+    Accepting(Vec<u16>),
     /// These shards are moving away. The source must finish their running checks and reply with
     /// [`ToDataServer::Finished`].
     Leaving(Vec<u16>),
@@ -57,10 +60,12 @@ pub enum ToSource {
     /// checks.
     Agents(Vec<AgentChecks>),
     /// The delivery with this number has been committed to the database.
-    Taken(u64),
+    #[serde(rename = "Taken")]
+    Committed(u64),
     /// The delivery with this number must be resent, because some of its readings now belong to another data
     /// server.
-    Back(u64),
+    #[serde(rename = "Back")]
+    Redeliver(u64),
 }
 
 /// The checks of one agent, with the agent details that a source needs to run them.
@@ -73,12 +78,12 @@ pub struct AgentChecks {
     /// The agent's main address.
     pub address: String,
     /// The checks to run.
-    pub checks: Vec<Order>,
+    pub checks: Vec<CheckAssignment>,
 }
 
 /// A check that is assigned to a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Order {
+pub struct CheckAssignment {
     /// The module's ID.
     pub module: ModuleId,
     /// The module's type.
@@ -95,7 +100,7 @@ pub struct Order {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reading {
     /// The result of a check that the data server assigned.
-    Check(Checked),
+    Check(CheckResult),
     /// Values for an agent that is identified by name.
     Report(Report),
     /// Self-monitoring data. A data server of an earlier version closes the connection when it receives this
@@ -107,7 +112,7 @@ impl Reading {
     /// Returns the shard that the reading belongs to.
     pub fn shard(&self) -> u16 {
         match self {
-            Reading::Check(checked) => checked.shard,
+            Reading::Check(result) => result.shard,
             Reading::Report(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),
             Reading::Cluster(_) => elpis_monitor::Shard::of_agent(AGENT_NAME).number(),
         }
@@ -116,7 +121,7 @@ impl Reading {
 
 /// The result of a check. It is deduplicated by its slot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Checked {
+pub struct CheckResult {
     /// The ID of the checked module.
     pub module: ModuleId,
     /// The shard of the module's agent.
@@ -142,7 +147,7 @@ pub struct Report {
     /// Time of measurement, in Unix seconds.
     pub time: i64,
     /// The agent's values.
-    pub values: Vec<Named>,
+    pub values: Vec<NamedValue>,
 }
 
 /// A complete report of the built-in agent. It is deduplicated by its number.
@@ -158,7 +163,7 @@ pub struct ClusterReport {
 
 /// A value for a module that is identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Named {
+pub struct NamedValue {
     /// The module's name.
     pub module: String,
     /// The type to use if the module has to be created. Empty means `generic_data`.

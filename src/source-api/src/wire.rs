@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Maximum message size, in bytes. A shard's checks are sent in one message, and one agent can have 65,535
 /// checks.
-const LARGEST: usize = 64 << 20;
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// The reason why a connection between a source and a data server ended.
 #[derive(Debug, thiserror::Error)]
@@ -18,7 +18,7 @@ pub enum WireError {
     #[error("cannot decode a message: {0}; the peer may be running a different version")]
     Malformed(#[from] postcard::Error),
     /// A message exceeds the maximum size.
-    #[error("a message of {0} bytes exceeds the limit of {LARGEST} bytes")]
+    #[error("a message of {0} bytes exceeds the limit of {MAX_MESSAGE_BYTES} bytes")]
     TooLarge(usize),
     /// The peer uses a different protocol version.
     #[error(
@@ -34,25 +34,25 @@ pub enum WireError {
 }
 
 /// Encodes a message as a length-prefixed frame.
-pub fn frame(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
+pub fn encode_frame(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
     let mut bytes = postcard::to_extend(message, vec![0; 4])?;
     let length = bytes.len() - 4;
-    let announced = u32::try_from(length).ok().filter(|_| length <= LARGEST);
-    bytes[..4].copy_from_slice(&announced.ok_or(WireError::TooLarge(length))?.to_be_bytes());
+    let prefix = u32::try_from(length).ok().filter(|_| length <= MAX_MESSAGE_BYTES);
+    bytes[..4].copy_from_slice(&prefix.ok_or(WireError::TooLarge(length))?.to_be_bytes());
     Ok(bytes)
 }
 
 /// Reads framed messages from a stream, reusing one buffer.
 #[derive(Debug)]
-pub struct Frames<R> {
+pub struct FrameReader<R> {
     stream: R,
     buffer: Vec<u8>,
 }
 
-impl<R: AsyncRead + Unpin> Frames<R> {
+impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Creates a reader for `stream`.
-    pub fn new(stream: R) -> Frames<R> {
-        Frames { stream, buffer: Vec::new() }
+    pub fn new(stream: R) -> FrameReader<R> {
+        FrameReader { stream, buffer: Vec::new() }
     }
 
     /// Reads the next message, or returns `None` if the peer has closed the connection. This method is not
@@ -63,7 +63,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        if length > LARGEST {
+        if length > MAX_MESSAGE_BYTES {
             return Err(WireError::TooLarge(length));
         }
         // Grow the buffer as data arrives, rather than trusting the announced length.
@@ -87,20 +87,20 @@ mod tests {
     use crate::ToSource;
 
     #[tokio::test]
-    async fn messages_come_whole_or_are_refused() {
-        let mut bytes = frame(&ToSource::Taken(7)).unwrap();
-        bytes.extend(frame(&ToSource::Judges(vec![1, 4095])).unwrap());
-        let mut frames = Frames::new(&bytes[..]);
-        assert_eq!(frames.next::<ToSource>().await.unwrap(), Some(ToSource::Taken(7)));
-        assert_eq!(frames.next::<ToSource>().await.unwrap(), Some(ToSource::Judges(vec![1, 4095])));
+    async fn reads_complete_messages_and_rejects_invalid_frames() {
+        let mut bytes = encode_frame(&ToSource::Committed(7)).unwrap();
+        bytes.extend(encode_frame(&ToSource::Accepting(vec![1, 4095])).unwrap());
+        let mut frames = FrameReader::new(&bytes[..]);
+        assert_eq!(frames.next::<ToSource>().await.unwrap(), Some(ToSource::Committed(7)));
+        assert_eq!(frames.next::<ToSource>().await.unwrap(), Some(ToSource::Accepting(vec![1, 4095])));
         assert_eq!(frames.next::<ToSource>().await.unwrap(), None);
-        let torn = &bytes[..bytes.len() - 1];
-        let mut frames = Frames::new(torn);
+        let truncated = &bytes[..bytes.len() - 1];
+        let mut frames = FrameReader::new(truncated);
         frames.next::<ToSource>().await.unwrap();
         assert!(matches!(frames.next::<ToSource>().await, Err(WireError::Io(_))));
-        let mut frames = Frames::new(&[0xff; 8][..]);
+        let mut frames = FrameReader::new(&[0xff; 8][..]);
         assert!(matches!(frames.next::<ToSource>().await, Err(WireError::TooLarge(_))));
-        let mut frames = Frames::new(&[0, 0, 0, 2, 99, 99][..]);
+        let mut frames = FrameReader::new(&[0, 0, 0, 2, 99, 99][..]);
         assert!(matches!(frames.next::<ToSource>().await, Err(WireError::Malformed(_))));
     }
 }

@@ -9,7 +9,7 @@ mod connections;
 mod engine;
 pub mod scheduler;
 
-use elpis_node_api::{Link, LinkError, Role};
+use elpis_node_api::{NodeApiError, NodeClient, Role};
 use engine::Engine;
 use std::path::PathBuf;
 use tokio_util::sync::CancellationToken;
@@ -36,13 +36,13 @@ impl NetworkConfig {
 ///
 /// # Errors
 /// If it cannot connect to the node daemon, or another process registers as this node's network server.
-pub async fn run(config: NetworkConfig, stop: CancellationToken) -> Result<(), LinkError> {
-    let connected = stop.run_until_cancelled(Link::connect(&config.socket, Role::NetworkServer)).await;
+pub async fn run(config: NetworkConfig, stop: CancellationToken) -> Result<(), NodeApiError> {
+    let connected = stop.run_until_cancelled(NodeClient::connect(&config.socket, Role::NetworkServer)).await;
     let Some(link) = connected.transpose()? else { return Ok(()) };
     let mut engine = Engine::new(&config, link.clone());
     tokio::select! {
         () = link.superseded() => {
-            Err(LinkError::Superseded("another process registered as this node's network-server".into()))
+            Err(NodeApiError::Superseded("another process registered as this node's network-server".into()))
         }
         () = engine.run(&stop) => Ok(()),
     }

@@ -5,7 +5,7 @@
 use crate::bulk::Bulk;
 use crate::columns::Reader;
 use crate::error::{DENIED, NO_TABLE, number};
-use crate::load::{KEYS, fill, list};
+use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};
@@ -22,31 +22,36 @@ const WRITE: Bulk = Bulk {
     head: "INSERT INTO tagent_info (id_agent, info) VALUES ",
     row: "(?,?)",
     tail: " ON DUPLICATE KEY UPDATE info=VALUES(info)",
-    repeatable: true,
+    idempotent: true,
 };
 /// Report keys are deleted and reinserted, because the data server has no UPDATE privilege on this table and
 /// is not granted one during a rolling update.
-const FORGET: Bulk =
-    Bulk { head: "DELETE FROM treport_done WHERE report_key IN (", row: "?", tail: ")", repeatable: true };
-const REPEAT: Bulk = Bulk {
+const DELETE_REPORT_KEYS: Bulk =
+    Bulk { head: "DELETE FROM treport_done WHERE report_key IN (", row: "?", tail: ")", idempotent: true };
+const INSERT_REPORT_KEYS: Bulk = Bulk {
     head: "INSERT INTO treport_done (report_key, utimestamp) VALUES ",
     row: "(?,?)",
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 statements! {
-    ONE = "SELECT id_agent, info FROM tagent_info WHERE id_agent=?";
+    AGENT_INFO = "SELECT id_agent, info FROM tagent_info WHERE id_agent=?";
 }
 
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    vec![list(LOAD, "a.shard", KEYS), WRITE.text(2), FORGET.text(2), REPEAT.text(2)]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![
+        in_list_sql(LOAD, "a.shard", KEYS_PER_QUERY),
+        WRITE.sql(2),
+        DELETE_REPORT_KEYS.sql(2),
+        INSERT_REPORT_KEYS.sql(2),
+    ]
 }
 
 /// Returns whether the error means that the table does not exist yet, or that this account has no access to
 /// it yet.
-pub(crate) fn is_older(error: &sqlx::Error) -> bool {
+pub(crate) fn is_schema_outdated(error: &sqlx::Error) -> bool {
     matches!(number(error), Some(NO_TABLE | DENIED))
 }
 
@@ -62,13 +67,13 @@ pub(crate) async fn load(
     column: &'static str,
     keys: &[u32],
 ) -> Result<Vec<(AgentId, AgentInfo)>, StoreError> {
-    let mut query = sqlx::query(AssertSqlSafe(list(LOAD, column, KEYS)));
-    for key in fill(keys, KEYS) {
+    let mut query = sqlx::query(AssertSqlSafe(in_list_sql(LOAD, column, KEYS_PER_QUERY)));
+    for key in pad_keys(keys, KEYS_PER_QUERY) {
         query = query.bind(*key);
     }
     match query.fetch_all(&mut *c).await {
         Ok(rows) => Ok(rows.iter().map(read).collect::<Result<_, _>>()?),
-        Err(error) if is_older(&error) => Ok(Vec::new()),
+        Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
         Err(error) => Err(error.into()),
     }
 }
@@ -76,12 +81,12 @@ pub(crate) async fn load(
 /// The agents whose information could not be written because the table did not exist yet. It must be written
 /// again.
 #[derive(Debug, Default)]
-pub(crate) struct Missed {
+pub(crate) struct MissedInfos {
     any: AtomicBool,
     agents: Mutex<HashSet<AgentId>>,
 }
 
-impl Missed {
+impl MissedInfos {
     fn add(&self, agents: impl Iterator<Item = AgentId>) {
         self.agents.lock().unwrap_or_else(PoisonError::into_inner).extend(agents);
         self.any.store(true, Ordering::Release);
@@ -97,7 +102,7 @@ impl Missed {
 pub(crate) async fn write(
     c: &mut MySqlConnection,
     infos: &[(AgentId, AgentInfo)],
-    missed: &Missed,
+    missed: &MissedInfos,
 ) -> Result<(), sqlx::Error> {
     let mut last: std::collections::BTreeMap<AgentId, String> = std::collections::BTreeMap::new();
     for (agent, info) in infos {
@@ -109,41 +114,44 @@ pub(crate) async fn write(
         q.add(info.as_str());
     };
     match WRITE.run(c, &rows, |(_, info)| info.len() + 16, bind).await {
-        Err(error) if is_older(&error) => {
+        Err(error) if is_schema_outdated(&error) => {
             missed.add(infos.iter().map(|(agent, _)| *agent));
             Ok(())
         }
-        done => done,
+        result => result,
     }
 }
 
 /// Records the latest arrival times of reports without a timestamp.
-pub(crate) async fn repeats(c: &mut MySqlConnection, repeats: &[([u8; 32], i64)]) -> Result<(), sqlx::Error> {
+pub(crate) async fn record_untimed_reports(
+    c: &mut MySqlConnection,
+    reports: &[([u8; 32], i64)],
+) -> Result<(), sqlx::Error> {
     let last: std::collections::BTreeMap<&[u8; 32], i64> =
-        repeats.iter().map(|(key, at)| (key, *at)).collect();
+        reports.iter().map(|(key, at)| (key, *at)).collect();
     let rows: Vec<(&[u8; 32], i64)> = last.into_iter().collect();
-    FORGET.run(c, &rows, |_| 40, |q, (key, _)| q.add(key.as_slice())).await?;
+    DELETE_REPORT_KEYS.run(c, &rows, |_| 40, |q, (key, _)| q.add(key.as_slice())).await?;
     let bind = |q: &mut crate::bulk::Binder, (key, at): &(&[u8; 32], i64)| {
         q.add(key.as_slice());
         q.add(*at);
     };
-    REPEAT.run(c, &rows, |_| 48, bind).await
+    INSERT_REPORT_KEYS.run(c, &rows, |_| 48, bind).await
 }
 
 impl Store {
     /// Returns whether this agent's information could not be written and must be submitted again. Clears the
     /// flag.
-    pub fn has_missed_info(&self, agent: AgentId) -> bool {
-        self.0.missed.take(agent)
+    pub fn take_missed_info(&self, agent: AgentId) -> bool {
+        self.0.missed_infos.take(agent)
     }
 
     /// Returns the information that an agent has reported.
     pub async fn agent_info(&self, agent: AgentId) -> Result<AgentInfo, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading agent information", |c| {
-            match sqlx::query(ONE).bind(agent.0).fetch_optional(&mut *c).await {
+            match sqlx::query(AGENT_INFO).bind(agent.0).fetch_optional(&mut *c).await {
                 Ok(row) => Ok(row.as_ref().map(read).transpose()?.map(|(_, info)| info).unwrap_or_default()),
-                Err(error) if is_older(&error) => Ok(AgentInfo::default()),
+                Err(error) if is_schema_outdated(&error) => Ok(AgentInfo::default()),
                 Err(error) => Err(error.into()),
             }
         })

@@ -13,33 +13,33 @@ mod rules;
 mod sparklines;
 mod state;
 
-pub use aggregates::AGGREGATE_MODULES;
-pub use compound::Compound;
-pub(crate) use compound::all as compounds;
-pub use elpis_monitor::alert::Alerting;
-pub use notifications::{MessageFilter, MessageRow, Undelivered};
-pub use on_call::Turn;
-pub use outbox::{Fate, Handed, Outgoing, Way};
-pub(crate) use outbox::{limits, way};
-pub(crate) use rules::{read, renewed};
-pub use state::{Alerts, Message, MessageKind};
-pub(crate) use state::{load, tell, write};
+pub use aggregates::MAX_AGGREGATE_MODULES;
+pub use compound::CompoundAlert;
+pub(crate) use compound::read_all as compounds;
+pub use elpis_monitor::alert::AlertingConfig;
+pub use notifications::{NotificationFilter, NotificationRow, UndeliveredSummary};
+pub use on_call::OnCallShift;
+pub use outbox::{DeliveryResult, DeliveryState, NotificationChannel, QueuedNotification};
+pub(crate) use outbox::{load_channel_options, parse_channel};
+pub(crate) use rules::{bump_revision, load_alerting};
+pub use state::{AlertChanges, NewNotification, NotificationKind};
+pub(crate) use state::{enqueue_notifications, load, write};
 #[cfg(feature = "testdb")]
-pub(crate) use {outbox::LIMITS, outbox::WAYS, rules::RAISE};
+pub(crate) use {outbox::CHANNEL_LIMITS, outbox::CHANNELS, rules::BUMP_REVISION};
 
 #[cfg(feature = "testdb")]
-pub(crate) mod texts {
+pub(crate) mod test_sql {
     use super::{cascade, compound, notifications, outbox, resolves, rules, sparklines, state};
 
-    type Texts = &'static [(&'static str, &'static str)];
-    pub(crate) const CASCADE: Texts = cascade::STATEMENTS;
-    pub(crate) const COMPOUND: Texts = compound::STATEMENTS;
-    pub(crate) const RESOLVES: Texts = resolves::STATEMENTS;
-    pub(crate) const RULES: Texts = rules::STATEMENTS;
-    pub(crate) const OUTBOX: Texts = outbox::STATEMENTS;
-    pub(crate) const MESSAGES: Texts = notifications::STATEMENTS;
-    pub(crate) use state::{of_operators, of_results};
-    pub(crate) fn of_letters() -> Vec<String> {
-        vec![sparklines::text()]
+    type Statements = &'static [(&'static str, &'static str)];
+    pub(crate) const CASCADE: Statements = cascade::STATEMENTS;
+    pub(crate) const COMPOUND: Statements = compound::STATEMENTS;
+    pub(crate) const RESOLVES: Statements = resolves::STATEMENTS;
+    pub(crate) const RULES: Statements = rules::STATEMENTS;
+    pub(crate) const OUTBOX: Statements = outbox::STATEMENTS;
+    pub(crate) const MESSAGES: Statements = notifications::STATEMENTS;
+    pub(crate) use state::{for_operators, for_results};
+    pub(crate) fn for_notifications() -> Vec<String> {
+        vec![sparklines::samples_sql()]
     }
 }

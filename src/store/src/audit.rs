@@ -1,19 +1,19 @@
 //! The audit log. Its table was added in schema 4. During a rolling update, a newer version may run against a
 //! database without the table; changes are then recorded only in the process log.
 
-use crate::agent_info::is_older;
-use crate::bulk::cut;
+use crate::agent_info::is_schema_outdated;
+use crate::bulk::truncate;
 use crate::columns::Reader;
-use crate::command::{Act, Touched};
+use crate::command::{AuditAction, AuditChange};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum size of an entry's detail, in bytes. A larger detail is omitted.
-const DETAIL: usize = 4 << 20;
+const MAX_DETAIL_BYTES: usize = 4 << 20;
 /// Maximum number of rows that one query returns.
-const MOST: u32 = 1_000;
+const MAX_ROWS: u32 = 1_000;
 
 statements! {
     INSERT = "INSERT INTO taudit (order_key, utimestamp, id_user, means, address, node, operation, refused, objects, \
@@ -21,16 +21,16 @@ statements! {
     LIST = "SELECT id_audit, utimestamp, id_user, means, address, node, operation, refused, objects, summary \
         FROM taudit WHERE id_audit<? AND (?='' OR id_user=?) AND (?='' OR operation=?) ORDER BY id_audit DESC LIMIT ?";
     DETAILS = "SELECT detail FROM taudit WHERE id_audit=?";
-    IS_THERE = "SELECT 1 FROM taudit WHERE order_key=?";
+    KEY_EXISTS = "SELECT 1 FROM taudit WHERE order_key=?";
 }
 
 /// The origin of a command: the user, the interface and the client address.
 #[derive(Clone, Debug)]
-pub struct By {
+pub struct AuditContext {
     /// The name of the user.
     pub user: String,
     /// The interface that was used: `page`, `api` or `command`.
-    pub means: &'static str,
+    pub source: &'static str,
     /// The client address; empty = this machine.
     pub address: String,
     /// The name of the operation, such as `module set`.
@@ -49,7 +49,8 @@ pub struct AuditRow {
     /// The name of the user.
     pub user: String,
     /// The interface that was used: `page`, `api`, `command` or `cluster`.
-    pub means: String,
+    #[serde(rename = "means")]
+    pub source: String,
     /// The client address; empty = the node itself.
     pub address: String,
     /// The node whose console handled the request.
@@ -79,58 +80,62 @@ pub struct AuditFilter {
 
 /// Summarizes the affected objects, for example `module disk / of web-1 changed: critical "none" → "90.."` or
 /// `24 modules changed: interval`.
-pub(crate) fn summary(touched: &[Touched]) -> String {
-    let act = |touched: &Touched| match touched.act {
-        Act::Added => "added",
-        Act::Changed => "changed",
-        Act::Deleted => "deleted",
-        Act::Run => "triggered",
+pub(crate) fn summary(affected: &[AuditChange]) -> String {
+    let verb = |affected: &AuditChange| match affected.action {
+        AuditAction::Added => "added",
+        AuditAction::Changed => "changed",
+        AuditAction::Deleted => "deleted",
+        AuditAction::Run => "triggered",
     };
-    match touched {
+    match affected {
         [] => String::new(),
         [one] => {
-            let of = if one.of.is_empty() { String::new() } else { format!(" of {}", one.of) };
+            let agent_suffix =
+                if one.agent_name.is_empty() { String::new() } else { format!(" of {}", one.agent_name) };
             let change = |(name, before, after): &(String, String, String)| match (&**before, &**after) {
                 ("", "") => name.clone(),
-                _ => format!("{name} {:?} → {:?}", cut(before, 80), cut(after, 80)),
+                _ => format!("{name} {:?} → {:?}", truncate(before, 80), truncate(after, 80)),
             };
             let changes: Vec<String> = one.changes.iter().map(change).collect();
             let changes =
                 if changes.is_empty() { String::new() } else { format!(": {}", changes.join(", ")) };
-            format!("{} {}{of} {}{changes}", one.kind, one.name, act(one))
+            format!("{} {}{agent_suffix} {}{changes}", one.kind, one.name, verb(one))
         }
         [first, ..] => {
-            let same = touched.iter().all(|one| one.kind == first.kind);
+            let same = affected.iter().all(|one| one.kind == first.kind);
             let kind = if same { first.kind.as_str() } else { "object" };
             let mut names: Vec<&str> =
-                touched.iter().flat_map(|one| &one.changes).map(|change| change.0.as_str()).collect();
+                affected.iter().flat_map(|one| &one.changes).map(|change| change.0.as_str()).collect();
             names.sort_unstable();
             names.dedup();
             let names = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
-            format!("{} {kind}s {}{names}", touched.len(), act(first))
+            format!("{} {kind}s {}{names}", affected.len(), verb(first))
         }
     }
 }
 
 /// Inserts the entry for a command that is being executed and returns its id, or `None` if the table does not
 /// exist yet.
-pub(crate) async fn done(
+pub(crate) async fn record(
     c: &mut MySqlConnection,
     w: &Writer,
-    by: &By,
-    touched: &[Touched],
+    context: &AuditContext,
+    affected: &[AuditChange],
     now: i64,
 ) -> Result<Option<u64>, sqlx::Error> {
-    let detail = serde_json::to_string(touched).ok().filter(|detail| detail.len() <= DETAIL);
-    write(c, w, by, (touched.len(), &summary(touched), &detail.unwrap_or_default()), false, now).await
+    let detail = serde_json::to_string(affected).ok().filter(|detail| detail.len() <= MAX_DETAIL_BYTES);
+    write(c, w, context, (affected.len(), &summary(affected), &detail.unwrap_or_default()), false, now).await
 }
 
 /// Returns whether a command with this idempotency key is already committed.
-pub(crate) async fn is_there(c: &mut MySqlConnection, by: &By) -> Result<bool, sqlx::Error> {
+pub(crate) async fn is_recorded(
+    c: &mut MySqlConnection,
+    context: &AuditContext,
+) -> Result<bool, sqlx::Error> {
     let found: Result<Option<i32>, _> =
-        sqlx::query_scalar(IS_THERE).bind(by.key.as_slice()).fetch_optional(&mut *c).await;
+        sqlx::query_scalar(KEY_EXISTS).bind(context.key.as_slice()).fetch_optional(&mut *c).await;
     match found {
-        Err(error) if is_older(&error) => Ok(false),
+        Err(error) if is_schema_outdated(&error) => Ok(false),
         found => Ok(found?.is_some()),
     }
 }
@@ -138,34 +143,53 @@ pub(crate) async fn is_there(c: &mut MySqlConnection, by: &By) -> Result<bool, s
 async fn write(
     c: &mut MySqlConnection,
     w: &Writer,
-    by: &By,
+    context: &AuditContext,
     (objects, summary, detail): (usize, &str, &str),
     refused: bool,
     now: i64,
 ) -> Result<Option<u64>, sqlx::Error> {
-    let query = sqlx::query(INSERT).bind(by.key.as_slice()).bind(now).bind(cut(&by.user, 150)).bind(by.means);
-    let query = query.bind(cut(&by.address, 64)).bind(cut(w.node(), 100)).bind(cut(&by.operation, 100));
+    let query = sqlx::query(INSERT)
+        .bind(context.key.as_slice())
+        .bind(now)
+        .bind(truncate(&context.user, 150))
+        .bind(context.source);
+    let query = query
+        .bind(truncate(&context.address, 64))
+        .bind(truncate(w.node(), 100))
+        .bind(truncate(&context.operation, 100));
     let query = query.bind(u8::from(refused)).bind(u32::try_from(objects).unwrap_or(u32::MAX));
-    match query.bind(cut(summary, 16_000)).bind(detail).execute(&mut *c).await {
+    match query.bind(truncate(summary, 16_000)).bind(detail).execute(&mut *c).await {
         Ok(written) => Ok(Some(written.last_insert_id())),
-        Err(error) if is_older(&error) => Ok(None),
+        Err(error) if is_schema_outdated(&error) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
 impl Store {
     /// Records a command that was rejected.
-    pub async fn refuse(&self, w: &Writer, by: &By, why: &str, now: i64) -> Result<(), CommitError> {
+    pub async fn record_rejection(
+        &self,
+        w: &Writer,
+        context: &AuditContext,
+        why: &str,
+        now: i64,
+    ) -> Result<(), CommitError> {
         Ok(crate::batch::fenced!(self, w, "recording a rejected operation", |c| {
-            write(c, w, by, (0, why, ""), true, now).await?;
+            write(c, w, context, (0, why, ""), true, now).await?;
             Ok(())
         })?)
     }
 
     /// Records an operation that was executed outside the database, such as a cluster action.
-    pub async fn note_order(&self, w: &Writer, by: &By, what: &str, now: i64) -> Result<(), CommitError> {
+    pub async fn record_operation(
+        &self,
+        w: &Writer,
+        context: &AuditContext,
+        description: &str,
+        now: i64,
+    ) -> Result<(), CommitError> {
         Ok(crate::batch::fenced!(self, w, "recording an operation", |c| {
-            write(c, w, by, (1, what, ""), false, now).await?;
+            write(c, w, context, (1, description, ""), false, now).await?;
             Ok(())
         })?)
     }
@@ -175,9 +199,9 @@ impl Store {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the audit log", |c| {
             let query = sqlx::query(LIST).bind(f.before.unwrap_or(u64::MAX)).bind(&f.user).bind(&f.user);
-            let query = query.bind(&f.operation).bind(&f.operation).bind(f.limit.clamp(1, MOST));
+            let query = query.bind(&f.operation).bind(&f.operation).bind(f.limit.clamp(1, MAX_ROWS));
             let rows = match query.fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Vec::new(),
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
             let row = |row: &sqlx::mysql::MySqlRow| {
@@ -186,7 +210,7 @@ impl Store {
                     id: r.take()?,
                     timestamp: r.take()?,
                     user: r.take()?,
-                    means: r.take()?,
+                    source: r.take()?,
                     address: r.take()?,
                     node: r.take()?,
                     operation: r.take()?,
@@ -200,13 +224,13 @@ impl Store {
     }
 
     /// Returns the objects that the command of this entry affected, with their changes.
-    pub async fn audit_detail(&self, id: u64) -> Result<Vec<Touched>, StoreError> {
+    pub async fn audit_detail(&self, id: u64) -> Result<Vec<AuditChange>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the audit log", |c| detail(c, id).await)
     }
 }
 
-pub(crate) async fn detail(c: &mut MySqlConnection, id: u64) -> Result<Vec<Touched>, StoreError> {
+pub(crate) async fn detail(c: &mut MySqlConnection, id: u64) -> Result<Vec<AuditChange>, StoreError> {
     let detail: Option<String> = sqlx::query_scalar(DETAILS).bind(id).fetch_optional(&mut *c).await?;
     let detail = detail.ok_or_else(|| StoreError::NotFound(format!("audit log entry {id}")))?;
     Ok(serde_json::from_str(&detail).unwrap_or_default())
@@ -217,16 +241,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_summary_names_one_and_counts_many() {
+    fn summary_names_single_object_and_counts_multiple() {
         let change = |name: &str, before: &str, after: &str| (name.into(), before.into(), after.into());
-        let one = Touched {
+        let one = AuditChange {
             kind: "module".into(),
             id: 5,
             name: "disk /".into(),
-            of: "web-1".into(),
-            act: Act::Changed,
+            agent_name: "web-1".into(),
+            action: AuditAction::Changed,
             changes: vec![change("critical", "none", "90.."), change("community", "", "")],
-            kept: Vec::new(),
+            overrides: Vec::new(),
             summary: String::new(),
         };
         assert_eq!(

@@ -3,7 +3,7 @@
 use crate::error::{DEADLOCK, DUPLICATE, LOCK_WAIT, READ_ONLY, number};
 use crate::pool::{Conn, run};
 use crate::{CommitError, States, Store, StoreError, Writer, fence};
-use elpis_monitor::{AgentId, AgentInfo, Counts, Event, ModuleId, Value};
+use elpis_monitor::{AgentId, AgentInfo, Event, ModuleId, StatusCounts, Value};
 use sqlx::Executor;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) mod write;
 
 /// Maximum number of retries of a transaction after a deadlock or lock wait timeout.
-pub(crate) const TIES: u32 = 3;
+pub(crate) const MAX_CONFLICT_RETRIES: u32 = 3;
 
 /// All changes that result from a set of reports, a set of checks, or one timer tick.
 ///
@@ -29,24 +29,24 @@ pub struct Batch {
     pub flush: Option<Flush>,
     /// The executions in this flush that servers on other nodes ran, by node name. Each node gets its own run
     /// history row.
-    pub runs_elsewhere: BTreeMap<Arc<str>, Vec<(ModuleId, i64)>>,
+    pub remote_runs: BTreeMap<Arc<str>, Vec<(ModuleId, i64)>>,
     /// The keys and arrival times (Unix seconds) of reports without a timestamp. Such a key depends only on
     /// the name and content, so an identical report that arrives some time later counts as a new one.
-    pub repeats: Vec<([u8; 32], i64)>,
+    pub untimed_reports: Vec<([u8; 32], i64)>,
     /// The samples. Text goes to `tagent_data_string`, numbers to `tagent_data`.
     pub rows: Vec<Row>,
     /// The stored samples that late samples made redundant: module, time, ordinal.
-    pub needless: Vec<(ModuleId, i64, u16)>,
+    pub redundant_samples: Vec<(ModuleId, i64, u16)>,
     /// The module states after these samples.
     pub states: States,
     /// The deltas of the roll-up counters.
-    pub counts: Vec<(AgentId, Counts)>,
+    pub counts: Vec<(AgentId, StatusCounts)>,
     /// The updates to agent rows.
-    pub agents: Vec<AgentSeen>,
+    pub agents: Vec<AgentUpdate>,
     /// The updates to module rows.
-    pub modules: Vec<ModuleSeen>,
+    pub modules: Vec<ModuleUpdate>,
     /// The reported agent information, for agents where it changed.
-    pub infos: Vec<(AgentId, AgentInfo)>,
+    pub agent_infos: Vec<(AgentId, AgentInfo)>,
     /// The events, in order.
     pub events: Vec<Event>,
     /// The modules whose forced run this batch records.
@@ -54,7 +54,7 @@ pub struct Batch {
     /// The checks that safe mode paused or resumed: module, start time, and interval in seconds (0 = paused).
     pub schedules: Vec<(ModuleId, i64, u32)>,
     /// The resulting alert changes.
-    pub alerts: crate::Alerts,
+    pub alerts: crate::AlertChanges,
 }
 
 impl Batch {
@@ -63,20 +63,20 @@ impl Batch {
         Batch {
             writer,
             reports: Vec::new(),
-            repeats: Vec::new(),
+            untimed_reports: Vec::new(),
             flush: None,
-            runs_elsewhere: BTreeMap::new(),
+            remote_runs: BTreeMap::new(),
             rows: Vec::new(),
-            needless: Vec::new(),
+            redundant_samples: Vec::new(),
             states: States::default(),
             counts: Vec::new(),
             agents: Vec::new(),
             modules: Vec::new(),
-            infos: Vec::new(),
+            agent_infos: Vec::new(),
             events: Vec::new(),
             clear_forced: Vec::new(),
             schedules: Vec::new(),
-            alerts: crate::Alerts::default(),
+            alerts: crate::AlertChanges::default(),
         }
     }
 
@@ -85,12 +85,12 @@ impl Batch {
         self.reports.is_empty()
             && self.flush.is_none()
             && self.rows.is_empty()
-            && self.needless.is_empty()
+            && self.redundant_samples.is_empty()
             && self.states.is_empty()
             && self.counts.is_empty()
             && self.agents.is_empty()
             && self.modules.is_empty()
-            && self.infos.is_empty()
+            && self.agent_infos.is_empty()
             && self.events.is_empty()
             && self.clear_forced.is_empty()
             && self.alerts.is_empty()
@@ -119,7 +119,7 @@ pub struct Row {
 
 /// An update to an agent's row from a report or check. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AgentSeen {
+pub struct AgentUpdate {
     /// The agent.
     pub agent: AgentId,
     /// The time of the last contact by the server clock. The stored value never decreases.
@@ -145,20 +145,21 @@ pub struct AgentSeen {
     pub disabled: Option<bool>,
     /// Whether the update comes only from a check. If so, nothing is lost when the agent has been deleted in
     /// the meantime.
-    pub of_check: bool,
+    pub from_check: bool,
 }
 
-impl AgentSeen {
+impl AgentUpdate {
     /// Returns whether only the contact times are updated.
-    fn is_only_heard(&self) -> bool {
-        let AgentSeen { agent, last_contact, last_remote_contact, of_check, .. } = *self;
-        *self == AgentSeen { agent, last_contact, last_remote_contact, of_check, ..AgentSeen::default() }
+    fn is_contact_only(&self) -> bool {
+        let AgentUpdate { agent, last_contact, last_remote_contact, from_check, .. } = *self;
+        *self
+            == AgentUpdate { agent, last_contact, last_remote_contact, from_check, ..AgentUpdate::default() }
     }
 }
 
 /// An update to an existing module from a report. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ModuleSeen {
+pub struct ModuleUpdate {
     /// The module.
     pub module: ModuleId,
     /// The free-text description.
@@ -168,16 +169,16 @@ pub struct ModuleSeen {
     /// The interval in seconds.
     pub interval_s: Option<u32>,
     /// The thresholds: warning minimum, warning maximum, critical minimum, critical maximum.
-    pub limits: [Option<f64>; 4],
+    pub thresholds: [Option<f64>; 4],
 }
 
-impl ModuleSeen {
+impl ModuleUpdate {
     /// Merges the update from a later report into this one.
-    pub(crate) fn merge(&mut self, later: &ModuleSeen) {
+    pub(crate) fn merge(&mut self, later: &ModuleUpdate) {
         macro_rules! take { ($($field:ident),*) => { $(if later.$field.is_some() { self.$field.clone_from(&later.$field); })* } }
         take!(description, extended_info, interval_s);
-        for (limit, new) in self.limits.iter_mut().zip(later.limits) {
-            *limit = new.or(*limit);
+        for (threshold, new) in self.thresholds.iter_mut().zip(later.thresholds) {
+            *threshold = new.or(*threshold);
         }
     }
 }
@@ -207,32 +208,32 @@ pub enum Committed {
 /// The reason why a transaction ended without a confirmed COMMIT.
 #[derive(Debug)]
 #[allow(missing_docs)] // exposed only through the command trait
-pub enum Stop {
+pub enum TxAbort {
     Fenced,
     NoLease,
-    Known,
+    DuplicateKey,
     Error(StoreError),
     Unknown(StoreError),
 }
 
-impl From<StoreError> for Stop {
-    fn from(error: StoreError) -> Stop {
-        Stop::Error(error)
+impl From<StoreError> for TxAbort {
+    fn from(error: StoreError) -> TxAbort {
+        TxAbort::Error(error)
     }
 }
-impl From<sqlx::Error> for Stop {
-    fn from(error: sqlx::Error) -> Stop {
-        Stop::Error(StoreError::Sql(error))
+impl From<sqlx::Error> for TxAbort {
+    fn from(error: sqlx::Error) -> TxAbort {
+        TxAbort::Error(StoreError::Sql(error))
     }
 }
-impl From<Stop> for CommitError {
-    fn from(stop: Stop) -> CommitError {
-        match stop {
-            Stop::Fenced => CommitError::Fenced,
-            Stop::NoLease => CommitError::NoLease,
-            Stop::Known => CommitError::NotDone(StoreError::PartlyKnown),
-            Stop::Error(error) => CommitError::NotDone(error),
-            Stop::Unknown(error) => CommitError::Unknown(error),
+impl From<TxAbort> for CommitError {
+    fn from(abort: TxAbort) -> CommitError {
+        match abort {
+            TxAbort::Fenced => CommitError::Fenced,
+            TxAbort::NoLease => CommitError::NoLease,
+            TxAbort::DuplicateKey => CommitError::NotCommitted(StoreError::PartiallyRecorded),
+            TxAbort::Error(error) => CommitError::NotCommitted(error),
+            TxAbort::Unknown(error) => CommitError::Unknown(error),
         }
     }
 }
@@ -241,54 +242,58 @@ impl Store {
     /// Writes a batch atomically, in one transaction.
     pub async fn commit(&self, b: &Batch) -> Result<Committed, CommitError> {
         let keyed = !b.reports.is_empty() || b.flush.is_some();
-        let repeatable = b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty();
-        if !keyed && !repeatable {
-            return Err(CommitError::NotDone(StoreError::Invalid(
+        let is_idempotent = b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty();
+        if !keyed && !is_idempotent {
+            return Err(CommitError::NotCommitted(StoreError::Invalid(
                 "a batch with counts or events needs report keys or a flush, so that it is applied \
                  only once"
                     .to_owned(),
             )));
         }
-        let prepared =
-            write::Prepared::new(b, self.0.ledger.load(Relaxed), self.packs_values(), &self.0.missed);
+        let prepared = write::Prepared::new(
+            b,
+            self.0.list_runs.load(Relaxed),
+            self.packs_values(),
+            &self.0.missed_infos,
+        );
         let result = fenced!(self, &b.writer, "writing a batch", |c| prepared.write(c).await);
         match result {
             Ok(()) => Ok(Committed::Done),
-            Err(Stop::Known) => self.known(b).await,
-            Err(stop) => Err(stop.into()),
+            Err(TxAbort::DuplicateKey) => self.resolve_duplicate_key(b).await,
+            Err(abort) => Err(abort.into()),
         }
     }
 
     /// Determines, after a duplicate key error, whether the whole batch is already committed. All keys are
     /// written in one transaction, so the flush key alone is conclusive.
-    async fn known(&self, b: &Batch) -> Result<Committed, CommitError> {
+    async fn resolve_duplicate_key(&self, b: &Batch) -> Result<Committed, CommitError> {
         if let Some(flush) = &b.flush {
             return match self.is_recorded(&b.writer, flush.number).await {
                 Ok(true) => Ok(Committed::AlreadyDone),
-                Ok(false) => Err(CommitError::NotDone(StoreError::PartlyKnown)),
-                Err(error) => Err(CommitError::NotDone(error)),
+                Ok(false) => Err(CommitError::NotCommitted(StoreError::PartiallyRecorded)),
+                Err(error) => Err(CommitError::NotCommitted(error)),
             };
         }
-        match self.known_reports(&b.reports).await {
+        match self.recorded_reports(&b.reports).await {
             Ok(known) if b.reports.iter().all(|key| known.contains(key)) => Ok(Committed::AlreadyDone),
-            Ok(_) => Err(CommitError::NotDone(StoreError::PartlyKnown)),
-            Err(error) => Err(CommitError::NotDone(error)),
+            Ok(_) => Err(CommitError::NotCommitted(StoreError::PartiallyRecorded)),
+            Err(error) => Err(CommitError::NotCommitted(error)),
         }
     }
 
     /// Begins a transaction and checks the writer's fence.
-    pub(crate) async fn begin(&self, w: &Writer) -> Result<Conn, Stop> {
+    pub(crate) async fn begin(&self, w: &Writer) -> Result<Conn, TxAbort> {
         let mut conn = self.acquire().await?;
-        let stands = run!(conn, "checking the fence", |c| {
+        let is_current = run!(conn, "checking the fence", |c| {
             c.execute("START TRANSACTION").await?;
-            let row = sqlx::query(fence::FENCE).bind(&w.name).bind(w.session).bind(w.incarnation);
+            let row = sqlx::query(fence::CHECK_FENCE).bind(&w.name).bind(w.session).bind(w.incarnation);
             Ok(row.fetch_optional(&mut *c).await?.is_some())
         });
-        match stands {
+        match is_current {
             Ok(true) => Ok(conn),
             Ok(false) => {
                 roll_back(&mut conn).await;
-                Err(Stop::Fenced)
+                Err(TxAbort::Fenced)
             }
             Err(error) => {
                 roll_back(&mut conn).await;
@@ -305,17 +310,17 @@ impl Store {
         &self,
         mut conn: Conn,
         w: &Writer,
-        result: Result<Result<T, Stop>, StoreError>,
-    ) -> Result<T, Stop> {
-        let may = match result? {
-            Ok(done) => self.may_commit(w).map(|()| done),
-            Err(stop) => Err(stop),
+        result: Result<Result<T, TxAbort>, StoreError>,
+    ) -> Result<T, TxAbort> {
+        let checked = match result? {
+            Ok(value) => self.check_lease(w).map(|()| value),
+            Err(abort) => Err(abort),
         };
-        let done = match may {
-            Ok(done) => done,
-            Err(stop) => {
+        let value = match checked {
+            Ok(value) => value,
+            Err(abort) => {
                 roll_back(&mut conn).await;
-                return Err(stop);
+                return Err(abort);
             }
         };
         let sent = run!(conn, "committing", |c| {
@@ -323,34 +328,34 @@ impl Store {
             Ok(())
         });
         match sent {
-            Ok(()) => Ok(done),
+            Ok(()) => Ok(value),
             Err(error) => {
                 conn.discard();
                 // These errors prove that the commit did not happen. After any other error or a timeout, the
                 // outcome is unknown.
-                let no = matches!(error.number(), Some(READ_ONLY | DEADLOCK | LOCK_WAIT));
-                Err(if no { Stop::Error(error) } else { Stop::Unknown(error) })
+                let is_rolled_back = matches!(error.number(), Some(READ_ONLY | DEADLOCK | LOCK_WAIT));
+                Err(if is_rolled_back { TxAbort::Error(error) } else { TxAbort::Unknown(error) })
             }
         }
     }
 
     /// Checks the lease one last time before COMMIT. A job has its own session, but the node's lease must
     /// still be valid.
-    fn may_commit(&self, w: &Writer) -> Result<(), Stop> {
-        match (self.0.gate)() {
-            None => Err(Stop::NoLease),
-            Some(session) if session != w.session && !w.is_job() => Err(Stop::Fenced),
+    fn check_lease(&self, w: &Writer) -> Result<(), TxAbort> {
+        match (self.0.lease_check)() {
+            None => Err(TxAbort::NoLease),
+            Some(session) if session != w.session && !w.is_job() => Err(TxAbort::Fenced),
             Some(_) => Ok(()),
         }
     }
 }
 
 async fn roll_back(conn: &mut Conn) {
-    let back = run!(conn, "rolling back", |c| {
+    let result = run!(conn, "rolling back", |c| {
         c.execute("ROLLBACK").await?;
         Ok(())
     });
-    if back.is_err() {
+    if result.is_err() {
         conn.discard();
     }
 }
@@ -368,14 +373,14 @@ macro_rules! fenced {
                             let $c: &mut sqlx::mysql::MySqlConnection = c;
                             $body
                         };
-                        crate::batch::sort_out(work.await)
+                        crate::batch::split_connection_error(work.await)
                     });
                     $store.end(conn, $w, result).await
                 }
                 Err(stop) => Err(stop),
             };
             match result {
-                Err(crate::batch::Stop::Error(error)) if error.is_tie() && ties < crate::batch::TIES => {
+                Err(crate::batch::TxAbort::Error(error)) if error.is_lock_conflict() && ties < crate::batch::MAX_CONFLICT_RETRIES => {
                     ties += 1;
                     tracing::debug!(writer = %$w.name, ties, %error, "retrying the transaction after a lock conflict");
                 }
@@ -387,14 +392,20 @@ macro_rules! fenced {
 pub(crate) use fenced;
 
 /// Separates connection errors (outer) from transaction errors (inner).
-pub(crate) fn sort_out<T>(result: Result<T, Stop>) -> Result<Result<T, Stop>, StoreError> {
+pub(crate) fn split_connection_error<T>(
+    result: Result<T, TxAbort>,
+) -> Result<Result<T, TxAbort>, StoreError> {
     match result {
-        Err(Stop::Error(error)) if error.is_connection() => Err(error),
+        Err(TxAbort::Error(error)) if error.is_connection_error() => Err(error),
         other => Ok(other),
     }
 }
 
 /// Maps the error of inserting a key that must be new: a duplicate becomes [`TxAbort::DuplicateKey`].
-pub(crate) fn known_key(error: sqlx::Error) -> Stop {
-    if number(&error) == Some(DUPLICATE) { Stop::Known } else { Stop::Error(StoreError::Sql(error)) }
+pub(crate) fn map_duplicate_key(error: sqlx::Error) -> TxAbort {
+    if number(&error) == Some(DUPLICATE) {
+        TxAbort::DuplicateKey
+    } else {
+        TxAbort::Error(StoreError::Sql(error))
+    }
 }

@@ -6,10 +6,10 @@ use sqlx::{Arguments, AssertSqlSafe, Encode, MySql, Type};
 
 /// The allowed row counts of a statement. For idempotent statements, a remainder is padded by repeating its
 /// last row.
-const SHAPES: [usize; 11] = [1000, 512, 256, 128, 64, 32, 16, 8, 4, 2, 1];
+const ROW_COUNTS: [usize; 11] = [1000, 512, 256, 128, 64, 32, 16, 8, 4, 2, 1];
 /// Maximum number of padding rows. Each costs a lookup and an update, and this many are cheaper than another
 /// statement.
-const PADDING: usize = 8;
+const MAX_PADDING_ROWS: usize = 8;
 /// Maximum size of one statement's bound values, in bytes. Far below the smallest packet limit in use (16
 /// MiB).
 const MAX_BYTES: usize = 4 << 20;
@@ -23,30 +23,30 @@ pub(crate) struct Bulk {
     /// The SQL after the last row.
     pub(crate) tail: &'static str,
     /// Whether repeating a row has no further effect.
-    pub(crate) repeatable: bool,
+    pub(crate) idempotent: bool,
 }
 
 /// Collects the bound values of a statement.
 pub(crate) struct Binder {
     arguments: MySqlArguments,
-    failed: Option<sqlx::error::BoxDynError>,
+    error: Option<sqlx::error::BoxDynError>,
 }
 
 impl Binder {
     fn new() -> Binder {
-        Binder { arguments: MySqlArguments::default(), failed: None }
+        Binder { arguments: MySqlArguments::default(), error: None }
     }
     /// Binds the next placeholder.
     pub(crate) fn add<'t, T: Encode<'t, MySql> + Type<MySql>>(&mut self, value: T) {
         if let Err(error) = self.arguments.add(value) {
-            self.failed.get_or_insert(error);
+            self.error.get_or_insert(error);
         }
     }
 }
 
 impl Bulk {
     /// Returns the SQL text for `rows` rows.
-    pub(crate) fn text(&self, rows: usize) -> String {
+    pub(crate) fn sql(&self, rows: usize) -> String {
         let mut text = String::with_capacity(self.head.len() + self.tail.len() + rows * (self.row.len() + 1));
         text.push_str(self.head);
         for i in 0..rows {
@@ -67,47 +67,53 @@ impl Bulk {
         size: impl Fn(&T) -> usize,
         bind: impl Fn(&mut Binder, &T),
     ) -> Result<(), sqlx::Error> {
-        let mut rest = items;
-        while !rest.is_empty() {
-            let bytes = rest.iter().scan(0usize, |sum, item| {
+        let mut remaining = items;
+        while !remaining.is_empty() {
+            let bytes = remaining.iter().scan(0usize, |sum, item| {
                 *sum += size(item);
                 Some(*sum)
             });
-            let fit = bytes.take(SHAPES[0]).take_while(|sum| *sum <= MAX_BYTES).count().max(1);
-            let (shape, take) = self.shape(fit);
+            let fit = bytes.take(ROW_COUNTS[0]).take_while(|sum| *sum <= MAX_BYTES).count().max(1);
+            let (row_count, consumed) = self.chunk_size(fit);
             let mut binder = Binder::new();
-            for item in &rest[..take] {
+            for item in &remaining[..consumed] {
                 bind(&mut binder, item);
             }
-            for _ in take..shape {
-                bind(&mut binder, &rest[take - 1]);
+            for _ in consumed..row_count {
+                bind(&mut binder, &remaining[consumed - 1]);
             }
-            if let Some(error) = binder.failed {
+            if let Some(error) = binder.error {
                 return Err(sqlx::Error::Encode(error));
             }
-            sqlx::query_with(AssertSqlSafe(self.text(shape)), binder.arguments).execute(&mut *conn).await?;
-            rest = &rest[take..];
+            sqlx::query_with(AssertSqlSafe(self.sql(row_count)), binder.arguments)
+                .execute(&mut *conn)
+                .await?;
+            remaining = &remaining[consumed..];
         }
         Ok(())
     }
 
     /// Returns the row count of the statement to use for `n` items, and how many of the items it consumes.
-    fn shape(&self, n: usize) -> (usize, usize) {
-        let down = SHAPES.iter().copied().find(|shape| *shape <= n).unwrap_or(1);
-        let up = SHAPES.iter().rev().copied().find(|shape| *shape >= n).unwrap_or(down);
-        if self.repeatable && n > 4 && up - n <= (n / 5).min(PADDING) { (up, n) } else { (down, down) }
+    fn chunk_size(&self, n: usize) -> (usize, usize) {
+        let down = ROW_COUNTS.iter().copied().find(|shape| *shape <= n).unwrap_or(1);
+        let up = ROW_COUNTS.iter().rev().copied().find(|shape| *shape >= n).unwrap_or(down);
+        if self.idempotent && n > 4 && up - n <= (n / 5).min(MAX_PADDING_ROWS) {
+            (up, n)
+        } else {
+            (down, down)
+        }
     }
 }
 
 /// Returns `n` placeholders (`?,?,..`) for an `IN` list.
-pub(crate) fn marks(n: usize) -> String {
+pub(crate) fn placeholders(n: usize) -> String {
     let mut text = "?,".repeat(n);
     text.pop();
     text
 }
 
 /// Truncates a text to `max` characters.
-pub(crate) fn cut(text: &str, max: usize) -> &str {
+pub(crate) fn truncate(text: &str, max: usize) -> &str {
     text.char_indices().nth(max).map_or(text, |(at, _)| &text[..at])
 }
 
@@ -127,21 +133,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rests_are_rounded_up_only_where_that_changes_nothing() {
-        let mut bulk = Bulk { head: "INSERT INTO t VALUES ", row: "(?,?)", tail: " ;", repeatable: true };
-        assert_eq!(bulk.text(2), "INSERT INTO t VALUES (?,?),(?,?) ;");
+    fn pads_remainder_only_for_idempotent_statements() {
+        let mut bulk = Bulk { head: "INSERT INTO t VALUES ", row: "(?,?)", tail: " ;", idempotent: true };
+        assert_eq!(bulk.sql(2), "INSERT INTO t VALUES (?,?),(?,?) ;");
         assert_eq!(
-            [bulk.shape(1), bulk.shape(3), bulk.shape(120), bulk.shape(300)],
+            [bulk.chunk_size(1), bulk.chunk_size(3), bulk.chunk_size(120), bulk.chunk_size(300)],
             [(1, 1), (2, 2), (128, 120), (256, 256)]
         );
-        assert_eq!((bulk.shape(900), bulk.shape(995)), ((512, 512), (1000, 995)));
-        bulk.repeatable = false;
-        assert_eq!(bulk.shape(120), (64, 64));
+        assert_eq!((bulk.chunk_size(900), bulk.chunk_size(995)), ((512, 512), (1000, 995)));
+        bulk.idempotent = false;
+        assert_eq!(bulk.chunk_size(120), (64, 64));
     }
 
     #[test]
-    fn texts_are_cut_at_characters() {
-        assert_eq!((cut("añb", 2), cut("ab", 2), cut("", 0), cut("ab", 0)), ("añ", "ab", "", ""));
+    fn truncates_text_at_character_boundaries() {
+        assert_eq!(
+            (truncate("añb", 2), truncate("ab", 2), truncate("", 0), truncate("ab", 0)),
+            ("añ", "ab", "", "")
+        );
         assert_eq!((finite(f64::INFINITY), finite(f64::NAN), finite(1.5)), (f64::MAX, 0.0, 1.5));
     }
 }

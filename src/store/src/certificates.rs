@@ -1,7 +1,7 @@
 //! Custom console certificates and their private keys, stored in the database so that backups include them.
 //! They are rows of `tdelivery`, which only consoles and workers may read.
 
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
 use crate::pool::run;
 use crate::statements::statements;
@@ -9,7 +9,7 @@ use crate::{CommitError, Secret, Store, StoreError, Writer};
 
 statements! {
     CERTIFICATES = "SELECT SUBSTRING(token, 13), value FROM tdelivery WHERE token LIKE 'certificate:%' AND value<>'' ORDER BY token";
-    KEEP_CERTIFICATE = "INSERT INTO tdelivery (token, value) VALUES (CONCAT('certificate:', ?), ?) \
+    SAVE_CERTIFICATE = "INSERT INTO tdelivery (token, value) VALUES (CONCAT('certificate:', ?), ?) \
         ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
@@ -19,7 +19,7 @@ impl Store {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String)> = run!(conn, "reading certificates", |c| {
             match sqlx::query_as(CERTIFICATES).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(Vec::new()),
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),
             }
         })?;
@@ -27,9 +27,9 @@ impl Store {
     }
 
     /// Stores a node's certificate. Pass an empty `pem` when the node reverts to its default certificate.
-    pub async fn keep_certificate(&self, w: &Writer, node: &str, pem: &Secret) -> Result<(), CommitError> {
+    pub async fn save_certificate(&self, w: &Writer, node: &str, pem: &Secret) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "storing a certificate", |c| {
-            sqlx::query(KEEP_CERTIFICATE).bind(node).bind(pem.expose()).execute(&mut *c).await?;
+            sqlx::query(SAVE_CERTIFICATE).bind(node).bind(pem.expose()).execute(&mut *c).await?;
             Ok(())
         })?)
     }

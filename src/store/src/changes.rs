@@ -14,7 +14,7 @@ pub struct Changes {
     /// An agent that cannot be loaded was deleted.
     pub agents: Vec<(u16, AgentId)>,
     /// The sequence numbers after `last_seq` that have already been returned.
-    pub told: Vec<u64>,
+    pub delivered: Vec<u64>,
 }
 
 statements! {
@@ -41,31 +41,31 @@ impl Store {
     }
 
     /// Like [`Store::changes_since`], but omits the changes that an earlier call returned (`delivered`).
-    pub async fn changes_after(&self, seq: u64, told: &[u64]) -> Result<Changes, StoreError> {
+    pub async fn changes_after(&self, seq: u64, delivered: &[u64]) -> Result<Changes, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(u64, u16, u32, bool)> = run!(conn, "reading changes", |c| Ok(sqlx::query_as(SINCE)
             .bind(seq)
             .fetch_all(&mut *c)
             .await?))?;
-        Ok(follow(seq, told, &rows))
+        Ok(collect_changes(seq, delivered, &rows))
     }
 }
 
 /// Builds the result from rows of (sequence number, shard, agent, less than 10 s old), in ascending order.
-fn follow(seq: u64, told: &[u64], rows: &[(u64, u16, u32, bool)]) -> Changes {
+fn collect_changes(seq: u64, delivered: &[u64], rows: &[(u64, u16, u32, bool)]) -> Changes {
     let mut changes = Changes { last_seq: seq, ..Changes::default() };
-    let mut held = false;
+    let mut is_after_gap = false;
     let mut last = seq;
-    for (number, shard, id, young) in rows {
+    for (number, shard, id, recent) in rows {
         // When reading from 0, the first row does not indicate a gap: older rows may have been purged.
-        held |= *young && *number != last + 1 && last != 0;
+        is_after_gap |= *recent && *number != last + 1 && last != 0;
         last = *number;
-        if held {
-            changes.told.push(*number);
+        if is_after_gap {
+            changes.delivered.push(*number);
         } else {
             changes.last_seq = *number;
         }
-        if told.binary_search(number).is_err() {
+        if delivered.binary_search(number).is_err() {
             changes.agents.push((*shard, AgentId(*id)));
         }
     }
@@ -79,15 +79,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_young_gap_is_read_again_and_an_old_one_is_not() {
-        let old = follow(4, &[], &[(5, 1, 10, false), (7, 1, 11, false), (8, 1, 10, true)]);
+    fn rereads_recent_gap_but_not_old_gap() {
+        let old = collect_changes(4, &[], &[(5, 1, 10, false), (7, 1, 11, false), (8, 1, 10, true)]);
         assert_eq!((old.last_seq, old.agents.len()), (8, 2));
         let rows = [(5, 1, 10, false), (7, 2, 11, true), (8, 3, 12, true)];
-        let young = follow(4, &[], &rows);
-        assert_eq!((young.last_seq, young.agents.len(), young.told.as_slice()), (5, 3, &[7, 8][..]));
+        let recent = collect_changes(4, &[], &rows);
+        assert_eq!((recent.last_seq, recent.agents.len(), recent.delivered.as_slice()), (5, 3, &[7, 8][..]));
         // The change that filled the gap is returned, and the others are not repeated.
-        let filled = follow(5, &young.told, &[(6, 4, 13, true), rows[1], rows[2]]);
+        let filled = collect_changes(5, &recent.delivered, &[(6, 4, 13, true), rows[1], rows[2]]);
         assert_eq!((filled.last_seq, filled.agents), (8, vec![(4, AgentId(13))]));
-        assert_eq!(follow(8, &[], &[]).last_seq, 8);
+        assert_eq!(collect_changes(8, &[], &[]).last_seq, 8);
     }
 }

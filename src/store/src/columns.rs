@@ -2,8 +2,8 @@
 //! list for reading each and one for writing.
 
 use crate::ServerKind;
-use crate::bulk::{Binder, cut, finite};
-use crate::states::Stored;
+use crate::bulk::{Binder, finite, truncate};
+use crate::states::StoredValue;
 use elpis_monitor::{
     Agent, AgentId, AgentMode, Check, FlipFlop, GroupId, Module, ModuleId, ModuleState, ModuleType, Status,
     Threshold,
@@ -175,8 +175,8 @@ fn threshold(r: &mut Reader<'_>) -> Result<Threshold, sqlx::Error> {
 pub(crate) fn state(
     r: &mut Reader<'_>,
     module: &Module,
-    seen: (i64, i64),
-    stored: Option<Stored>,
+    last_times: (i64, i64),
+    stored: Option<StoredValue>,
 ) -> Result<ModuleState, sqlx::Error> {
     let Some(data) = r.take::<Option<String>>()? else {
         r.next += 21;
@@ -207,7 +207,7 @@ pub(crate) fn state(
     };
     let (value, time): (Option<f64>, Option<i64>) = (r.take()?, r.take()?);
     state.increment = value.zip(time);
-    crate::states::complete(seen, stored, module.is_check(), &mut state);
+    crate::states::apply_last_sample(last_times, stored, module.is_check(), &mut state);
     Ok(state)
 }
 
@@ -232,16 +232,16 @@ macro_rules! module_marks {
     };
 }
 /// The placeholders for one row of [`module_names`].
-pub(crate) const MODULE_MARKS: &str = concat!("(", module_marks!());
+pub(crate) const MODULE_PLACEHOLDERS: &str = concat!("(", module_marks!());
 /// Like [`MODULE_PLACEHOLDERS`], with a leading placeholder for the id.
-pub(crate) const MODULE_MARKS_WITH_ID: &str = concat!("(?,", module_marks!());
+pub(crate) const MODULE_PLACEHOLDERS_WITH_ID: &str = concat!("(?,", module_marks!());
 
 /// Maximum number of characters stored in a TEXT column, which holds 64 KiB.
-const MAX_TEXT: usize = 16_000;
+const MAX_TEXT_CHARS: usize = 16_000;
 
 pub(crate) fn bind_module(q: &mut Binder, m: &Module) {
-    let text = |text: &str| cut(text, MAX_TEXT).to_owned();
-    let short = |text: &str| cut(text, 255).to_owned();
+    let text = |text: &str| truncate(text, MAX_TEXT_CHARS).to_owned();
+    let varchar = |text: &str| truncate(text, 255).to_owned();
     q.add(m.agent.0);
     q.add(m.position);
     q.add(m.module_type.id());
@@ -250,7 +250,7 @@ pub(crate) fn bind_module(q: &mut Binder, m: &Module) {
     q.add(text(&m.description));
     q.add(text(&m.extended_info));
     q.add(m.interval_s);
-    q.add(cut(&m.cron, 100));
+    q.add(truncate(&m.cron, 100));
     q.add(m.min);
     q.add(m.max);
     q.add(finite(m.post_process));
@@ -276,20 +276,20 @@ pub(crate) fn bind_module(q: &mut Binder, m: &Module) {
     }
     let disabled = serde_json::Value::from(m.disabled_events.clone()).to_string();
     q.add(if m.disabled_events.is_empty() { String::new() } else { disabled });
-    q.add(cut(&m.unit, 100));
-    q.add(short(&m.custom_id));
+    q.add(truncate(&m.unit, 100));
+    q.add(varchar(&m.custom_id));
     q.add(m.module_group);
     q.add(text(&m.critical_instructions));
     q.add(text(&m.warning_instructions));
     q.add(text(&m.unknown_instructions));
-    let none = Check::default();
-    let check = m.check.as_ref().unwrap_or(&none);
-    q.add(short(&check.target));
+    let empty_check = Check::default();
+    let check = m.check.as_ref().unwrap_or(&empty_check);
+    q.add(varchar(&check.target));
     q.add(u32::from(check.port));
     q.add(text(&check.send));
     q.add(text(&check.expect));
-    q.add(short(&check.community));
-    q.add(short(&check.oid));
+    q.add(varchar(&check.community));
+    q.add(varchar(&check.oid));
     q.add(check.timeout_s);
     q.add(check.retries);
     q.add(u8::from(check.forced));

@@ -6,28 +6,36 @@
 /// setter.
 macro_rules! setting {
     // An integer within a range.
-    ($name:literal, $label:literal, $least:literal..=$most:expr, $help:literal, |$of:ident| $number:expr) => {
-        setting!($name, $label, Typed::Number, $help, |$of| $number.to_string(), |$of, typed| $number =
-            whole(typed, $least, $most)?)
+    ($name:literal, $label:literal, $min:literal..=$max:expr, $help:literal, |$object:ident| $number:expr) => {
+        setting!($name, $label, FieldType::Number, $help, |$object| $number.to_string(), |$object, input| {
+            $number = parse_u32(input, $min, $max)?
+        })
     };
     // A duration that is stored as an integer in the given unit.
-    ($name:literal, $label:literal, $unit:ident $least:literal..=$most:expr, $help:literal, |$of:ident| $number:expr) => {
-        setting!($name, $label, Typed::Duration, $help, |$of| $number.to_string(), |$of, typed| $number =
-            elpis_monitor::time::parse_duration_in(typed, elpis_monitor::time::Unit::$unit, $least..=$most)?)
+    ($name:literal, $label:literal, $unit:ident $min:literal..=$max:expr, $help:literal, |$object:ident| $number:expr) => {
+        setting!(
+            $name,
+            $label,
+            FieldType::Duration,
+            $help,
+            |$object| $number.to_string(),
+            |$object, input| $number =
+                elpis_monitor::time::parse_duration_in(input, elpis_monitor::time::Unit::$unit, $min..=$max)?
+        )
     };
     // A single line of text with a maximum length in characters.
-    ($name:expr, $label:literal, ..=$most:literal, $help:literal, |$of:ident| $text:expr) => {
-        setting!($name, $label, Typed::Text, $help, |$of| $text.clone(), |$of, typed| $text =
-            line(typed, $most)?)
+    ($name:expr, $label:literal, ..=$max:literal, $help:literal, |$object:ident| $text:expr) => {
+        setting!($name, $label, FieldType::Text, $help, |$object| $text.clone(), |$object, input| $text =
+            parse_line(input, $max)?)
     };
-    ($name:expr, $label:literal, $typed:expr, $help:literal, |$get:ident| $shown:expr, |$set:ident, $text:ident| $change:expr) => {
+    ($name:expr, $label:literal, $field_type:expr, $help:literal, |$get:ident| $value:expr, |$set:ident, $text:ident| $change:expr) => {
         Setting {
             name: $name,
             label: $label,
             help: $help,
-            typed: $typed,
-            has: |_| true,
-            get: |$get| $shown,
+            field_type: $field_type,
+            applies_to: |_| true,
+            get: |$get| $value,
             set: |$set, $text| {
                 $change;
                 Ok(())
@@ -61,45 +69,46 @@ mod rules;
 mod undo;
 mod users;
 
-pub use ack_link::{Linked, TakeByLink};
+pub use ack_link::{AcknowledgeByLink, LinkedProblem};
 pub use agents::{AddAgent, SetAgents};
-pub use channels::{DeleteWay, PutWay, TestWays, WAY, WaySettings};
+pub use channels::{CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, PutChannel, TestChannels};
 pub use checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
-pub use compounds::{COMPOUND, DeleteCompound, PutCompound};
+pub use compounds::{COMPOUND_SETTINGS, DeleteCompound, PutCompound};
 pub use config::{ApplyConfig, Config, ConfigAgent, ConfigGroup, ConfigModule};
 pub use delete::{DeleteAgent, DeleteModule};
-pub use delivery::{DELIVERY, Delivery, SetDelivery};
+pub use delivery::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
 pub use downtimes::{AddDowntime, EndDowntime};
-pub use events::{EventState, MarkEvents};
-pub use general::{Backups, GENERAL, General, SetGeneral};
-pub use groups::{AddGroup, DeleteGroup, GROUP, GroupSettings, SetGroup};
+pub use events::{EventStatus, UpdateEvents};
+pub use general::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral};
+pub use groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, GroupSettings, SetGroup};
 pub use history::{
-    HISTORY, HISTORY_KEEP, History, HistoryKeep, ReleaseRetentionHold, RetentionHold, SetHistory,
+    HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, HistoryRetention, HistorySettings, ReleaseRetentionHold,
+    RetentionHold, SetHistory,
 };
-pub(crate) use jobs::ASK_JOB;
-pub use jobs::{COMPACTION, MAINTENANCE, RunJob, RunMaintenance};
+pub(crate) use jobs::REQUEST_JOB_RUN;
+pub use jobs::{COMPACTION_JOB, HOUSEKEEPING_JOBS, RunHousekeeping, RunJob};
 pub use module_alerts::{AlertMode, ForceAlert, SetAlertMode};
 pub use modules::SetModules;
-pub use notifications::DecideMessage;
-pub use problems::{Acknowledge, HandBack};
+pub use notifications::ReviewNotification;
+pub use problems::{Acknowledge, Unacknowledge};
 pub use restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
-pub use rules::{DeleteRule, PutRule, RULE, RuleSettings, SetUpAlerts};
+pub use rules::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, SetUpAlerts};
 pub use undo::Undo;
 pub use users::{AddUser, DeleteUser, SetPassword, SetUser};
 
-use crate::audit::{self, By};
-use crate::batch::{Stop, fenced};
-use crate::create::tell;
+use crate::audit::{self, AuditContext};
+use crate::batch::{TxAbort, fenced};
+use crate::create::record_change;
 use crate::{CommitError, Store, StoreError, Writer};
-use elpis_monitor::Wanted;
-use elpis_monitor::setting::Changed;
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::SettingChange;
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
 
 #[cfg(feature = "testdb")]
 pub(crate) use delivery::READ_DELIVERY;
 #[cfg(feature = "testdb")]
-pub(crate) use history::{HISTORY_PASSWORD, HISTORY_SETTINGS};
+pub(crate) use history::{READ_HISTORY_PASSWORD, READ_HISTORY_SETTINGS};
 #[cfg(feature = "testdb")]
 pub(crate) use restore::{COUNT_RESTORED, HEARTBEAT_IS_PAUSED, NOTIFICATION_ORIGINS};
 #[cfg(feature = "testdb")]
@@ -128,16 +137,16 @@ pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
     channels::STATEMENTS,
 ];
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    vec![modules::UPDATE.text(2), compounds::ELEMENTS.text(2)]
+pub(crate) fn test_statements() -> Vec<String> {
+    vec![modules::UPDATE.sql(2), compounds::INSERT_ELEMENTS.sql(2)]
 }
 
 /// A change that the store can execute.
 pub trait Command: Sync {
     /// The command's return value.
-    type Done: Send;
+    type Output: Send;
     /// Description for the log when the database stalls, such as `adding checks`.
-    const DOING: &'static str;
+    const DESCRIPTION: &'static str;
 
     /// Validates the command's values. Pure.
     ///
@@ -152,13 +161,13 @@ pub trait Command: Sync {
         &self,
         c: &mut MySqlConnection,
         now: i64,
-    ) -> impl Future<Output = Result<Applied<Self::Done>, Stop>> + Send;
+    ) -> impl Future<Output = Result<Applied<Self::Output>, TxAbort>> + Send;
 }
 
 /// What a command did to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Act {
+pub enum AuditAction {
     /// The object was created.
     Added,
     /// The object's settings were changed.
@@ -172,7 +181,7 @@ pub enum Act {
 /// The audit record of one object that a command affected. Stored as JSON (`taudit.detail`), so fields may be
 /// added but never changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Touched {
+pub struct AuditChange {
     /// Object type: `module`, `agent`, `group`, `user`, `job`, `rule`, `alert`, `way`, `compound`,
     /// `downtime`, `problem`, `event`, `message` or `data`.
     pub kind: String,
@@ -183,47 +192,50 @@ pub struct Touched {
     pub name: String,
     /// Name of the agent that the object belongs to.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub of: String,
+    #[serde(rename = "of")]
+    pub agent_name: String,
     /// What the command did to the object.
-    pub act: Act,
+    #[serde(rename = "act")]
+    pub action: AuditAction,
     /// Changed settings: name, old value, new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<(String, String, String)>,
     /// Settings that the command turned into overrides, which the agent's reports no longer change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub kept: Vec<String>,
+    #[serde(rename = "kept")]
+    pub overrides: Vec<String>,
     /// Human-readable description of how the object's times and schedules were interpreted; empty = it has
     /// none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub summary: String,
 }
 
-impl Touched {
-    fn new(act: Act, kind: &str, id: u32, name: &str) -> Touched {
+impl AuditChange {
+    fn new(action: AuditAction, kind: &str, id: u32, name: &str) -> AuditChange {
         let (kind, name) = (kind.to_owned(), name.to_owned());
-        Touched {
+        AuditChange {
             kind,
             id,
             name,
-            of: String::new(),
-            act,
+            agent_name: String::new(),
+            action,
             changes: Vec::new(),
-            kept: Vec::new(),
+            overrides: Vec::new(),
             summary: String::new(),
         }
     }
 
-    fn of(self, agent: &str) -> Touched {
-        Touched { of: agent.to_owned(), ..self }
+    fn with_agent(self, agent: &str) -> AuditChange {
+        AuditChange { agent_name: agent.to_owned(), ..self }
     }
 
-    fn with_summary(self, summary: String) -> Touched {
-        Touched { summary, ..self }
+    fn with_summary(self, summary: String) -> AuditChange {
+        AuditChange { summary, ..self }
     }
 
-    fn with(self, changes: Vec<Changed>) -> Touched {
-        let line = |one: Changed| (one.name.to_owned(), one.values.0, one.values.1);
-        Touched { changes: changes.into_iter().map(line).collect(), ..self }
+    fn with_changes(self, changes: Vec<SettingChange>) -> AuditChange {
+        let to_tuple = |changed: SettingChange| (changed.name.to_owned(), changed.values.0, changed.values.1);
+        AuditChange { changes: changes.into_iter().map(to_tuple).collect(), ..self }
     }
 }
 
@@ -231,81 +243,92 @@ impl Touched {
 #[derive(Debug)]
 pub struct Applied<T> {
     /// The command's return value.
-    pub done: T,
+    pub output: T,
     /// The affected objects; empty = nothing needed to change.
-    pub touched: Vec<Touched>,
+    pub affected: Vec<AuditChange>,
 }
 
 impl<T> Applied<T> {
-    fn one(done: T, touched: Touched) -> Applied<T> {
-        Applied { done, touched: vec![touched] }
+    fn single(output: T, affected: AuditChange) -> Applied<T> {
+        Applied { output, affected: vec![affected] }
     }
 }
 
 /// The result of a committed command.
 #[derive(Debug)]
-pub struct Ordered<T> {
+pub struct CommandResult<T> {
     /// The command's return value.
-    pub done: T,
+    pub output: T,
     /// The affected objects; empty = nothing needed to change.
-    pub touched: Vec<Touched>,
+    pub affected: Vec<AuditChange>,
     /// ID of the command's audit log entry.
-    pub audit: Option<u64>,
+    pub audit_id: Option<u64>,
 }
 
-impl<T> Ordered<T> {
+impl<T> CommandResult<T> {
     /// Returns how the times and schedules of the first affected object were interpreted; empty = it has
     /// none.
     pub fn summary(&self) -> &str {
-        self.touched.first().map_or("", |touched| &touched.summary)
+        self.affected.first().map_or("", |affected| &affected.summary)
     }
 
     /// Returns the ID of the audit log entry with which the command can be undone, if it can be.
-    pub fn undo(&self) -> Option<u64> {
-        self.audit.filter(|_| undo::can_undo(&self.touched))
+    pub fn undo_id(&self) -> Option<u64> {
+        self.audit_id.filter(|_| undo::can_undo(&self.affected))
     }
 }
 
 /// A settings update for one module or agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Change<Id> {
+pub struct SettingsUpdate<Id> {
     /// ID of the module or agent.
     pub id: Id,
     /// New values by setting name, as entered. The value `file` clears an override, so that the agent's
     /// reports control the setting again.
-    pub wanted: Wanted,
+    pub values: SettingValues,
     /// Expected current values; the update fails if they differ.
-    pub stands: Wanted,
+    pub expected: SettingValues,
     /// Overrides to clear, so that the agent's reports control these settings again.
-    pub give_back: Vec<String>,
+    pub clear_overrides: Vec<String>,
 }
 
-impl<Id> Change<Id> {
+impl<Id> SettingsUpdate<Id> {
     /// Creates an unconditional update of these settings.
-    pub fn new(id: Id, wanted: Wanted) -> Change<Id> {
-        Change { id, wanted, stands: Wanted::new(), give_back: Vec::new() }
+    pub fn new(id: Id, values: SettingValues) -> SettingsUpdate<Id> {
+        SettingsUpdate { id, values, expected: SettingValues::new(), clear_overrides: Vec::new() }
     }
 
     /// Splits the update into the overrides to clear and the settings that get a value.
-    fn split(&self, in_files: &[&str]) -> (Vec<String>, Wanted) {
-        let back = |name: &str, value: &str| value.trim() == "file" && in_files.contains(&name);
-        let mut given = self.give_back.clone();
-        given.extend(
-            self.wanted.iter().filter(|(name, value)| back(name, value)).map(|(name, _)| name.clone()),
+    fn split(&self, reported_settings: &[&str]) -> (Vec<String>, SettingValues) {
+        let clears_override =
+            |name: &str, value: &str| value.trim() == "file" && reported_settings.contains(&name);
+        let mut to_clear = self.clear_overrides.clone();
+        to_clear.extend(
+            self.values
+                .iter()
+                .filter(|(name, value)| clears_override(name, value))
+                .map(|(name, _)| name.clone()),
         );
-        let wanted = self.wanted.iter().filter(|(name, value)| !back(name, value));
-        (given, wanted.map(|(name, value)| (name.clone(), value.clone())).collect())
+        let values = self.values.iter().filter(|(name, value)| !clears_override(name, value));
+        (to_clear, values.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
     /// Fails if a setting no longer has its expected value, which means that it was changed concurrently.
-    fn still_stands(&self, what: &str, now: impl Fn(&str) -> Option<String>) -> Result<(), StoreError> {
-        let other = self.stands.iter().find(|(name, value)| now(name).is_some_and(|now| now != **value));
-        match other {
+    fn ensure_unchanged(
+        &self,
+        subject: &str,
+        current: impl Fn(&str) -> Option<String>,
+    ) -> Result<(), StoreError> {
+        let conflict = self
+            .expected
+            .iter()
+            .find(|(name, value)| current(name).is_some_and(|current| current != **value));
+        match conflict {
             None => Ok(()),
-            Some((name, _)) => Err(StoreError::Taken(format!(
-                "{what} changed in the meantime: {name} is now {:?}; nothing was saved, review the \
+            Some((name, _)) => Err(StoreError::Conflict(format!(
+                "{subject} changed in the meantime: {name} is now {:?}; nothing was saved, review the \
                  current values and try again",
-                now(name).unwrap_or_default()
+                current(name).unwrap_or_default()
             ))),
         }
     }
@@ -314,48 +337,49 @@ impl<Id> Change<Id> {
 impl Store {
     /// Executes a command and writes its audit log entry. A command whose outcome is unknown may be retried
     /// with the same audit context.
-    pub async fn order<C: Command>(
+    pub async fn execute<C: Command>(
         &self,
         w: &Writer,
-        by: &By,
+        context: &AuditContext,
         command: &C,
         now: i64,
-    ) -> Result<Ordered<C::Done>, CommitError> {
-        command.check().map_err(CommitError::NotDone)?;
-        Ok(fenced!(self, w, C::DOING, |c| {
-            let Applied { done, touched } = match command.apply(c, now).await {
+    ) -> Result<CommandResult<C::Output>, CommitError> {
+        command.check().map_err(CommitError::NotCommitted)?;
+        Ok(fenced!(self, w, C::DESCRIPTION, |c| {
+            let Applied { output, affected } = match command.apply(c, now).await {
                 // The first attempt was committed, but the primary changed before it could confirm that.
-                Err(Stop::Error(_)) if audit::is_there(c, by).await? => {
+                Err(TxAbort::Error(_)) if audit::is_recorded(c, context).await? => {
                     let text =
                         "the first attempt already applied this change; check the current state".to_owned();
-                    return Err(StoreError::Taken(text).into());
+                    return Err(StoreError::Conflict(text).into());
                 }
                 applied => applied?,
             };
-            let audit = if touched.is_empty() { None } else { audit::done(c, w, by, &touched, now).await? };
-            Ok(Ordered { done, touched, audit })
+            let audit_id =
+                if affected.is_empty() { None } else { audit::record(c, w, context, &affected, now).await? };
+            Ok(CommandResult { output, affected, audit_id })
         })?)
     }
 
     /// Applies a command and rolls it back. Returns what the command would affect, and changes nothing.
-    pub async fn try_out<C: Command>(
+    pub async fn dry_run<C: Command>(
         &self,
         w: &Writer,
         command: &C,
         now: i64,
-    ) -> Result<Applied<C::Done>, CommitError> {
-        command.check().map_err(CommitError::NotDone)?;
-        let mut seen = None;
-        let ended: Result<(), Stop> = fenced!(self, w, C::DOING, |c| {
-            seen = Some(command.apply(c, now).await?);
-            Err(Stop::Known)
+    ) -> Result<Applied<C::Output>, CommitError> {
+        command.check().map_err(CommitError::NotCommitted)?;
+        let mut dry_run_result = None;
+        let result: Result<(), TxAbort> = fenced!(self, w, C::DESCRIPTION, |c| {
+            dry_run_result = Some(command.apply(c, now).await?);
+            Err(TxAbort::DuplicateKey)
         });
-        match (ended, seen) {
-            (Err(Stop::Known), Some(applied)) => Ok(applied),
+        match (result, dry_run_result) {
+            (Err(TxAbort::DuplicateKey), Some(applied)) => Ok(applied),
             (Err(stop), _) => Err(stop.into()),
-            (Ok(()), _) => {
-                Err(CommitError::NotDone(StoreError::Invalid("the dry run produced no result".to_owned())))
-            }
+            (Ok(()), _) => Err(CommitError::NotCommitted(StoreError::Invalid(
+                "the dry run produced no result".to_owned(),
+            ))),
         }
     }
 }

@@ -8,17 +8,17 @@
 
 mod settings;
 
-pub use settings::{Compaction, CompactionOff, SetCompaction};
+pub use settings::{CompactionSettings, CompactionSkipReason, SetCompaction};
 
-use crate::batch::{Stop, fenced};
+use crate::batch::{TxAbort, fenced};
 use crate::bulk::{Bulk, finite};
-use crate::jobs::REMEMBER;
-use crate::late_samples::needless;
+use crate::jobs::SAVE_JOB_STATE;
+use crate::late_samples::delete_samples_sql;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
 use elpis_monitor::ModuleType;
-use elpis_monitor::downsample::{Stored, Thinned, may_thin, thin};
+use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, downsample_rows};
 use serde::{Deserialize, Serialize};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
@@ -26,35 +26,35 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 #[cfg(feature = "testdb")]
-pub(crate) use settings::{CHOSEN, STATEMENTS as OF_SETTINGS};
+pub(crate) use settings::{READ_SETTINGS, STATEMENTS as OF_SETTINGS};
 
 const DAY: i64 = 86_400;
 /// Number of modules fetched per query.
-const MODULES: u32 = 200;
+const MODULES_PER_QUERY: u32 = 200;
 /// Number of rows fetched per query.
-const ROWS: usize = 1000;
+const ROWS_PER_QUERY: usize = 1000;
 /// Approximate number of rows that one batch replaces, and the maximum time it spends reading. Other writers
 /// may be waiting for its locks.
-const ENOUGH: usize = 500;
-const HOLD: Duration = Duration::from_millis(30);
+const ROWS_PER_BATCH: usize = 500;
+const MAX_LOCK_TIME: Duration = Duration::from_millis(30);
 
 statements! {
-    COURSES = "SELECT id_agent_module, id_type_module FROM tagent_module WHERE id_agent_module>=? AND delete_pending=0 \
+    NEXT_MODULES = "SELECT id_agent_module, id_type_module FROM tagent_module WHERE id_agent_module>=? AND delete_pending=0 \
         ORDER BY id_agent_module LIMIT ?";
     OLD_NUMBERS = "SELECT utimestamp, n, data FROM tagent_data WHERE id_agent_module=? AND utimestamp>=? AND utimestamp<? \
         ORDER BY utimestamp, n LIMIT ? FOR UPDATE";
 }
 
-const FEWER: Bulk = Bulk {
+const INSERT_DOWNSAMPLED: Bulk = Bulk {
     head: "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES ",
     row: "(?,?,?,?)",
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    vec![FEWER.text(2), needless("tagent_data")]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![INSERT_DOWNSAMPLED.sql(2), delete_samples_sql("tagent_data")]
 }
 
 /// The progress of downsampling. Stored as JSON: fields may be added, but never changed.
@@ -62,7 +62,8 @@ pub(crate) fn texts() -> Vec<String> {
 #[serde(default)]
 struct Progress {
     /// Samples older than this time have been downsampled.
-    done: i64,
+    #[serde(rename = "done")]
+    downsampled_before: i64,
     /// The current pass, if any.
     pass: Option<Pass>,
 }
@@ -72,7 +73,8 @@ struct Progress {
 #[serde(default)]
 struct Pass {
     /// The pass processes samples older than this time.
-    cut: i64,
+    #[serde(rename = "cut")]
+    cutoff: i64,
     /// The current module. Modules with lower ids are finished.
     module: u32,
     /// The current module's samples older than this time are finished.
@@ -82,120 +84,130 @@ struct Pass {
 impl Progress {
     /// Starts a pass once another day of samples is old enough, or resumes an interrupted one. Performs no
     /// I/O.
-    fn go_on(self, chosen: &Compaction, now: i64) -> Progress {
-        let step_s = chosen.step_s();
-        let cut = (now - i64::from(chosen.days) * DAY).div_euclid(step_s) * step_s;
-        let due = self.pass.is_none() && cut - self.done >= DAY;
-        let pass = if due { Some(Pass { cut, ..Pass::default() }) } else { self.pass };
+    fn start_or_resume(self, config: &CompactionSettings, now: i64) -> Progress {
+        let step_s = config.step_s();
+        let cutoff = (now - i64::from(config.days) * DAY).div_euclid(step_s) * step_s;
+        let due = self.pass.is_none() && cutoff - self.downsampled_before >= DAY;
+        let pass = if due { Some(Pass { cutoff, ..Pass::default() }) } else { self.pass };
         Progress { pass, ..self }
     }
 }
 
 /// The result of one downsampling run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Compacted {
+pub struct CompactionOutcome {
     /// The reason why the run did not start or stopped early.
-    pub off: Option<CompactionOff>,
+    pub skip_reason: Option<CompactionSkipReason>,
     /// The number of rows deleted.
-    pub gone: u64,
+    pub deleted: u64,
     /// The number of rows inserted to replace them.
-    pub new: u64,
+    pub inserted: u64,
     /// Whether the time ran out before the pass finished.
-    pub more: bool,
+    pub has_more: bool,
     /// Whether no pass was due, because too few samples have aged since the last one.
-    pub waits: bool,
+    pub is_idle: bool,
     /// The duration of the longest transaction, which other writers may have waited for.
-    pub longest: Duration,
+    pub longest_transaction: Duration,
 }
 
 /// The result of one transaction.
-struct Block {
+struct BatchOutcome {
     progress: Progress,
-    gone: usize,
-    new: usize,
+    deleted: usize,
+    inserted: usize,
 }
 
 impl Store {
     /// Downsamples the samples that are old enough, running for about `time` at most.
-    pub async fn compact(&self, w: &Writer, now: i64, time: Duration) -> Result<Compacted, CommitError> {
-        let until = Instant::now() + time;
-        let chosen = self.compaction().await.map_err(CommitError::NotDone)?;
-        let mut done = Compacted { off: chosen.off(), ..Compacted::default() };
-        if done.off.is_some() {
-            return Ok(done);
+    pub async fn compact(
+        &self,
+        w: &Writer,
+        now: i64,
+        time: Duration,
+    ) -> Result<CompactionOutcome, CommitError> {
+        let deadline = Instant::now() + time;
+        let config = self.compaction().await.map_err(CommitError::NotCommitted)?;
+        let mut outcome =
+            CompactionOutcome { skip_reason: config.skip_reason(), ..CompactionOutcome::default() };
+        if outcome.skip_reason.is_some() {
+            return Ok(outcome);
         }
-        let mut progress = self.remembered::<Progress>(w).await?.go_on(&chosen, now);
-        done.waits = progress.pass.is_none();
+        let mut progress = self.saved_state::<Progress>(w).await?.start_or_resume(&config, now);
+        outcome.is_idle = progress.pass.is_none();
         while let Some(pass) = &progress.pass {
-            if Instant::now() >= until {
-                done.more = true;
+            if Instant::now() >= deadline {
+                outcome.has_more = true;
                 break;
             }
-            let modules = self.courses(pass.module).await.map_err(CommitError::NotDone)?;
-            let began = Instant::now();
-            let block: Result<Result<Block, CompactionOff>, Stop> =
-                fenced!(self, w, "downsampling old samples", |c| block(c, w, &progress, &modules).await);
+            let modules = self.next_modules(pass.module).await.map_err(CommitError::NotCommitted)?;
+            let started = Instant::now();
+            let block: Result<Result<BatchOutcome, CompactionSkipReason>, TxAbort> =
+                fenced!(self, w, "downsampling old samples", |c| compact_batch(c, w, &progress, &modules)
+                    .await);
             match block? {
                 Ok(block) => {
                     progress = block.progress;
-                    done.gone += block.gone as u64;
-                    done.new += block.new as u64;
+                    outcome.deleted += block.deleted as u64;
+                    outcome.inserted += block.inserted as u64;
                 }
-                Err(off) => {
-                    done.off = Some(off);
+                Err(skip_reason) => {
+                    outcome.skip_reason = Some(skip_reason);
                     break;
                 }
             }
-            let took = began.elapsed();
-            done.longest = done.longest.max(took);
+            let elapsed = started.elapsed();
+            outcome.longest_transaction = outcome.longest_transaction.max(elapsed);
             // Leave half of the time to other writers.
-            sleep(took).await;
+            sleep(elapsed).await;
         }
-        Ok(done)
+        Ok(outcome)
     }
 
-    async fn courses(&self, from: u32) -> Result<Vec<(u32, u16)>, StoreError> {
+    async fn next_modules(&self, from: u32) -> Result<Vec<(u32, u16)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading modules", |c| {
-            Ok(sqlx::query_as(COURSES).bind(from).bind(MODULES).fetch_all(&mut *c).await?)
+            Ok(sqlx::query_as(NEXT_MODULES).bind(from).bind(MODULES_PER_QUERY).fetch_all(&mut *c).await?)
         })
     }
 }
 
 /// Continues the pass through some of `modules`, starting at the saved position. An empty list ends the pass.
-async fn block(
+async fn compact_batch(
     c: &mut MySqlConnection,
     w: &Writer,
     progress: &Progress,
     modules: &[(u32, u16)],
-) -> Result<Result<Block, CompactionOff>, Stop> {
+) -> Result<Result<BatchOutcome, CompactionSkipReason>, TxAbort> {
     // Re-read the settings for each batch: once archiving is enabled, samples must stay unchanged.
-    let chosen = settings::read(c).await?;
-    if let Some(off) = chosen.off() {
-        return Ok(Err(off));
+    let config = settings::read(c).await?;
+    if let Some(skip_reason) = config.skip_reason() {
+        return Ok(Err(skip_reason));
     }
     let mut progress = progress.clone();
-    let mut gone: Vec<(u32, i64, u16)> = Vec::new();
-    let mut new: Vec<(u32, Stored)> = Vec::new();
-    let Some(pass) = &mut progress.pass else { return Ok(Ok(Block { progress, gone: 0, new: 0 })) };
-    let began = Instant::now();
+    let mut deleted: Vec<(u32, i64, u16)> = Vec::new();
+    let mut inserted: Vec<(u32, NumericRow)> = Vec::new();
+    let Some(pass) = &mut progress.pass else {
+        return Ok(Ok(BatchOutcome { progress, deleted: 0, inserted: 0 }));
+    };
+    let started = Instant::now();
     'block: for (module, id_type) in modules {
         if *module != pass.module {
             (pass.module, pass.at) = (*module, 0);
         }
-        while ModuleType::from_id(*id_type).is_some_and(may_thin) {
-            if gone.len() >= ENOUGH || began.elapsed() >= HOLD {
+        while ModuleType::from_id(*id_type).is_some_and(can_downsample) {
+            if deleted.len() >= ROWS_PER_BATCH || started.elapsed() >= MAX_LOCK_TIME {
                 break 'block;
             }
-            let from = pass.at.max(progress.done).max(chosen.held_before);
-            let query = sqlx::query_as(OLD_NUMBERS).bind(module).bind(from).bind(pass.cut);
-            let rows: Vec<(i64, u16, f64)> = query.bind(ROWS as u64).fetch_all(&mut *c).await?;
-            let mut rows: Vec<Stored> = rows.into_iter().map(|(at, n, data)| ((at, n), data)).collect();
-            let rest = rest(&mut rows, chosen.step_s());
-            let Thinned { gone: old, new: few } = thin(&rows, chosen.step_s());
-            gone.extend(old.into_iter().map(|(at, n)| (*module, at, n)));
-            new.extend(few.into_iter().map(|row| (*module, row)));
-            match rest {
+            let from = pass.at.max(progress.downsampled_before).max(config.held_before);
+            let query = sqlx::query_as(OLD_NUMBERS).bind(module).bind(from).bind(pass.cutoff);
+            let rows: Vec<(i64, u16, f64)> = query.bind(ROWS_PER_QUERY as u64).fetch_all(&mut *c).await?;
+            let mut rows: Vec<NumericRow> = rows.into_iter().map(|(at, n, data)| ((at, n), data)).collect();
+            let resume_at = resume_point(&mut rows, config.step_s());
+            let DownsampleChanges { deleted: old, inserted: replacements } =
+                downsample_rows(&rows, config.step_s());
+            deleted.extend(old.into_iter().map(|(at, n)| (*module, at, n)));
+            inserted.extend(replacements.into_iter().map(|row| (*module, row)));
+            match resume_at {
                 Some(at) => pass.at = at,
                 None => break,
             }
@@ -203,35 +215,35 @@ async fn block(
         (pass.module, pass.at) = (module.saturating_add(1), 0);
     }
     if modules.is_empty() {
-        progress = Progress { done: pass.cut, pass: None };
+        progress = Progress { downsampled_before: pass.cutoff, pass: None };
     }
-    if !gone.is_empty() {
-        let json = serde_json::to_string(&gone).unwrap_or_default();
-        sqlx::query(AssertSqlSafe(needless("tagent_data"))).bind(json).execute(&mut *c).await?;
+    if !deleted.is_empty() {
+        let json = serde_json::to_string(&deleted).unwrap_or_default();
+        sqlx::query(AssertSqlSafe(delete_samples_sql("tagent_data"))).bind(json).execute(&mut *c).await?;
     }
-    let bind = |q: &mut crate::bulk::Binder, (module, ((at, n), value)): &(u32, Stored)| {
+    let bind = |q: &mut crate::bulk::Binder, (module, ((at, n), value)): &(u32, NumericRow)| {
         q.add(*module);
         q.add(*at);
         q.add(*n);
         q.add(finite(*value));
     };
-    FEWER.run(c, &new, |_| 32, bind).await?;
+    INSERT_DOWNSAMPLED.run(c, &inserted, |_| 32, bind).await?;
     let memory = serde_json::to_string(&progress).unwrap_or_default();
-    sqlx::query(REMEMBER).bind(w.job()).bind(memory).execute(&mut *c).await?;
-    Ok(Ok(Block { progress, gone: gone.len(), new: new.len() }))
+    sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(memory).execute(&mut *c).await?;
+    Ok(Ok(BatchOutcome { progress, deleted: deleted.len(), inserted: inserted.len() }))
 }
 
 /// Returns the time at which to resume if the module may have more rows. The rows of the last step are left
 /// for the next query, unless all rows belong to that step. Performs no I/O.
-fn rest(rows: &mut Vec<Stored>, step_s: i64) -> Option<i64> {
-    let last = rows.last().filter(|_| rows.len() >= ROWS)?.0.0;
-    let begin = last.div_euclid(step_s) * step_s;
-    let whole = rows.partition_point(|row| row.0.0 < begin);
-    if whole == 0 {
+fn resume_point(rows: &mut Vec<NumericRow>, step_s: i64) -> Option<i64> {
+    let last = rows.last().filter(|_| rows.len() >= ROWS_PER_QUERY)?.0.0;
+    let step_start = last.div_euclid(step_s) * step_s;
+    let complete_rows = rows.partition_point(|row| row.0.0 < step_start);
+    if complete_rows == 0 {
         return Some(last + 1);
     }
-    rows.truncate(whole);
-    Some(begin)
+    rows.truncate(complete_rows);
+    Some(step_start)
 }
 
 #[cfg(test)]
@@ -241,34 +253,35 @@ mod tests {
     const NOW: i64 = 1_795_000_000;
 
     #[test]
-    fn a_pass_takes_what_has_become_old_since_the_last_one() {
-        let chosen = Compaction { days: 30, step_h: 1, ..Compaction::default() };
-        let first = Progress::default().go_on(&chosen, NOW);
-        let cut = first.pass.as_ref().unwrap().cut;
-        assert!(cut % 3600 == 0 && (NOW - 30 * DAY - 3600..=NOW - 30 * DAY).contains(&cut));
+    fn pass_covers_samples_aged_since_previous_pass() {
+        let config = CompactionSettings { days: 30, step_h: 1, ..CompactionSettings::default() };
+        let first = Progress::default().start_or_resume(&config, NOW);
+        let cutoff = first.pass.as_ref().unwrap().cutoff;
+        assert!(cutoff % 3600 == 0 && (NOW - 30 * DAY - 3600..=NOW - 30 * DAY).contains(&cutoff));
         assert_eq!(
-            first.clone().go_on(&chosen, NOW + 9999),
+            first.clone().start_or_resume(&config, NOW + 9999),
             first,
             "an interrupted pass must keep its cutoff"
         );
-        let ended = Progress { done: cut, pass: None };
-        assert_eq!(ended.clone().go_on(&chosen, NOW + DAY - 3600), ended);
-        assert_eq!(ended.clone().go_on(&chosen, NOW + DAY).pass.unwrap().cut, cut + DAY);
-        let later = Compaction { days: 60, ..chosen };
+        let ended = Progress { downsampled_before: cutoff, pass: None };
+        assert_eq!(ended.clone().start_or_resume(&config, NOW + DAY - 3600), ended);
+        assert_eq!(ended.clone().start_or_resume(&config, NOW + DAY).pass.unwrap().cutoff, cutoff + DAY);
+        let later = CompactionSettings { days: 60, ..config };
         assert_eq!(
-            ended.clone().go_on(&later, NOW + DAY),
+            ended.clone().start_or_resume(&later, NOW + DAY),
             ended,
             "a longer delay must not reset the progress"
         );
     }
 
     #[test]
-    fn a_full_answer_goes_on_with_its_last_step() {
-        let every = |s: i64| (0..ROWS as i64).map(|at| ((at * s, 0), 1.0)).collect::<Vec<Stored>>();
+    fn full_result_resumes_at_its_last_step() {
+        let every =
+            |s: i64| (0..ROWS_PER_QUERY as i64).map(|at| ((at * s, 0), 1.0)).collect::<Vec<NumericRow>>();
         let mut rows = every(60);
-        assert_eq!((rest(&mut rows, 3600), rows.len()), (Some(16 * 3600), 960));
-        assert_eq!((rest(&mut rows, 3600), rows.len()), (None, 960));
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(16 * 3600), 960));
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (None, 960));
         let mut rows = every(1);
-        assert_eq!((rest(&mut rows, 3600), rows.len()), (Some(1000), ROWS));
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(1000), ROWS_PER_QUERY));
     }
 }

@@ -1,23 +1,25 @@
 //! Creates agents and modules, many in one transaction.
 
-use crate::batch::{Stop, TIES, fenced, write};
-use crate::bulk::{Binder, Bulk, cut};
-use crate::columns::{self, MODULE_MARKS, Reader, agent_columns, bind_module, module_columns, module_names};
+use crate::batch::{MAX_CONFLICT_RETRIES, TxAbort, fenced, write};
+use crate::bulk::{Binder, Bulk, truncate};
+use crate::columns::{
+    self, MODULE_PLACEHOLDERS, Reader, agent_columns, bind_module, module_columns, module_names,
+};
 use crate::error::{DUPLICATE, number};
-use crate::load::{KEYS, fill, list};
+use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, LoadedAgent, Store, StoreError, Writer};
 use elpis_monitor::{
-    Agent, AgentId, Counts, Event, EventType, Module, ModuleId, ModuleState, Severity, Shard, interval_of,
-    plain_name,
+    Agent, AgentId, Event, EventType, Module, ModuleId, ModuleState, Severity, Shard, StatusCounts,
+    effective_interval, normalize_name,
 };
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Executor};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 statements! {
-    NAMED = "SELECT id_agent FROM tagent WHERE name=?";
+    AGENT_ID_BY_NAME = "SELECT id_agent FROM tagent WHERE name=?";
     COUNT_ROW = "INSERT INTO tagent_count (id_agent) VALUES (?) ON DUPLICATE KEY UPDATE id_agent=id_agent";
     LOCK = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE a.id_agent=? FOR UPDATE");
     /// The list is first in the join and sorted by key, so the rows are locked in key order.
@@ -34,7 +36,7 @@ const MODULES_OF: &str = concat!(
     " FROM tagent_module m WHERE m.delete_pending=0 AND m.id_agent IN ("
 );
 /// Number of placeholders in a short key list.
-const FEW: usize = 4;
+const SHORT_LIST_KEYS: usize = 4;
 
 const AGENTS: Bulk = Bulk {
     head: "INSERT INTO tagent (name, alias, address, id_group, `interval`, mode, disabled, quiet, ignore_unknown, \
@@ -42,55 +44,55 @@ const AGENTS: Bulk = Bulk {
         last_remote_contact, shard) VALUES ",
     row: "(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 pub(crate) const COUNT_ROWS: Bulk = Bulk {
     head: "INSERT INTO tagent_count (id_agent) VALUES ",
     row: "(?)",
     tail: " ON DUPLICATE KEY UPDATE id_agent=VALUES(id_agent)",
-    repeatable: true,
+    idempotent: true,
 };
 
 const CHANGES: Bulk = Bulk {
     head: "INSERT INTO tchange (shard, kind, id, utimestamp) VALUES ",
     row: "(?,1,?,UNIX_TIMESTAMP())",
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 pub(crate) const MODULES: Bulk = Bulk {
     head: concat!("INSERT INTO tagent_module (", module_names!(), ") VALUES "),
-    row: MODULE_MARKS,
+    row: MODULE_PLACEHOLDERS,
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 const SCHEDULE: Bulk = Bulk {
     head: "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) VALUES ",
     row: "(?,?,?)",
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    let lists = [BY_NAME, MODULES_OF].map(|head| list(head, "", FEW));
-    let bulks = [AGENTS, COUNT_ROWS, CHANGES, MODULES, SCHEDULE].map(|bulk| bulk.text(2));
+pub(crate) fn sql_texts() -> Vec<String> {
+    let lists = [BY_NAME, MODULES_OF].map(|head| in_list_sql(head, "", SHORT_LIST_KEYS));
+    let bulks = [AGENTS, COUNT_ROWS, CHANGES, MODULES, SCHEDULE].map(|bulk| bulk.sql(2));
     [lists.as_slice(), &bulks].concat()
 }
 
 /// Maximum number of modules per INSERT. A module has about fifty columns, the server caches the statement
 /// for each connection, and a slow statement is logged in full.
-const MODULES_AT_ONCE: usize = 128;
+const MODULES_PER_INSERT: usize = 128;
 
 /// Maximum lengths of agent and module names, in characters.
-const AGENT_NAME: usize = 255;
-const MODULE_NAME: usize = 600;
+const MAX_AGENT_NAME_CHARS: usize = 255;
+const MAX_MODULE_NAME_CHARS: usize = 600;
 
 /// A request to create an agent or modules.
 #[derive(Clone, Debug)]
-pub enum New {
+pub enum CreateRequest {
     /// An agent with its modules. If an agent of that name already exists, only the missing modules are
     /// created.
     Agent(Box<Agent>, Vec<Module>),
@@ -100,7 +102,7 @@ pub enum New {
 
 /// The stored result of a [`CreateRequest`].
 #[derive(Debug)]
-pub enum Made {
+pub enum Created {
     /// The agent with all its modules. New modules have their initial state.
     Agent(Box<LoadedAgent>),
     /// The modules in request order, with their ids and positions. A module that already existed is
@@ -109,7 +111,7 @@ pub enum Made {
 }
 
 /// Builds the event for a new agent. `by` names the node or other creator.
-fn new_agent(agent: &Agent, by: &str, now: i64) -> Event {
+fn new_agent_event(agent: &Agent, by: &str, now: i64) -> Event {
     Event {
         agent: agent.id,
         module: ModuleId(0),
@@ -134,105 +136,109 @@ impl Store {
     pub async fn create(
         &self,
         w: &Writer,
-        wanted: &[New],
+        requests: &[CreateRequest],
         now: i64,
-    ) -> Result<Vec<Result<Made, StoreError>>, CommitError> {
-        let mut made: Vec<Option<Result<Made, StoreError>>> =
-            wanted.iter().map(|wanted| wanted.check().err().map(Err)).collect();
-        let good = (0..wanted.len()).filter(|at| made[*at].is_none()).collect();
-        let (mut parts, mut agents) = (vec![good], HashMap::new());
+    ) -> Result<Vec<Result<Created, StoreError>>, CommitError> {
+        let mut results: Vec<Option<Result<Created, StoreError>>> =
+            requests.iter().map(|requests| requests.validate().err().map(Err)).collect();
+        let valid = (0..requests.len()).filter(|at| results[*at].is_none()).collect();
+        let (mut parts, mut agents) = (vec![valid], HashMap::new());
         while let Some(part) = parts.pop() {
             let part: Vec<usize> = part;
-            let asked: Vec<&New> = part.iter().map(|at| &wanted[*at]).collect();
-            let done = fenced!(self, w, "creating agents", |c| make(c, &asked, w.node(), now).await);
-            match done {
-                Ok(done) => {
-                    for (at, (agent, modules)) in part.into_iter().zip(done) {
-                        match wanted[at] {
-                            New::Agent(..) => drop(agents.insert(at, agent)),
-                            New::Modules(..) => made[at] = Some(Ok(Made::Modules(agent, modules))),
+            let pending: Vec<&CreateRequest> = part.iter().map(|at| &requests[*at]).collect();
+            let result =
+                fenced!(self, w, "creating agents", |c| create_all(c, &pending, w.node(), now).await);
+            match result {
+                Ok(result) => {
+                    for (at, (agent, modules)) in part.into_iter().zip(result) {
+                        match requests[at] {
+                            CreateRequest::Agent(..) => drop(agents.insert(at, agent)),
+                            CreateRequest::Modules(..) => {
+                                results[at] = Some(Ok(Created::Modules(agent, modules)))
+                            }
                         }
                     }
                 }
                 // One of the requests caused the error. Bisect to find it.
-                Err(Stop::Error(error)) if error.is_for_good() || error.is_absence() => match &part[..] {
-                    [one] => made[*one] = Some(Err(error)),
+                Err(TxAbort::Error(error)) if error.is_permanent() || error.is_not_found() => match &part[..]
+                {
+                    [one] => results[*one] = Some(Err(error)),
                     many => {
                         let (first, second) = many.split_at(many.len() / 2);
                         parts.extend([second.to_vec(), first.to_vec()]);
                     }
                 },
-                Err(stop) => return Err(stop.into()),
+                Err(abort) => return Err(abort.into()),
             }
         }
         let ids: Vec<AgentId> = agents.values().copied().collect();
         let loaded = self.load_agents(&ids).await.map_err(CommitError::Unknown)?;
         let loaded: HashMap<AgentId, LoadedAgent> = loaded.into_iter().map(|a| (a.agent.id, a)).collect();
-        let gone = || Err(StoreError::NotFound("newly created agent".to_owned()));
+        let not_found = || Err(StoreError::NotFound("newly created agent".to_owned()));
         let agent = |at| agents.get(&at).and_then(|id| loaded.get(id)).cloned();
-        let made = (0..).zip(made).map(|(at, made)| {
-            made.or_else(|| Some(Ok(Made::Agent(Box::new(agent(at)?))))).unwrap_or_else(gone)
+        let results = (0..).zip(results).map(|(at, results)| {
+            results.or_else(|| Some(Ok(Created::Agent(Box::new(agent(at)?))))).unwrap_or_else(not_found)
         });
-        Ok(made.collect())
+        Ok(results.collect())
     }
 
     /// Returns the id of the agent with this name.
-    pub async fn agent_named(&self, name: &str) -> Result<Option<AgentId>, StoreError> {
+    pub async fn agent_id_by_name(&self, name: &str) -> Result<Option<AgentId>, StoreError> {
         let mut conn = self.acquire().await?;
         let id: Option<u32> = run!(conn, "looking up an agent", |c| {
-            Ok(sqlx::query_scalar(NAMED).bind(name).fetch_optional(&mut *c).await?)
+            Ok(sqlx::query_scalar(AGENT_ID_BY_NAME).bind(name).fetch_optional(&mut *c).await?)
         })?;
         Ok(id.map(AgentId))
     }
 }
 
-impl New {
+impl CreateRequest {
     fn modules(&self) -> &[Module] {
-        let (New::Agent(_, modules) | New::Modules(_, modules)) = self;
+        let (CreateRequest::Agent(_, modules) | CreateRequest::Modules(_, modules)) = self;
         modules
     }
 
     /// Performs the validation that needs no database access.
-    fn check(&self) -> Result<(), StoreError> {
-        let bad = |name: &str, max: usize| name.is_empty() || name.chars().count() > max;
-        let refuse = |what: &str, name: &str, max: usize| {
-            let name = cut(name, 40);
-            StoreError::Invalid(format!("the {what} name {name:?} must have 1 to {max} characters"))
+    fn validate(&self) -> Result<(), StoreError> {
+        let is_invalid = |name: &str, max: usize| name.is_empty() || name.chars().count() > max;
+        let name_error = |kind: &str, name: &str, max: usize| {
+            let name = truncate(name, 40);
+            StoreError::Invalid(format!("the {kind} name {name:?} must have 1 to {max} characters"))
         };
-        if let New::Agent(agent, _) = self
-            && bad(&agent.name, AGENT_NAME)
+        if let CreateRequest::Agent(agent, _) = self
+            && is_invalid(&agent.name, MAX_AGENT_NAME_CHARS)
         {
-            return Err(refuse("agent", &agent.name, AGENT_NAME));
+            return Err(name_error("agent", &agent.name, MAX_AGENT_NAME_CHARS));
         }
-        match self.modules().iter().find(|module| bad(&module.name, MODULE_NAME)) {
-            Some(module) => Err(refuse("module", &module.name, MODULE_NAME)),
+        match self.modules().iter().find(|module| is_invalid(&module.name, MAX_MODULE_NAME_CHARS)) {
+            Some(module) => Err(name_error("module", &module.name, MAX_MODULE_NAME_CHARS)),
             None => Ok(()),
         }
     }
 }
 
-async fn make(
+async fn create_all(
     c: &mut MySqlConnection,
-    wanted: &[&New],
+    requests: &[&CreateRequest],
     by: &str,
     now: i64,
-) -> Result<Vec<(AgentId, Vec<Module>)>, Stop> {
-    let agent = |wanted: &&New| match wanted {
-        New::Agent(agent, _) => Some((**agent).clone()),
-        New::Modules(..) => None,
+) -> Result<Vec<(AgentId, Vec<Module>)>, TxAbort> {
+    let agent = |requests: &&CreateRequest| match requests {
+        CreateRequest::Agent(agent, _) => Some((**agent).clone()),
+        CreateRequest::Modules(..) => None,
     };
-    let agents: Vec<Agent> = wanted.iter().filter_map(agent).collect();
-    let mut named = insert_agents(c, &agents, by, now).await?.into_iter();
-    let whose = |wanted: &&New| match wanted {
-        New::Agent(..) => named.next(),
-        New::Modules(id, _) => Some(*id),
+    let agents: Vec<Agent> = requests.iter().filter_map(agent).collect();
+    let mut agent_ids = insert_agents(c, &agents, by, now).await?.into_iter();
+    let agent_id = |requests: &&CreateRequest| match requests {
+        CreateRequest::Agent(..) => agent_ids.next(),
+        CreateRequest::Modules(id, _) => Some(*id),
     };
-    let ids: Vec<AgentId> = wanted.iter().filter_map(whose).collect();
+    let ids: Vec<AgentId> = requests.iter().filter_map(agent_id).collect();
     let lists: Vec<(AgentId, &[Module])> =
-        ids.iter().copied().zip(wanted.iter().map(|wanted| wanted.modules())).collect();
+        ids.iter().copied().zip(requests.iter().map(|requests| requests.modules())).collect();
     let added = add_modules_to(c, &lists, now).await?;
-    let plain = |added: Vec<(Module, bool)>| added.into_iter().map(|(module, _)| module).collect();
-    Ok(ids.into_iter().zip(added.into_iter().map(plain)).collect())
+    let modules_only = |added: Vec<(Module, bool)>| added.into_iter().map(|(module, _)| module).collect();
+    Ok(ids.into_iter().zip(added.into_iter().map(modules_only)).collect())
 }
 
 /// Returns the agent's id. If the agent is new, inserts its row, counters, event and change record first.
@@ -241,9 +247,9 @@ pub(crate) async fn insert_agent(
     a: &Agent,
     by: &str,
     now: i64,
-) -> Result<AgentId, Stop> {
-    let made = insert_agents(c, std::slice::from_ref(a), by, now).await?;
-    made.first().copied().ok_or_else(|| StoreError::NotFound(format!("agent {}", a.name)).into())
+) -> Result<AgentId, TxAbort> {
+    let ids = insert_agents(c, std::slice::from_ref(a), by, now).await?;
+    ids.first().copied().ok_or_else(|| StoreError::NotFound(format!("agent {}", a.name)).into())
 }
 
 /// Like [`insert_agent`] for many agents. The ids are in input order.
@@ -252,13 +258,13 @@ async fn insert_agents(
     agents: &[Agent],
     by: &str,
     now: i64,
-) -> Result<Vec<AgentId>, Stop> {
-    let mut stand = by_name(c, agents).await?;
+) -> Result<Vec<AgentId>, TxAbort> {
+    let mut existing = agents_by_name(c, agents).await?;
     let mut new = Vec::new();
-    for tries in 0.. {
+    for attempt in 0.. {
         let mut names = HashSet::new();
         let is_new = |agent: &&Agent| {
-            !stand.contains_key(same(&agent.name)) && names.insert(same(&agent.name).to_owned())
+            !existing.contains_key(name_key(&agent.name)) && names.insert(name_key(&agent.name).to_owned())
         };
         new = agents.iter().filter(is_new).collect();
         if new.is_empty() {
@@ -267,48 +273,51 @@ async fn insert_agents(
         c.execute("SAVEPOINT agents").await?;
         match AGENTS.run(c, &new, agent_bytes, bind_agent).await {
             // Another writer has just created one of these agents and committed.
-            Err(error) if number(&error) == Some(DUPLICATE) && tries < TIES => {
+            Err(error) if number(&error) == Some(DUPLICATE) && attempt < MAX_CONFLICT_RETRIES => {
                 c.execute("ROLLBACK TO agents").await?;
-                stand = by_name(c, agents).await?;
+                existing = agents_by_name(c, agents).await?;
             }
-            done => {
-                done?;
-                stand = by_name(c, agents).await?;
+            result => {
+                result?;
+                existing = agents_by_name(c, agents).await?;
                 break;
             }
         }
     }
-    let new: Vec<&Agent> = new.into_iter().filter_map(|agent| stand.get(same(&agent.name))).collect();
+    let new: Vec<&Agent> = new.into_iter().filter_map(|agent| existing.get(name_key(&agent.name))).collect();
     if !new.is_empty() {
         COUNT_ROWS.run(c, &new, |_| 8, |q, agent| q.add(agent.id.0)).await?;
-        tell(c, new.iter().copied()).await?;
-        let events: Vec<Event> = new.iter().map(|agent| new_agent(agent, by, now)).collect();
+        record_change(c, new.iter().copied()).await?;
+        let events: Vec<Event> = new.iter().map(|agent| new_agent_event(agent, by, now)).collect();
         write::events(c, &events).await?;
     }
-    let id = |agent: &Agent| stand.get(same(&agent.name)).map(|stands| stands.id);
+    let id = |agent: &Agent| existing.get(name_key(&agent.name)).map(|stored| stored.id);
     let ids: Option<Vec<AgentId>> = agents.iter().map(id).collect();
     ids.ok_or_else(|| StoreError::NotFound("newly created agent".to_owned()).into())
 }
 
 /// Removes trailing spaces, which the database ignores when it compares names.
-fn same(name: &str) -> &str {
+fn name_key(name: &str) -> &str {
     name.trim_end_matches(' ')
 }
 
-async fn by_name(c: &mut MySqlConnection, agents: &[Agent]) -> Result<HashMap<String, Agent>, Stop> {
-    let mut stand = HashMap::new();
-    for part in agents.chunks(KEYS) {
-        let keys = if part.len() <= FEW { FEW } else { KEYS };
-        let mut query = sqlx::query(AssertSqlSafe(list(BY_NAME, "", keys)));
-        for agent in fill(part, keys) {
+async fn agents_by_name(
+    c: &mut MySqlConnection,
+    agents: &[Agent],
+) -> Result<HashMap<String, Agent>, TxAbort> {
+    let mut existing = HashMap::new();
+    for part in agents.chunks(KEYS_PER_QUERY) {
+        let keys = if part.len() <= SHORT_LIST_KEYS { SHORT_LIST_KEYS } else { KEYS_PER_QUERY };
+        let mut query = sqlx::query(AssertSqlSafe(in_list_sql(BY_NAME, "", keys)));
+        for agent in pad_keys(part, keys) {
             query = query.bind(&agent.name);
         }
         for row in query.fetch_all(&mut *c).await? {
             let (agent, _) = columns::agent(&mut Reader::new(&row))?;
-            stand.insert(same(&agent.name).to_owned(), agent);
+            existing.insert(name_key(&agent.name).to_owned(), agent);
         }
     }
-    Ok(stand)
+    Ok(existing)
 }
 
 fn agent_bytes(agent: &&Agent) -> usize {
@@ -316,10 +325,10 @@ fn agent_bytes(agent: &&Agent) -> usize {
 }
 
 fn bind_agent(q: &mut Binder, a: &&Agent) {
-    let short = |text: &str| cut(text, 255).to_owned();
+    let varchar = |text: &str| truncate(text, 255).to_owned();
     q.add(&a.name);
-    q.add(short(if a.alias.is_empty() { &a.name } else { &a.alias }));
-    q.add(short(&a.address));
+    q.add(varchar(if a.alias.is_empty() { &a.name } else { &a.alias }));
+    q.add(varchar(&a.address));
     q.add(a.group.0);
     q.add(a.interval_s);
     q.add(a.mode as u8);
@@ -327,10 +336,10 @@ fn bind_agent(q: &mut Binder, a: &&Agent) {
         q.add(u8::from(flag));
     }
     q.add(a.os);
-    q.add(short(&a.os_version));
-    q.add(short(&a.agent_version));
-    q.add(cut(&a.comments, 16_000));
-    q.add(short(&a.custom_id));
+    q.add(varchar(&a.os_version));
+    q.add(varchar(&a.agent_version));
+    q.add(truncate(&a.comments, 16_000));
+    q.add(varchar(&a.custom_id));
     q.add(a.parent.0);
     q.add(a.timezone_offset_h);
     q.add(a.last_contact);
@@ -339,7 +348,7 @@ fn bind_agent(q: &mut Binder, a: &&Agent) {
 }
 
 /// Records a change for each agent, so that the servers reload the agent and its modules.
-pub(crate) async fn tell<'a>(
+pub(crate) async fn record_change<'a>(
     c: &mut MySqlConnection,
     agents: impl Iterator<Item = &'a Agent>,
 ) -> Result<(), sqlx::Error> {
@@ -357,7 +366,7 @@ pub(crate) async fn add_modules(
     id: AgentId,
     modules: &[Module],
     now: i64,
-) -> Result<Vec<(Module, bool)>, Stop> {
+) -> Result<Vec<(Module, bool)>, TxAbort> {
     Ok(add_modules_to(c, &[(id, modules)], now).await?.into_iter().flatten().collect())
 }
 
@@ -365,14 +374,14 @@ pub(crate) async fn add_modules(
 /// writer does.
 async fn add_modules_to(
     c: &mut MySqlConnection,
-    wanted: &[(AgentId, &[Module])],
+    requests: &[(AgentId, &[Module])],
     now: i64,
-) -> Result<Vec<Vec<(Module, bool)>>, Stop> {
-    let with_modules = wanted.iter().filter(|(_, modules)| !modules.is_empty());
+) -> Result<Vec<Vec<(Module, bool)>>, TxAbort> {
+    let with_modules = requests.iter().filter(|(_, modules)| !modules.is_empty());
     let ids: BTreeSet<AgentId> = with_modules.map(|(id, _)| *id).collect();
     let ids: Vec<AgentId> = ids.into_iter().collect();
     if ids.is_empty() {
-        return Ok(vec![Vec::new(); wanted.len()]);
+        return Ok(vec![Vec::new(); requests.len()]);
     }
     COUNT_ROWS.run(c, &ids, |_| 8, |q, id| q.add(id.0)).await?;
     let keys = serde_json::json!(ids.iter().map(|id| id.0).collect::<Vec<_>>()).to_string();
@@ -381,15 +390,15 @@ async fn add_modules_to(
         let (agent, position) = columns::agent(&mut Reader::new(&row))?;
         agents.insert(agent.id, (agent, position));
     }
-    let stand = Standing::read(c, &ids).await?;
+    let existing = ExistingModules::read(c, &ids).await?;
     let (mut names, mut new) = (HashSet::new(), Vec::new());
-    for (id, modules) in wanted.iter().filter(|(_, modules)| !modules.is_empty()) {
+    for (id, modules) in requests.iter().filter(|(_, modules)| !modules.is_empty()) {
         let (agent, position) =
             agents.get_mut(id).ok_or_else(|| StoreError::NotFound(format!("agent {id}")))?;
-        let stands = stand.get(id);
+        let stored = existing.get(id);
         let is_missing = |module: &&Module| {
-            stands.is_none_or(|stands| stands.find(&module.name).is_none())
-                && names.insert((*id, plain_name(&module.name)))
+            stored.is_none_or(|stored| stored.find(&module.name).is_none())
+                && names.insert((*id, normalize_name(&module.name)))
         };
         for module in modules.iter().filter(is_missing) {
             new.push(Module { agent: *id, position: *position, ..module.clone() });
@@ -401,32 +410,32 @@ async fn add_modules_to(
             })?;
         }
     }
-    let mut all = stand;
+    let mut all = existing;
     if !new.is_empty() {
-        let grown: BTreeSet<AgentId> = new.iter().map(|module| module.agent).collect();
+        let changed_agents: BTreeSet<AgentId> = new.iter().map(|module| module.agent).collect();
         let positions: Vec<(u32, u16)> =
-            grown.iter().filter_map(|id| Some((id.0, agents.get(id)?.1))).collect();
+            changed_agents.iter().filter_map(|id| Some((id.0, agents.get(id)?.1))).collect();
         sqlx::query(POSITIONS).bind(serde_json::json!(positions).to_string()).execute(&mut *c).await?;
-        for part in new.chunks(MODULES_AT_ONCE) {
+        for part in new.chunks(MODULES_PER_INSERT) {
             MODULES.run(c, part, module_bytes, bind_module).await?;
         }
-        all = Standing::read(c, &ids).await?;
+        all = ExistingModules::read(c, &ids).await?;
         let new = new.iter().filter_map(|module| {
             Some((&agents.get(&module.agent)?.0, all.get(&module.agent)?.find(&module.name)?))
         });
-        introduce(c, &new.collect::<Vec<_>>(), now).await?;
+        init_modules(c, &new.collect::<Vec<_>>(), now).await?;
     }
     let mut new: HashSet<(AgentId, String)> =
         new.into_iter().map(|module| (module.agent, module.name)).collect();
     let added = |(id, modules): &(AgentId, &[Module])| {
-        let stands = |module: &Module| {
+        let stored = |module: &Module| {
             let module = all.get(id)?.find(&module.name)?.clone();
             let is_new = new.remove(&(*id, module.name.clone()));
             Some((module, is_new))
         };
-        modules.iter().map(stands).collect::<Option<Vec<_>>>()
+        modules.iter().map(stored).collect::<Option<Vec<_>>>()
     };
-    wanted
+    requests
         .iter()
         .map(added)
         .collect::<Option<Vec<_>>>()
@@ -434,12 +443,12 @@ async fn add_modules_to(
 }
 
 /// Writes the initial states, counters, schedules and change records of new modules.
-async fn introduce(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i64) -> Result<(), Stop> {
+async fn init_modules(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i64) -> Result<(), TxAbort> {
     let mut states: Vec<_> = new.iter().map(|(a, m)| (m.id, a.id, ModuleState::new(m))).collect();
     states.sort_by_key(|s| s.0);
     let rows: Vec<_> = states.iter().map(|(module, agent, state)| (*module, *agent, state)).collect();
     write::states(c, &rows).await?;
-    let (mut counts, mut agents) = (BTreeMap::<AgentId, Counts>::new(), BTreeMap::new());
+    let (mut counts, mut agents) = (BTreeMap::<AgentId, StatusCounts>::new(), BTreeMap::new());
     for (agent, module) in new {
         agents.insert(agent.id, *agent);
         let counts = counts.entry(agent.id).or_default();
@@ -449,9 +458,10 @@ async fn introduce(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i64)
     }
     write::counts(c, &counts.into_iter().collect::<Vec<_>>()).await?;
     let checks = new.iter().filter(|(_, module)| module.is_check());
-    let checks: Vec<_> = checks.map(|(agent, module)| (module.id, now, runs_each(agent, module))).collect();
+    let checks: Vec<_> =
+        checks.map(|(agent, module)| (module.id, now, run_interval_s(agent, module))).collect();
     schedule(c, &checks).await?;
-    tell(c, agents.into_values()).await?;
+    record_change(c, agents.into_values()).await?;
     Ok(())
 }
 
@@ -476,29 +486,32 @@ pub(crate) async fn schedule(
 
 /// Returns the seconds between a check's slots as the run history expects them; 0 = the check does not run at
 /// a fixed interval.
-pub(crate) fn runs_each(agent: &Agent, module: &Module) -> u32 {
-    let stands = agent.disabled || module.disabled || !module.cron.is_empty();
-    if stands { 0 } else { interval_of(agent, module) }
+pub(crate) fn run_interval_s(agent: &Agent, module: &Module) -> u32 {
+    let is_unscheduled = agent.disabled || module.disabled || !module.cron.is_empty();
+    if is_unscheduled { 0 } else { effective_interval(agent, module) }
 }
 
 /// The existing modules of an agent, indexed by name.
 #[derive(Default)]
-struct Standing {
+struct ExistingModules {
     all: Vec<Module>,
     exact: HashMap<String, usize>,
     /// The index by name, ignoring case and surrounding spaces. Modules whose names differ only in that
     /// respect can currently coexist.
-    plain: HashMap<String, usize>,
+    normalized: HashMap<String, usize>,
 }
 
-impl Standing {
+impl ExistingModules {
     /// Reads the modules of these agents. Agents without modules are omitted.
-    async fn read(c: &mut MySqlConnection, ids: &[AgentId]) -> Result<HashMap<AgentId, Standing>, Stop> {
-        let mut all: HashMap<AgentId, Standing> = HashMap::new();
-        for part in ids.chunks(KEYS) {
-            let keys = if part.len() <= FEW { FEW } else { KEYS };
-            let mut query = sqlx::query(AssertSqlSafe(list(MODULES_OF, "", keys)));
-            for id in fill(part, keys) {
+    async fn read(
+        c: &mut MySqlConnection,
+        ids: &[AgentId],
+    ) -> Result<HashMap<AgentId, ExistingModules>, TxAbort> {
+        let mut all: HashMap<AgentId, ExistingModules> = HashMap::new();
+        for part in ids.chunks(KEYS_PER_QUERY) {
+            let keys = if part.len() <= SHORT_LIST_KEYS { SHORT_LIST_KEYS } else { KEYS_PER_QUERY };
+            let mut query = sqlx::query(AssertSqlSafe(in_list_sql(MODULES_OF, "", keys)));
+            for id in pad_keys(part, keys) {
                 query = query.bind(id.0);
             }
             for row in query.fetch_all(&mut *c).await? {
@@ -512,13 +525,13 @@ impl Standing {
     fn add(&mut self, module: Module) {
         let at = self.all.len();
         self.exact.insert(module.name.clone(), at);
-        self.plain.entry(plain_name(&module.name)).or_insert(at);
+        self.normalized.entry(normalize_name(&module.name)).or_insert(at);
         self.all.push(module);
     }
 
     /// Finds a module by name, preferring an exact match.
     fn find(&self, name: &str) -> Option<&Module> {
-        let at = self.exact.get(name).or_else(|| self.plain.get(&plain_name(name)))?;
+        let at = self.exact.get(name).or_else(|| self.normalized.get(&normalize_name(name)))?;
         self.all.get(*at)
     }
 }

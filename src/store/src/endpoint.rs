@@ -49,11 +49,11 @@ impl Endpoint {
     /// Returns the options for connecting to the server without selecting a database, and the database name.
     pub(crate) fn server_options(&self) -> Result<(MySqlConnectOptions, String), StoreError> {
         let (base, query) = self.url.split_once('?').unwrap_or((&self.url, ""));
-        let after = base.find("://").map_or(0, |at| at + 3);
-        let slash = base[after..].find('/').map(|at| after + at);
+        let host_start = base.find("://").map_or(0, |at| at + 3);
+        let slash = base[host_start..].find('/').map(|at| host_start + at);
         let name = slash.map_or("", |at| &base[at + 1..]);
-        let plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-        if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+        if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
             return Err(StoreError::Endpoint(format!(
                 "invalid database name {name:?}; use only letters, digits, _ and -"
             )));
@@ -74,9 +74,13 @@ impl Endpoint {
             "" => options,
             password => options.password(password),
         };
-        let socket_or_told =
+        let has_socket_or_ssl_mode =
             options.get_socket().is_some() || url.contains("ssl-mode=") || url.contains("sslmode=");
-        Ok(if socket_or_told { options } else { options.ssl_mode(sqlx::mysql::MySqlSslMode::Required) })
+        Ok(if has_socket_or_ssl_mode {
+            options
+        } else {
+            options.ssl_mode(sqlx::mysql::MySqlSslMode::Required)
+        })
     }
 }
 
@@ -89,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_database_name_is_taken_apart() {
+    fn extracts_database_name_from_url() {
         let (options, name) = endpoint("mysql://localhost/elpis?socket=/run/s").server_options().unwrap();
         assert_eq!((name.as_str(), options.get_database()), ("elpis", None));
         assert_eq!(options.get_socket().unwrap().to_str(), Some("/run/s"));
@@ -100,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_never_shown() {
+    fn debug_output_hides_password() {
         assert!(!format!("{:?}", endpoint("mysql://h/x")).contains("\"p\""));
     }
 }

@@ -39,14 +39,14 @@ pub enum StoreError {
     Superseded(String),
     /// The request conflicts with existing data, such as a name that is already in use.
     #[error("{0}")]
-    Taken(String),
+    Conflict(String),
     /// Some but not all reports of a batch are already recorded, so the states it was computed from are
     /// stale.
     #[error(
         "some reports in the batch are already recorded; query the recorded reports, reload the agents \
          and rebuild the batch"
     )]
-    PartlyKnown,
+    PartiallyRecorded,
 }
 
 /// The reason why a fenced write failed or may have failed.
@@ -63,7 +63,7 @@ pub enum CommitError {
     Unknown(#[source] StoreError),
     /// Nothing was written.
     #[error("nothing was written: {0}")]
-    NotDone(#[source] StoreError),
+    NotCommitted(#[source] StoreError),
 }
 
 impl From<sqlx::Error> for StoreError {
@@ -82,32 +82,34 @@ impl StoreError {
     }
 
     /// Returns whether the data itself was rejected, so that a retry with the same content would fail again.
-    pub fn is_for_good(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         match self {
             StoreError::Invalid(_) | StoreError::Sql(sqlx::Error::Encode(_)) => true,
             StoreError::Sql(sqlx::Error::Database(error)) => {
                 // Data exceptions (class 22) and constraint violations (class 23). MySQL reports some of them
                 // as general errors.
-                let class = error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("23"));
-                class || matches!(self.number(), Some(TOO_LARGE | BAD_TEXT | CUT_OFF))
+                let is_data_error =
+                    error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("23"));
+                is_data_error
+                    || matches!(self.number(), Some(PACKET_TOO_LARGE | INCORRECT_VALUE | DATA_TRUNCATED))
             }
             _ => false,
         }
     }
 
     /// Returns whether the requested object does not exist.
-    pub fn is_absence(&self) -> bool {
+    pub fn is_not_found(&self) -> bool {
         matches!(self, StoreError::NotFound(_))
     }
 
     /// Returns whether this is a deadlock or a lock wait timeout. An immediate retry may succeed.
-    pub(crate) fn is_tie(&self) -> bool {
+    pub(crate) fn is_lock_conflict(&self) -> bool {
         matches!(self.number(), Some(DEADLOCK | LOCK_WAIT))
     }
 
     /// Returns whether the connection was lost or the database moved during the operation. An immediate retry
     /// may succeed.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         use sqlx::Error::{Io, PoolClosed, WorkerCrashed};
         match self {
             StoreError::Moved | StoreError::Sql(Io(_) | PoolClosed | WorkerCrashed) => true,
@@ -116,7 +118,7 @@ impl StoreError {
     }
 
     /// Returns whether the connection has become unusable.
-    pub(crate) fn is_connection(&self) -> bool {
+    pub(crate) fn is_connection_error(&self) -> bool {
         match self {
             StoreError::Sql(sqlx::Error::Database(_)) => matches!(self.number(), Some(READ_ONLY | KILLED)),
             StoreError::Sql(sqlx::Error::RowNotFound | sqlx::Error::ColumnDecode { .. }) => false,
@@ -136,9 +138,9 @@ pub(crate) const NO_TABLE: u16 = 1146;
 /// The account lacks a privilege on a table.
 pub(crate) const DENIED: u16 = 1142;
 pub(crate) const NO_VARIABLE: u16 = 1193;
-const TOO_LARGE: u16 = 1153;
-const BAD_TEXT: u16 = 1366;
-const CUT_OFF: u16 = 1265;
+const PACKET_TOO_LARGE: u16 = 1153;
+const INCORRECT_VALUE: u16 = 1366;
+const DATA_TRUNCATED: u16 = 1265;
 
 pub(crate) fn number(error: &sqlx::Error) -> Option<u16> {
     match error {

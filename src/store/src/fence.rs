@@ -29,16 +29,16 @@ impl Writer {
 }
 
 statements! {
-    FENCE = "SELECT 1 FROM cluster_fence WHERE writer=? AND session=? AND incarnation=? LOCK IN SHARE MODE";
+    CHECK_FENCE = "SELECT 1 FROM cluster_fence WHERE writer=? AND session=? AND incarnation=? LOCK IN SHARE MODE";
     REGISTER = "INSERT INTO cluster_fence (writer, session, incarnation) VALUES (?,?,?) ON DUPLICATE KEY UPDATE \
         session=GREATEST(session, VALUES(session)), incarnation=GREATEST(incarnation, VALUES(incarnation))";
     RAISE = "INSERT INTO cluster_fence (writer, session, incarnation) VALUES (?,?,0) ON DUPLICATE KEY UPDATE \
         session=GREATEST(session, VALUES(session)), bump=bump+1";
-    STANDS = "SELECT session, incarnation FROM cluster_fence WHERE writer=?";
+    CURRENT_ROW = "SELECT session, incarnation FROM cluster_fence WHERE writer=?";
 }
 
 /// How long registering or raising a fence row is retried.
-const RAISE_FOR: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Store {
     /// Creates or raises this writer's own fence row. Waits for any in-flight transaction of an earlier
@@ -47,10 +47,10 @@ impl Store {
     /// # Errors
     /// [`StoreError::Superseded`] if a newer session or process is already registered.
     pub async fn register(&self, w: &Writer) -> Result<(), StoreError> {
-        let again = Again::until(RAISE_FOR, "registering the writer");
+        let retry = Retry::until(RETRY_TIMEOUT, "registering the writer");
         loop {
-            match again.judge(again.limit(self.register_once(w)).await).await {
-                Some(Ok(stands)) if stands == (w.session, w.incarnation) => return Ok(()),
+            match retry.final_result(retry.limit(self.register_once(w)).await).await {
+                Some(Ok(current)) if current == (w.session, w.incarnation) => return Ok(()),
                 Some(Ok(_)) => return Err(StoreError::Superseded(w.name.clone())),
                 Some(Err(error)) => return Err(error),
                 None => {}
@@ -62,7 +62,7 @@ impl Store {
         let mut conn = self.acquire().await?;
         run!(conn, "registering the writer", |c| {
             sqlx::query(REGISTER).bind(&w.name).bind(w.session).bind(w.incarnation).execute(&mut *c).await?;
-            Ok(sqlx::query_as(STANDS).bind(&w.name).fetch_one(&mut *c).await?)
+            Ok(sqlx::query_as(CURRENT_ROW).bind(&w.name).fetch_one(&mut *c).await?)
         })
     }
 
@@ -74,10 +74,10 @@ impl Store {
         rows.sort();
         // Use one statement per row, so that no lock is held while waiting for another.
         for (writer, session) in rows {
-            let again = Again::until(RAISE_FOR, "fencing the previous writer");
+            let retry = Retry::until(RETRY_TIMEOUT, "fencing the previous writer");
             loop {
-                let result = again.limit(self.raise_once(writer, *session)).await;
-                if let Some(result) = again.judge(result).await {
+                let result = retry.limit(self.raise_once(writer, *session)).await;
+                if let Some(result) = retry.final_result(result).await {
                     break result?;
                 }
             }
@@ -95,26 +95,29 @@ impl Store {
 }
 
 /// Retries an idempotent operation until it succeeds, fails permanently or times out.
-struct Again {
+struct Retry {
     until: Instant,
     limit: Duration,
     doing: &'static str,
 }
 
-impl Again {
-    fn until(limit: Duration, doing: &'static str) -> Again {
-        Again { until: Instant::now() + limit, limit, doing }
+impl Retry {
+    fn until(limit: Duration, doing: &'static str) -> Retry {
+        Retry { until: Instant::now() + limit, limit, doing }
     }
 
     async fn limit<T>(&self, work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-        let late = |_| StoreError::Timeout { seconds: self.limit.as_secs(), doing: self.doing };
-        tokio::time::timeout_at(self.until, work).await.map_err(late)?
+        let timed_out = |_| StoreError::Timeout { seconds: self.limit.as_secs(), doing: self.doing };
+        tokio::time::timeout_at(self.until, work).await.map_err(timed_out)?
     }
 
     /// Returns the final result, or `None` after a short delay if the operation should be retried.
-    async fn judge<T>(&self, result: Result<T, StoreError>) -> Option<Result<T, StoreError>> {
+    async fn final_result<T>(&self, result: Result<T, StoreError>) -> Option<Result<T, StoreError>> {
         match result {
-            Err(error) if (error.is_tie() || error.is_connection()) && Instant::now() < self.until => {
+            Err(error)
+                if (error.is_lock_conflict() || error.is_connection_error())
+                    && Instant::now() < self.until =>
+            {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 None
             }

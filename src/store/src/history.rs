@@ -8,24 +8,26 @@ mod read;
 mod setup;
 mod target;
 
-pub use archiver::Moved;
+pub use archiver::ArchiveStats;
 #[cfg(feature = "testdb")]
-pub(crate) use archiver::texts;
-pub use plan::{Course, Progress};
+pub(crate) use archiver::test_statements;
+pub use plan::{ArchiveState, Progress};
 #[cfg(feature = "testdb")]
 pub(crate) use read::STATEMENTS as OF_READERS;
-pub(crate) use read::{ANSWER, Seam, Side, TOTAL, old};
-pub use setup::{HistoryLook, claim_history, keep_in_history, look_at_history, make_history};
+pub(crate) use read::{ArchiveBoundary, HistoryClient, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
+pub use setup::{
+    HistoryInspection, claim_history, create_history_schema, inspect_history, set_history_retention,
+};
 
 use crate::error::number;
-use crate::{History, StoreError};
+use crate::{HistorySettings, StoreError};
 
 /// The result of a read, and whether it may be incomplete because the history database is unreachable.
-pub(crate) type Found<T> = Result<(T, bool), StoreError>;
+pub(crate) type PartialResult<T> = Result<(T, bool), StoreError>;
 
 /// Converts an error from the history database into one that explains the cause and the fix. Pure.
-fn told(history: &History, error: &StoreError) -> StoreError {
-    let what = match (error, error.number()) {
+fn explain_error(history: &HistorySettings, error: &StoreError) -> StoreError {
+    let explanation = match (error, error.number()) {
         (StoreError::History(text), _) => return StoreError::History(text.clone()),
         (_, Some(1045 | 1698)) => {
             "rejected the account: the password is wrong or the account does not exist; update the \
@@ -39,7 +41,7 @@ fn told(history: &History, error: &StoreError) -> StoreError {
         (_, Some(3 | 1021 | 1030 | 1114)) => {
             format!("cannot store more data ({}); free up space on its disk", reason(error))
         }
-        (_, Some(1290 | 1836)) if history.is_here() => {
+        (_, Some(1290 | 1836)) if history.runs_on_nodes() => {
             "is not accepting writes while another node takes over; archiving will resume shortly".to_owned()
         }
         (_, Some(1290 | 1836)) => "is not accepting writes because it is read-only".to_owned(),
@@ -57,9 +59,9 @@ fn told(history: &History, error: &StoreError) -> StoreError {
             )
         }
     };
-    StoreError::History(match history.is_here() {
-        true => format!("the history database on the nodes {what}"),
-        false => format!("the history database {}:{} {what}", history.host, history.port),
+    StoreError::History(match history.runs_on_nodes() {
+        true => format!("the history database on the nodes {explanation}"),
+        false => format!("the history database {}:{} {explanation}", history.host, history.port),
     })
 }
 
@@ -73,6 +75,6 @@ fn reason(error: &StoreError) -> String {
     }
 }
 
-fn is_number(error: &sqlx::Error, numbers: &[u16]) -> bool {
+fn has_error_number(error: &sqlx::Error, numbers: &[u16]) -> bool {
     number(error).is_some_and(|number| numbers.contains(&number))
 }

@@ -4,13 +4,13 @@
 //! During a rolling update the tables may not exist yet. Each node then counts crashes on its own, and new
 //! agents are not limited.
 
-use crate::agent_info::is_older;
-use crate::batch::{Stop, fenced};
-use crate::bulk::{Bulk, cut};
+use crate::agent_info::is_schema_outdated;
+use crate::batch::{TxAbort, fenced};
+use crate::bulk::{Bulk, truncate};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
-use elpis_monitor::{AgentId, Settings};
+use elpis_monitor::{AgentId, GlobalSettings};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
 use std::fmt;
@@ -38,18 +38,18 @@ const ADD_CRASHES: Bulk = Bulk {
     head: "INSERT IGNORE INTO treport_crash (report_key, id_crash, utimestamp) VALUES ",
     row: "(?,?,?)",
     tail: "",
-    repeatable: true,
+    idempotent: true,
 };
 const ADD_HITS: Bulk = Bulk {
     head: "INSERT INTO tlimit_hit (id_agent, agent_name, limit_value, expires) VALUES ",
     row: "(?,?,?,?)",
     tail: " ON DUPLICATE KEY UPDATE agent_name=VALUES(agent_name), limit_value=VALUES(limit_value), expires=VALUES(expires)",
-    repeatable: true,
+    idempotent: true,
 };
 
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    vec![ADD_CRASHES.text(2), ADD_HITS.text(2)]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![ADD_CRASHES.sql(2), ADD_HITS.sql(2)]
 }
 
 /// A crash of a data server while it was processing a report.
@@ -89,7 +89,7 @@ pub struct LimitHit {
 
 impl LimitHit {
     /// Returns whether the hit still applies. Raising the limit ends it immediately.
-    fn applies(&self, settings: &Settings) -> bool {
+    fn applies(&self, settings: &GlobalSettings) -> bool {
         let current = match self.kind {
             LimitKind::NewAgents => settings.max_new_agents_per_hour,
             LimitKind::Modules => settings.max_modules_per_agent,
@@ -100,7 +100,7 @@ impl LimitHit {
 
 impl fmt::Display for LimitHit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, limit) = (cut(&self.agent_name, 100), self.limit);
+        let (name, limit) = (truncate(&self.agent_name, 100), self.limit);
         match self.kind {
             LimitKind::NewAgents => write!(
                 f,
@@ -122,7 +122,7 @@ impl Store {
         let mut conn = self.acquire().await?;
         let rows: Vec<(Vec<u8>, u64, i64)> = run!(conn, "reading crashes", |c| {
             match sqlx::query_as(CRASHES).bind(now - CRASH_RETENTION_S).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(Vec::new()),
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),
             }
         })?;
@@ -147,13 +147,13 @@ impl Store {
     pub async fn reserve_new_agents(
         &self,
         w: &Writer,
-        wanted: u32,
+        requested: u32,
         limit: u32,
         now: i64,
     ) -> Result<u32, CommitError> {
-        Ok(fenced!(self, w, "counting new agents", |c| match reserve(c, wanted, limit, now).await {
-            Err(error) if is_older(&error) => Ok(wanted),
-            granted => granted.map_err(Stop::from),
+        Ok(fenced!(self, w, "counting new agents", |c| match reserve(c, requested, limit, now).await {
+            Err(error) if is_schema_outdated(&error) => Ok(requested),
+            granted => granted.map_err(TxAbort::from),
         })?)
     }
 
@@ -163,7 +163,7 @@ impl Store {
         let mut conn = self.acquire().await?;
         let rows: Vec<(u32, String, u32, i64)> = run!(conn, "reading limit hits", |c| {
             match sqlx::query_as(LIMIT_HITS).bind(now).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(Vec::new()),
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),
             }
         })?;
@@ -180,7 +180,7 @@ async fn record(
     crashes: &[ReportCrash],
     hits: &[LimitHit],
     now: i64,
-) -> Result<(), Stop> {
+) -> Result<(), TxAbort> {
     sqlx::query(EXPIRE_CRASHES).bind(now - CRASH_RETENTION_S).execute(&mut *c).await?;
     sqlx::query(EXPIRE_HITS).bind(now).execute(&mut *c).await?;
     let bind_crash = |q: &mut crate::bulk::Binder, crash: &ReportCrash| {
@@ -191,19 +191,19 @@ async fn record(
     ADD_CRASHES.run(c, crashes, |_| 64, bind_crash).await?;
     let bind_hit = |q: &mut crate::bulk::Binder, hit: &LimitHit| {
         q.add(hit.agent.0);
-        q.add(cut(&hit.agent_name, 255));
+        q.add(truncate(&hit.agent_name, 255));
         q.add(hit.limit);
         q.add(hit.until);
     };
     Ok(ADD_HITS.run(c, hits, |_| 1_100, bind_hit).await?)
 }
 
-async fn reserve(c: &mut MySqlConnection, wanted: u32, limit: u32, now: i64) -> Result<u32, sqlx::Error> {
+async fn reserve(c: &mut MySqlConnection, requested: u32, limit: u32, now: i64) -> Result<u32, sqlx::Error> {
     let minute = now.div_euclid(60);
     sqlx::query(LOCK_NEW_AGENTS).execute(&mut *c).await?;
     sqlx::query(EXPIRE_NEW_AGENTS).bind(minute - 60).execute(&mut *c).await?;
     let created: u64 = sqlx::query_scalar(NEW_AGENTS).fetch_one(&mut *c).await?;
-    let granted = wanted.min(limit.saturating_sub(u32::try_from(created).unwrap_or(u32::MAX)));
+    let granted = requested.min(limit.saturating_sub(u32::try_from(created).unwrap_or(u32::MAX)));
     sqlx::query(COUNT_NEW_AGENTS).bind(minute).bind(granted).execute(&mut *c).await?;
     Ok(granted)
 }

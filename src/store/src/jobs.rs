@@ -1,9 +1,9 @@
 //! The state of singleton jobs (`tjob`), one row per job. The worker that owns a job writes the row under the
 //! job's own fence, so a previous owner can no longer change it.
 
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use crate::batch::{fenced, write};
-use crate::bulk::cut;
+use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::pool::run;
 use crate::statements::statements;
@@ -16,18 +16,18 @@ use sqlx::mysql::MySqlRow;
 pub const INTERRUPTED: &str = "it was ended midway: its worker stopped, or the job went to another node";
 
 statements! {
-    TAKE = "INSERT INTO tjob (name, description, node) VALUES (?,?,?) ON DUPLICATE KEY UPDATE \
+    ACQUIRE_JOB = "INSERT INTO tjob (name, description, node) VALUES (?,?,?) ON DUPLICATE KEY UPDATE \
         description=VALUES(description), node=VALUES(node), \
         result=IF(state='running', ?, result), \
         state=IF(state='running', 'failed', state)";
-    ONE = "SELECT name, description, node, state, started, took_ms, result, next_run, asked FROM tjob WHERE name=?";
-    PLAN = "UPDATE tjob SET next_run=? WHERE name=?";
-    BEGIN = "UPDATE tjob SET state='running', started=?, took_ms=0, result='', asked=0 WHERE name=?";
-    END = "UPDATE tjob SET state=?, took_ms=?, result=? WHERE name=?";
-    RECALL = "SELECT value FROM tjob_memory WHERE name=?";
-    REMEMBER = "INSERT INTO tjob_memory (name, value) VALUES (?,?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+    JOB_BY_NAME = "SELECT name, description, node, state, started, took_ms, result, next_run, asked FROM tjob WHERE name=?";
+    SET_NEXT_RUN = "UPDATE tjob SET next_run=? WHERE name=?";
+    BEGIN_RUN = "UPDATE tjob SET state='running', started=?, took_ms=0, result='', asked=0 WHERE name=?";
+    END_RUN = "UPDATE tjob SET state=?, took_ms=?, result=? WHERE name=?";
+    LOAD_JOB_STATE = "SELECT value FROM tjob_memory WHERE name=?";
+    SAVE_JOB_STATE = "INSERT INTO tjob_memory (name, value) VALUES (?,?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
-pub(crate) const ALL: &str = "SELECT name, description, node, state, started, took_ms, result, next_run, asked FROM tjob ORDER BY name";
+pub(crate) const ALL_JOBS: &str = "SELECT name, description, node, state, started, took_ms, result, next_run, asked FROM tjob ORDER BY name";
 
 /// The status of a job's latest run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
@@ -70,13 +70,13 @@ pub struct JobRow {
     /// The start time of the latest run.
     pub started: i64,
     /// The duration of the latest run, in milliseconds.
-    pub took_ms: u64,
+    pub duration_ms: u64,
     /// The result of the latest run, or the reason why it failed.
     pub result: String,
     /// When the next run is due.
     pub next_run: i64,
     /// When an operator requested an immediate run; 0 = no pending request.
-    pub asked: i64,
+    pub requested_at: i64,
 }
 
 fn read(row: &MySqlRow) -> Result<JobRow, sqlx::Error> {
@@ -90,17 +90,17 @@ fn read(row: &MySqlRow) -> Result<JobRow, sqlx::Error> {
         node,
         state: states.into_iter().find(|known| known.as_str() == state).unwrap_or_default(),
         started: r.take()?,
-        took_ms: r.take()?,
+        duration_ms: r.take()?,
         result: r.take()?,
         next_run: r.take()?,
-        asked: r.take()?,
+        requested_at: r.take()?,
     })
 }
 
 impl Writer {
     /// Returns the writer for a singleton job. Only the epoch distinguishes its owners, because incarnations
     /// of different nodes are not comparable.
-    pub fn of_job(name: &str, epoch: u64) -> Writer {
+    pub fn for_job(name: &str, epoch: u64) -> Writer {
         Writer { name: format!("job/{name}"), session: epoch, incarnation: 0 }
     }
 
@@ -112,10 +112,13 @@ impl Writer {
 impl Store {
     /// Makes this node the owner of the job. Fences out the previous owner and marks an unfinished run as
     /// failed.
-    pub async fn take_job(&self, w: &Writer, description: &str, node: &str) -> Result<(), CommitError> {
-        self.register(w).await.map_err(CommitError::NotDone)?;
+    pub async fn acquire_job(&self, w: &Writer, description: &str, node: &str) -> Result<(), CommitError> {
+        self.register(w).await.map_err(CommitError::NotCommitted)?;
         Ok(fenced!(self, w, "acquiring a job", |c| {
-            let query = sqlx::query(TAKE).bind(w.job()).bind(cut(description, 500)).bind(cut(node, 100));
+            let query = sqlx::query(ACQUIRE_JOB)
+                .bind(w.job())
+                .bind(truncate(description, 500))
+                .bind(truncate(node, 100));
             query.bind(INTERRUPTED).execute(&mut *c).await?;
             Ok(())
         })?)
@@ -123,12 +126,13 @@ impl Store {
 
     /// Returns the state that earlier runs of the job saved, on any node; empty = nothing saved yet. Returns
     /// `None` if the schema has no table for it yet.
-    pub async fn recall(&self, w: &Writer) -> Result<Option<String>, StoreError> {
+    pub async fn saved_state_text(&self, w: &Writer) -> Result<Option<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job's saved state", |c| {
-            match sqlx::query_scalar::<_, String>(RECALL).bind(w.job()).fetch_optional(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(None),
-                memory => Ok(Some(memory?.unwrap_or_default())),
+            match sqlx::query_scalar::<_, String>(LOAD_JOB_STATE).bind(w.job()).fetch_optional(&mut *c).await
+            {
+                Err(error) if is_schema_outdated(&error) => Ok(None),
+                saved => Ok(Some(saved?.unwrap_or_default())),
             }
         })
     }
@@ -137,12 +141,16 @@ impl Store {
     ///
     /// # Errors
     /// If the query fails or the state cannot be parsed. The job must not start from scratch in that case.
-    pub async fn remembered<T: Default + DeserializeOwned>(&self, w: &Writer) -> Result<T, CommitError> {
-        let memory = self.recall(w).await.map_err(CommitError::NotDone)?.filter(|memory| !memory.is_empty());
-        let Some(memory) = memory else { return Ok(T::default()) };
-        serde_json::from_str(&memory).map_err(|error| {
+    pub async fn saved_state<T: Default + DeserializeOwned>(&self, w: &Writer) -> Result<T, CommitError> {
+        let saved = self
+            .saved_state_text(w)
+            .await
+            .map_err(CommitError::NotCommitted)?
+            .filter(|saved| !saved.is_empty());
+        let Some(saved) = saved else { return Ok(T::default()) };
+        serde_json::from_str(&saved).map_err(|error| {
             let job = w.job();
-            CommitError::NotDone(StoreError::Invalid(format!(
+            CommitError::NotCommitted(StoreError::Invalid(format!(
                 "the job {job} cannot run because its saved state is unreadable ({error}); check the \
                  table tjob_memory"
             )))
@@ -150,10 +158,10 @@ impl Store {
     }
 
     /// Writes events and the job's new saved state atomically.
-    pub async fn record_events(&self, w: &Writer, events: &[Event], memory: &str) -> Result<(), CommitError> {
+    pub async fn record_events(&self, w: &Writer, events: &[Event], saved: &str) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "writing events", |c| {
             write::events(c, events).await?;
-            sqlx::query(REMEMBER).bind(w.job()).bind(memory).execute(&mut *c).await?;
+            sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(saved).execute(&mut *c).await?;
             Ok(())
         })?)
     }
@@ -162,7 +170,7 @@ impl Store {
     pub async fn job(&self, w: &Writer) -> Result<JobRow, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job", |c| {
-            let row = sqlx::query(ONE).bind(w.job()).fetch_optional(&mut *c).await?;
+            let row = sqlx::query(JOB_BY_NAME).bind(w.job()).fetch_optional(&mut *c).await?;
             let row =
                 row.ok_or_else(|| StoreError::NotFound(format!("row for the job {} in tjob", w.job())))?;
             Ok(read(&row)?)
@@ -170,9 +178,9 @@ impl Store {
     }
 
     /// Sets the time of the job's next run.
-    pub async fn plan_job(&self, w: &Writer, next_run: i64) -> Result<(), CommitError> {
+    pub async fn schedule_job(&self, w: &Writer, next_run: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "scheduling a job", |c| {
-            sqlx::query(PLAN).bind(next_run).bind(w.job()).execute(&mut *c).await?;
+            sqlx::query(SET_NEXT_RUN).bind(next_run).bind(w.job()).execute(&mut *c).await?;
             Ok(())
         })?)
     }
@@ -180,7 +188,7 @@ impl Store {
     /// Records the start of a run, which also clears any pending run request.
     pub async fn begin_job(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "recording the start of a job", |c| {
-            sqlx::query(BEGIN).bind(now).bind(w.job()).execute(&mut *c).await?;
+            sqlx::query(BEGIN_RUN).bind(now).bind(w.job()).execute(&mut *c).await?;
             Ok(())
         })?)
     }
@@ -189,7 +197,7 @@ impl Store {
     pub async fn end_job(
         &self,
         w: &Writer,
-        took_ms: u64,
+        duration_ms: u64,
         result: &Result<String, String>,
     ) -> Result<(), CommitError> {
         let (state, text) = match result {
@@ -197,7 +205,8 @@ impl Store {
             Err(text) => (JobState::Failed, text),
         };
         Ok(fenced!(self, w, "recording the result of a job", |c| {
-            let query = sqlx::query(END).bind(state.as_str()).bind(took_ms).bind(cut(text, 1000));
+            let query =
+                sqlx::query(END_RUN).bind(state.as_str()).bind(duration_ms).bind(truncate(text, 1000));
             query.bind(w.job()).execute(&mut *c).await?;
             Ok(())
         })?)
@@ -207,8 +216,8 @@ impl Store {
     pub async fn jobs(&self) -> Result<Vec<JobRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading jobs", |c| {
-            let rows = match sqlx::query(ALL).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Vec::new(),
+            let rows = match sqlx::query(ALL_JOBS).fetch_all(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
             Ok(rows.iter().map(read).collect::<Result<_, _>>()?)

@@ -55,48 +55,51 @@ mod timezone;
 mod users;
 
 pub use alerts::{
-    AGGREGATE_MODULES, Alerting, Alerts, Compound, Fate, Handed, Message, MessageFilter, MessageKind,
-    MessageRow, Outgoing, Turn, Undelivered, Way,
+    AlertChanges, AlertingConfig, CompoundAlert, DeliveryResult, DeliveryState, MAX_AGGREGATE_MODULES,
+    NewNotification, NotificationChannel, NotificationFilter, NotificationKind, NotificationRow, OnCallShift,
+    QueuedNotification, UndeliveredSummary,
 };
-pub use audit::{AuditFilter, AuditRow, By};
-pub use batch::{AgentSeen, Batch, Committed, Flush, ModuleSeen, Row};
+pub use audit::{AuditContext, AuditFilter, AuditRow};
+pub use batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
 pub use changes::Changes;
 pub use command::*;
-pub use compact::{Compacted, Compaction, CompactionOff, SetCompaction};
-pub use create::{Made, New};
-pub use db_accounts::{AccessError, AccessRole, Account, complete_access, count_agents, provide_access};
-pub use diagnostics::{DatabaseFacts, TableSize};
+pub use compact::{CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction};
+pub use create::{CreateRequest, Created};
+pub use db_accounts::{
+    DbAccount, DbAccountError, DbRole, count_agents, provision_accounts, upgrade_accounts,
+};
+pub use diagnostics::{DatabaseDiagnostics, TableSize};
 pub use endpoint::{Endpoint, Secret};
 pub use error::{CommitError, StoreError};
 pub use fence::Writer;
 pub use history::{
-    Course, HistoryLook, Moved, Progress as HistoryProgress, claim_history, keep_in_history, look_at_history,
-    make_history,
+    ArchiveState, ArchiveStats, HistoryInspection, Progress as HistoryProgress, claim_history,
+    create_history_schema, inspect_history, set_history_retention,
 };
 pub use intake::{LimitHit, LimitKind, ReportCrash};
 pub use jobs::{INTERRUPTED, JobRow, JobState};
 pub use late_samples::StoredRows;
 pub use migrate::{Migrated, migrate};
-pub use module_events::Happened;
-pub use pool::{Gate, Store};
-pub use purge::Purged;
-pub use purge::manual::{MOST_COUNTED, OrderPurge, PurgeCount, PurgeOf};
+pub use module_events::ModuleEvent;
+pub use pool::{LeaseCheck, Store};
+pub use purge::PurgeOutcome;
+pub use purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
 pub use read::{
-    AgentFilter, AgentOrder, AgentRow, Attention, EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList,
-    EventNote, EventRow, FiredAlert, Group, GroupRow, Like, ModuleAlert, ModuleFilter, ModuleRow, Overview,
-    Problem, ProblemOwner, ProblemPage, ProblemQuery,
+    Acknowledgement, AgentFilter, AgentOrder, AgentRow, Attention, EVENT_KINDS, EVENT_SEVERITIES,
+    EventFilter, EventList, EventNote, EventRow, FiredAlert, Group, GroupRow, ModuleAlert, ModuleFilter,
+    ModulePattern, ModuleRow, Overview, Problem, ProblemPage, ProblemQuery,
 };
-pub use retention::{KeepDays, SetKeepDays};
-pub use run_history::{LedgerReport, unpack_runs};
-pub use samples::{Past, SampleReader, Samples};
+pub use retention::{Retention, SetRetention};
+pub use run_history::{RunHistoryReport, unpack_runs};
+pub use samples::{ModuleHistory, SampleReader, Samples};
 pub use self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
 pub use server::ServerRow;
-pub use states::{Seen, States};
-pub use storage::{Growth, Month, SampleSizes};
+pub use states::{LastSamples, States};
+pub use storage::{DailyGrowth, PartitionSize, SampleSizes};
 pub use timezone::{local_offset_s, zone};
-pub use users::{OpenSession, Session, User, UserRow};
+pub use users::{ActiveSession, Session, User, UserRow};
 
-use elpis_monitor::{Agent, AgentInfo, AgentOwn, Module, ModuleState};
+use elpis_monitor::{Agent, AgentInfo, AgentOverrides, Module, ModuleState};
 
 /// The type of server that runs a module (`tagent_module.id_module`, `tagent_contact.server_type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -127,13 +130,13 @@ pub struct LoadedAgent {
     /// The modules, sorted by id, each with its state after the last committed sample.
     pub modules: Vec<(Module, ModuleState)>,
     /// The times and values of each module's last sample.
-    pub seen: Seen,
+    pub last_samples: LastSamples,
     /// The position that the next new module gets.
     pub next_position: u16,
     /// The information that the agent has reported.
     pub info: AgentInfo,
     /// The settings that operators have made for the agent.
-    pub own: AgentOwn,
+    pub overrides: AgentOverrides,
     /// The stored alert states of the agent's modules.
     pub alerts: elpis_monitor::alert::StoredAlerts,
 }

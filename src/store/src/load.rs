@@ -3,9 +3,9 @@
 
 use crate::columns::{self, Reader, agent_columns, module_columns, state_columns};
 use crate::pool::run;
-use crate::{LoadedAgent, Seen, ServerKind, Store, StoreError};
-use elpis_monitor::alert::calendar;
-use elpis_monitor::{AgentId, AgentInfo, AgentOwn, ModuleId, Settings};
+use crate::{LastSamples, LoadedAgent, ServerKind, Store, StoreError};
+use elpis_monitor::alert::parse_calendar;
+use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, GlobalSettings, ModuleId};
 use futures_util::TryStreamExt;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Row};
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Number of keys per query. Shorter lists are padded by repeating the last key, so that only a few distinct
 /// statements are prepared.
-pub(crate) const KEYS: usize = 256;
+pub(crate) const KEYS_PER_QUERY: usize = 256;
 
 const AGENTS: &str = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE ");
 const CONTACTS: &str = "SELECT c.id_agent, c.server_type, c.seen FROM tagent a \
@@ -28,15 +28,15 @@ const MODULES: &str = concat!(
      LEFT JOIN tagent_data_inc i ON i.id_agent_module=m.id_agent_module \
      WHERE m.id_module IN (1, 2) AND m.delete_pending=0 AND "
 );
-const KNOWN: &str = "SELECT report_key, utimestamp FROM treport_done WHERE report_key IN (";
+const RECORDED_REPORTS: &str = "SELECT report_key, utimestamp FROM treport_done WHERE report_key IN (";
 /// Finds the stored samples for given (module, second) pairs. The pairs are joined with OR, so that each is a
 /// range scan of the key.
-const STANDING: [&str; 2] = [
+const MAX_ORDINALS: [&str; 2] = [
     "SELECT id_agent_module, utimestamp, MAX(n) FROM tagent_data WHERE ",
     "SELECT id_agent_module, utimestamp, MAX(n) FROM tagent_data_string WHERE ",
 ];
 /// Number of (module, second) pairs per query.
-const SECONDS: usize = 64;
+const SECONDS_PER_QUERY: usize = 64;
 pub(crate) const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('unknown_interval', 'unknown_events', \
     'async_recovery', 'event_auto_validation', 'dataserver_lifo', 'graph_precision', 'text_going_down_normal', \
     'text_going_up_critical', 'text_going_up_warning', 'text_going_down_warning', 'text_going_unknown', 'timezone', 'special_days', \
@@ -44,33 +44,33 @@ pub(crate) const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token 
 
 /// Returns this file's SQL texts, for the tests that prepare them.
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    let mut texts = vec![SETTINGS.to_owned()];
+pub(crate) fn sql_texts() -> Vec<String> {
+    let mut sql_texts = vec![SETTINGS.to_owned()];
     for column in ["a.shard", "a.id_agent"] {
-        texts.extend([AGENTS, CONTACTS, MODULES].map(|head| list(head, column, KEYS)));
+        sql_texts.extend([AGENTS, CONTACTS, MODULES].map(|head| in_list_sql(head, column, KEYS_PER_QUERY)));
     }
-    texts
+    sql_texts
 }
 
 /// Returns the SQL texts that are needed only for agent reports.
 #[cfg(feature = "testdb")]
-pub(crate) fn texts_of_files() -> Vec<String> {
-    let mut texts = vec![list(KNOWN, "", 32)];
-    texts.extend(STANDING.map(standing));
-    texts.extend(crate::late_samples::texts());
-    texts.extend(crate::agent_info::texts());
-    texts.extend(crate::agent_overrides::texts_of_load());
-    texts
+pub(crate) fn report_statements() -> Vec<String> {
+    let mut sql_texts = vec![in_list_sql(RECORDED_REPORTS, "", 32)];
+    sql_texts.extend(MAX_ORDINALS.map(max_ordinals_sql));
+    sql_texts.extend(crate::late_samples::sql_texts());
+    sql_texts.extend(crate::agent_info::sql_texts());
+    sql_texts.extend(crate::agent_overrides::load_statements());
+    sql_texts
 }
 
-pub(crate) fn list(head: &str, column: &str, keys: usize) -> String {
+pub(crate) fn in_list_sql(head: &str, column: &str, keys: usize) -> String {
     let open = if column.is_empty() { "" } else { " IN (" };
-    format!("{head}{column}{open}{})", crate::bulk::marks(keys))
+    format!("{head}{column}{open}{})", crate::bulk::placeholders(keys))
 }
 
-fn standing(head: &str) -> String {
-    let one = "(id_agent_module=? AND utimestamp=?)";
-    format!("{head}{} GROUP BY 1, 2", vec![one; SECONDS].join(" OR "))
+fn max_ordinals_sql(head: &str) -> String {
+    let condition = "(id_agent_module=? AND utimestamp=?)";
+    format!("{head}{} GROUP BY 1, 2", vec![condition; SECONDS_PER_QUERY].join(" OR "))
 }
 
 impl Store {
@@ -93,37 +93,40 @@ impl Store {
         keys.dedup();
         let mut loaded = Vec::new();
         let mut conn = self.acquire().await?;
-        for chunk in keys.chunks(KEYS) {
+        for chunk in keys.chunks(KEYS_PER_QUERY) {
             loaded.extend(run!(conn, "loading agents", |c| load_chunk(c, column, chunk).await)?);
         }
         Ok(loaded)
     }
 
     /// Returns those of the report keys that are already recorded.
-    pub async fn known_reports(&self, keys: &[[u8; 32]]) -> Result<HashSet<[u8; 32]>, StoreError> {
-        Ok(self.reports_known_since(keys).await?.into_keys().collect())
+    pub async fn recorded_reports(&self, keys: &[[u8; 32]]) -> Result<HashSet<[u8; 32]>, StoreError> {
+        Ok(self.recorded_report_times(keys).await?.into_keys().collect())
     }
 
     /// Like [`Store::recorded_reports`], with the time (Unix seconds) recorded for each key.
-    pub async fn reports_known_since(&self, keys: &[[u8; 32]]) -> Result<HashMap<[u8; 32], i64>, StoreError> {
-        let mut known = HashMap::new();
+    pub async fn recorded_report_times(
+        &self,
+        keys: &[[u8; 32]],
+    ) -> Result<HashMap<[u8; 32], i64>, StoreError> {
+        let mut recorded = HashMap::new();
         if keys.is_empty() {
-            return Ok(known);
+            return Ok(recorded);
         }
         let mut conn = self.acquire().await?;
-        for chunk in keys.chunks(KEYS) {
+        for chunk in keys.chunks(KEYS_PER_QUERY) {
             let padded = chunk.len().next_power_of_two();
             let rows: Vec<(Vec<u8>, i64)> = run!(conn, "reading recorded reports", |c| {
-                let mut query = sqlx::query_as(AssertSqlSafe(list(KNOWN, "", padded)));
-                for key in fill(chunk, padded) {
+                let mut query = sqlx::query_as(AssertSqlSafe(in_list_sql(RECORDED_REPORTS, "", padded)));
+                for key in pad_keys(chunk, padded) {
                     query = query.bind(key.as_slice());
                 }
                 Ok(query.fetch_all(&mut *c).await?)
             })?;
             let key = |(key, at): (Vec<u8>, i64)| Some((<[u8; 32]>::try_from(key.as_slice()).ok()?, at));
-            known.extend(rows.into_iter().filter_map(key));
+            recorded.extend(rows.into_iter().filter_map(key));
         }
-        Ok(known)
+        Ok(recorded)
     }
 
     /// Returns the next free ordinal for each pair of module and Unix second. Pairs without a stored sample
@@ -137,11 +140,11 @@ impl Store {
             return Ok(next);
         }
         let mut conn = self.acquire().await?;
-        for chunk in seconds.chunks(SECONDS) {
-            for head in STANDING {
+        for chunk in seconds.chunks(SECONDS_PER_QUERY) {
+            for head in MAX_ORDINALS {
                 let rows: Vec<(u32, i64, u16)> = run!(conn, "reading stored ordinals", |c| {
-                    let mut query = sqlx::query_as(AssertSqlSafe(standing(head)));
-                    for (module, second) in fill(chunk, SECONDS) {
+                    let mut query = sqlx::query_as(AssertSqlSafe(max_ordinals_sql(head)));
+                    for (module, second) in pad_keys(chunk, SECONDS_PER_QUERY) {
                         query = query.bind(module.0).bind(*second);
                     }
                     Ok(query.fetch_all(&mut *c).await?)
@@ -155,17 +158,17 @@ impl Store {
 
     /// Returns the cluster-wide monitoring settings. Missing or invalid values in `tconfig` fall back to
     /// their defaults.
-    pub async fn settings(&self) -> Result<Settings, StoreError> {
+    pub async fn settings(&self) -> Result<GlobalSettings, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String)> =
             run!(conn, "reading settings", |c| Ok(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?))?;
-        self.schema_knows_values(rows.iter().any(|(token, _)| token == "values_in_agent_rows"));
+        self.set_schema_supports_packing(rows.iter().any(|(token, _)| token == "values_in_agent_rows"));
         Ok(settings(rows))
     }
 }
 
 /// Yields the keys, padded to `n` by repeating the last one.
-pub(crate) fn fill<T>(keys: &[T], n: usize) -> impl Iterator<Item = &T> {
+pub(crate) fn pad_keys<T>(keys: &[T], n: usize) -> impl Iterator<Item = &T> {
     keys.iter().chain(keys.last().into_iter().cycle()).take(n)
 }
 
@@ -174,17 +177,17 @@ async fn load_chunk(
     column: &'static str,
     keys: &[u32],
 ) -> Result<Vec<LoadedAgent>, StoreError> {
-    let mut query = sqlx::query(AssertSqlSafe(list(AGENTS, column, KEYS)));
-    for key in fill(keys, KEYS) {
+    let mut query = sqlx::query(AssertSqlSafe(in_list_sql(AGENTS, column, KEYS_PER_QUERY)));
+    for key in pad_keys(keys, KEYS_PER_QUERY) {
         query = query.bind(*key);
     }
     let mut agents = BTreeMap::new();
     for row in query.fetch_all(&mut *c).await? {
         let (agent, next_position) = columns::agent(&mut Reader::new(&row))?;
-        let (modules, seen, info, own) =
-            (Vec::new(), Seen::default(), AgentInfo::default(), AgentOwn::default());
+        let (modules, last_samples, info, overrides) =
+            (Vec::new(), LastSamples::default(), AgentInfo::default(), AgentOverrides::default());
         let alerts = Default::default();
-        let loaded = LoadedAgent { agent, modules, seen, next_position, info, own, alerts };
+        let loaded = LoadedAgent { agent, modules, last_samples, next_position, info, overrides, alerts };
         agents.insert(loaded.agent.id, loaded);
     }
     for (agent, info) in crate::agent_info::load(c, column, keys).await? {
@@ -192,9 +195,9 @@ async fn load_chunk(
             agent.info = info;
         }
     }
-    for (agent, own) in crate::agent_overrides::load(c, column, keys).await? {
+    for (agent, overrides) in crate::agent_overrides::load(c, column, keys).await? {
         if let Some(agent) = agents.get_mut(&agent) {
-            agent.own = own;
+            agent.overrides = overrides;
         }
     }
     for (agent, alerts) in crate::alerts::load(c, column, keys).await? {
@@ -202,17 +205,17 @@ async fn load_chunk(
             agent.alerts = alerts;
         }
     }
-    let mut query = sqlx::query(AssertSqlSafe(list(CONTACTS, column, KEYS)));
-    for key in fill(keys, KEYS) {
+    let mut query = sqlx::query(AssertSqlSafe(in_list_sql(CONTACTS, column, KEYS_PER_QUERY)));
+    for key in pad_keys(keys, KEYS_PER_QUERY) {
         query = query.bind(*key);
     }
     for row in query.fetch_all(&mut *c).await? {
         if let Some(agent) = agents.get_mut(&AgentId(row.try_get(0)?)) {
-            agent.seen.take(row.try_get(1)?, row.try_get(2)?);
+            agent.last_samples.load_row(row.try_get(1)?, row.try_get(2)?);
         }
     }
-    let mut query = sqlx::query(AssertSqlSafe(list(MODULES, column, KEYS)));
-    for key in fill(keys, KEYS) {
+    let mut query = sqlx::query(AssertSqlSafe(in_list_sql(MODULES, column, KEYS_PER_QUERY)));
+    for key in pad_keys(keys, KEYS_PER_QUERY) {
         query = query.bind(*key);
     }
     // Stream the rows, because a row in the driver's representation is larger than the module.
@@ -223,8 +226,9 @@ async fn load_chunk(
         // An agent that was created between the queries is picked up through the change feed.
         if let Some(agent) = agents.get_mut(&module.agent) {
             let (kind, position) = (ServerKind::of(&module), module.position);
-            let (seen, stored) = (agent.seen.get(kind, position), agent.seen.stored(kind, position));
-            let state = columns::state(&mut reader, &module, seen, stored)?;
+            let (last_samples, stored) =
+                (agent.last_samples.get(kind, position), agent.last_samples.stored_value(kind, position));
+            let state = columns::state(&mut reader, &module, last_samples, stored)?;
             agent.modules.push((module, state));
         }
     }
@@ -237,18 +241,18 @@ async fn load_chunk(
     Ok(agents)
 }
 
-pub(crate) fn settings(rows: Vec<(String, String)>) -> Settings {
+pub(crate) fn settings(rows: Vec<(String, String)>) -> GlobalSettings {
     let rows: HashMap<String, String> = rows.into_iter().collect();
-    let defaults = Settings::default();
+    let defaults = GlobalSettings::default();
     let number = |token: &str| rows.get(token).and_then(|value| value.trim().parse::<u32>().ok());
     let flag = |token: &str, default: bool| number(token).map_or(default, |n| n != 0);
     let text = |token: &str, default: &str| {
         rows.get(token).filter(|value| !value.is_empty()).cloned().unwrap_or_else(|| default.to_owned())
     };
-    Settings {
+    GlobalSettings {
         timezone: text("timezone", ""),
         // The value was validated when it was entered, so errors are not reported here.
-        calendar: calendar(&text("special_days", "")).unwrap_or_default(),
+        calendar: parse_calendar(&text("special_days", "")).unwrap_or_default(),
         unknown_interval: number("unknown_interval").filter(|n| *n > 0).unwrap_or(defaults.unknown_interval),
         unknown_events: flag("unknown_events", defaults.unknown_events),
         async_recovery: flag("async_recovery", defaults.async_recovery),

@@ -11,16 +11,17 @@ struct Schema {
     /// The migrations as (version, description, SQL). A released migration is never changed.
     migrations: &'static [(i64, &'static str, &'static str)],
     /// The first version whose statements are idempotent. So are those of all later versions.
-    repeatable_since: i64,
+    idempotent_since: i64,
     /// Whether the monthly sample partitions are created by the clock. Otherwise they mirror those of the
     /// main database.
-    months: bool,
+    creates_partitions: bool,
 }
 
-const MAIN: Schema = Schema { migrations: OF_MAIN, repeatable_since: 3, months: true };
-const HISTORY: Schema = Schema { migrations: OF_HISTORY, repeatable_since: 1, months: false };
+const MAIN: Schema = Schema { migrations: MAIN_MIGRATIONS, idempotent_since: 3, creates_partitions: true };
+const HISTORY: Schema =
+    Schema { migrations: HISTORY_MIGRATIONS, idempotent_since: 1, creates_partitions: false };
 
-const OF_MAIN: &[(i64, &str, &str)] = &[
+const MAIN_MIGRATIONS: &[(i64, &str, &str)] = &[
     (1, "monitoring", include_str!("../../../migrations/main/0001_monitoring.sql")),
     (2, "console", include_str!("../../../migrations/main/0002_console.sql")),
     (3, "reports", include_str!("../../../migrations/main/0003_reports.sql")),
@@ -35,13 +36,13 @@ const OF_MAIN: &[(i64, &str, &str)] = &[
     (12, "intake", include_str!("../../../migrations/main/0012_intake.sql")),
 ];
 
-const OF_HISTORY: &[(i64, &str, &str)] = &[
+const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[
     (1, "history", include_str!("../../../migrations/history/0001_history.sql")),
     (2, "events", include_str!("../../../migrations/history/0002_events.sql")),
 ];
 
 /// Enables downsampling in new databases. It removes only detail that graphs of the last 30 days do not show.
-const THIN_OUT: &str =
+const ENABLE_DOWNSAMPLING: &str =
     "INSERT IGNORE INTO tconfig (token, value) VALUES ('days_compact', '30'), ('step_compact', '1')";
 
 /// Seconds to wait for a concurrent migration to finish.
@@ -59,15 +60,15 @@ pub struct Migrated {
 /// Migrates the schema to the latest version, creating the database if necessary. An advisory lock serializes
 /// concurrent migrations. Fails if a newer version of Elpis has migrated the database.
 pub async fn migrate(e: &Endpoint) -> Result<Migrated, StoreError> {
-    bring(e, &MAIN).await
+    migrate_schema(e, &MAIN).await
 }
 
 /// Like [`migrate`] for a history database. The caller must already have checked its existing contents.
 pub(crate) async fn migrate_history(e: &Endpoint) -> Result<Migrated, StoreError> {
-    bring(e, &HISTORY).await
+    migrate_schema(e, &HISTORY).await
 }
 
-async fn bring(e: &Endpoint, schema: &Schema) -> Result<Migrated, StoreError> {
+async fn migrate_schema(e: &Endpoint, schema: &Schema) -> Result<Migrated, StoreError> {
     let (server, name) = e.server_options()?;
     let mut conn = match e.options()?.connect().await {
         Err(error) if number(&error) == Some(NO_DATABASE) => {
@@ -83,12 +84,12 @@ async fn bring(e: &Endpoint, schema: &Schema) -> Result<Migrated, StoreError> {
         other => other?,
     };
     let lock = format!("elpis-schema:{name}").chars().take(64).collect::<String>();
-    let got: Option<i64> = sqlx::query_scalar("SELECT CAST(GET_LOCK(?, ?) AS SIGNED)")
+    let acquired: Option<i64> = sqlx::query_scalar("SELECT CAST(GET_LOCK(?, ?) AS SIGNED)")
         .bind(&lock)
         .bind(LOCK_WAIT_S)
         .fetch_one(&mut conn)
         .await?;
-    if got != Some(1) {
+    if acquired != Some(1) {
         return Err(StoreError::Migrate(format!(
             "another migration has held the lock for {LOCK_WAIT_S} s; check its progress, then try \
              again"
@@ -109,7 +110,7 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     if exists > 0 {
         // Remove the record of an interrupted migration, provided that its statements are idempotent.
         sqlx::query("DELETE FROM _sqlx_migrations WHERE success=0 AND version>=?")
-            .bind(schema.repeatable_since)
+            .bind(schema.idempotent_since)
             .execute(&mut *conn)
             .await?;
     }
@@ -127,14 +128,20 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     let list = schema
         .migrations
         .iter()
-        .map(|(version, what, sql)| {
-            Migration::new(*version, (*what).into(), MigrationType::Simple, (*sql).into_sql_str(), false)
+        .map(|(version, description, sql)| {
+            Migration::new(
+                *version,
+                (*description).into(),
+                MigrationType::Simple,
+                (*sql).into_sql_str(),
+                false,
+            )
         })
         .collect();
     let mut migrator = Migrator::with_migrations(list);
     migrator.set_locking(false);
     migrator.run_direct(None, conn, false).await.map_err(|error| StoreError::Migrate(error.to_string()))?;
-    if !schema.months {
+    if !schema.creates_partitions {
         return Ok(Migrated { from, to });
     }
     // Partitions only divide the table, so the database's clock is accurate enough here. The purge job
@@ -144,7 +151,7 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     crate::purge::months_ahead(conn, now).await?;
     if from.is_none() {
         // An existing database is not downsampled until an operator enables it.
-        sqlx::query(THIN_OUT).execute(&mut *conn).await?;
+        sqlx::query(ENABLE_DOWNSAMPLING).execute(&mut *conn).await?;
     }
     Ok(Migrated { from, to })
 }
@@ -176,17 +183,17 @@ mod tests {
         &[(1, "aee06993f00ccc39a8f8bdc1"), (2, "3bedabb0e4393d7dc007bced")];
 
     #[test]
-    fn released_migrations_stay_as_they_are() {
+    fn released_migrations_are_unchanged() {
         let hex = |bytes: &[u8]| bytes[..12].iter().map(|b| format!("{b:02x}")).collect::<String>();
         for (list, released, folder) in
-            [(OF_MAIN, RELEASED, "main"), (OF_HISTORY, RELEASED_HISTORY, "history")]
+            [(MAIN_MIGRATIONS, RELEASED, "main"), (HISTORY_MIGRATIONS, RELEASED_HISTORY, "history")]
         {
-            let now: Vec<(i64, String)> =
+            let actual: Vec<(i64, String)> =
                 list.iter().map(|(n, _, sql)| (*n, hex(digest(&SHA256, sql.as_bytes()).as_ref()))).collect();
             let released: Vec<(i64, String)> =
                 released.iter().map(|(n, sum)| (*n, (*sum).to_owned())).collect();
             assert_eq!(
-                now, released,
+                actual, released,
                 "released migrations must not change; add a new file to migrations/{folder} instead"
             );
         }

@@ -1,7 +1,7 @@
 //! A module's events for its graphs, read from the main database and, for archived events, the history
 //! database.
 
-use crate::history::{Found, old};
+use crate::history::{PartialResult, query_history};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{SampleReader, Store, StoreError};
@@ -13,13 +13,13 @@ use std::cmp::Reverse;
 statements! {
     STATE_EVENTS = "SELECT utimestamp, id_event, event_type FROM tevent WHERE id_agent_module=? AND utimestamp<? \
         AND event_type LIKE 'going\\_%' ORDER BY id_event DESC LIMIT ?";
-    HAPPENED = "SELECT utimestamp, id_event, event_type, severity, event FROM tevent WHERE id_agent_module=? \
+    MODULE_EVENTS = "SELECT utimestamp, id_event, event_type, severity, event FROM tevent WHERE id_agent_module=? \
         AND utimestamp>=? AND utimestamp<? ORDER BY utimestamp DESC, id_event DESC LIMIT ?";
 }
 
 /// An event of a module, shown as a marker on its graph.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Happened {
+pub struct ModuleEvent {
     /// The event time, in Unix seconds.
     pub at: i64,
     /// The event type, such as `going_unknown` or `alert_fired`.
@@ -41,29 +41,30 @@ async fn newest<T>(
     store: &Store,
     (sql, binds): (&'static str, &[i64]),
     from: i64,
-    most: u32,
-    place: fn(&T) -> (i64, u64),
-) -> Found<Vec<T>>
+    max_rows: u32,
+    sort_key: fn(&T) -> (i64, u64),
+) -> PartialResult<Vec<T>>
 where
     T: for<'r> FromRow<'r, MySqlRow> + Send + Unpin,
 {
-    let query = || binds.iter().fold(sqlx::query_as::<_, T>(sql), |query, bind| query.bind(*bind)).bind(most);
+    let query =
+        || binds.iter().fold(sqlx::query_as::<_, T>(sql), |query, bind| query.bind(*bind)).bind(max_rows);
     let mut conn = store.acquire().await?;
     let mut rows = run!(conn, "reading a module's events", |c| Ok(query().fetch_all(&mut *c).await?))?;
     drop(conn);
-    let seam = store.seam_of_events().await?;
-    let oldest = rows.iter().map(|row| place(row).0).min();
-    let is_full = rows.len() >= most as usize && oldest.is_some_and(|at| at >= seam.moved);
-    if from >= seam.moved || is_full {
+    let boundary = store.event_boundary().await?;
+    let oldest = rows.iter().map(|row| sort_key(row).0).min();
+    let is_full = rows.len() >= max_rows as usize && oldest.is_some_and(|at| at >= boundary.archived_before);
+    if from >= boundary.archived_before || is_full {
         return Ok((rows, false));
     }
-    let Some(there) = old!(store, &seam, |c| Ok(query().fetch_all(&mut *c).await?)) else {
+    let Some(archived) = query_history!(store, &boundary, |c| Ok(query().fetch_all(&mut *c).await?)) else {
         return Ok((rows, true));
     };
-    rows.extend(there);
-    rows.sort_by_key(|row| Reverse(place(row)));
-    rows.dedup_by_key(|row| place(row));
-    rows.truncate(most as usize);
+    rows.extend(archived);
+    rows.sort_by_key(|row| Reverse(sort_key(row)));
+    rows.dedup_by_key(|row| sort_key(row));
+    rows.truncate(max_rows as usize);
     Ok((rows, false))
 }
 
@@ -73,39 +74,42 @@ impl Store {
         &self,
         module: ModuleId,
         to: i64,
-        most: u32,
+        max_rows: u32,
     ) -> Result<Vec<(i64, String)>, StoreError> {
-        Ok(self.states_in(module, (0, to), most).await?.0)
+        Ok(self.state_events_in(module, (0, to), max_rows).await?.0)
     }
 
     /// Like [`Store::state_events`] for a time range. The events before the range determine its initial
     /// state. The last state event before the archive boundary stays in the main database, so a range after
     /// the boundary does not need the history database.
-    pub(crate) async fn states_in(
+    pub(crate) async fn state_events_in(
         &self,
         module: ModuleId,
         (from, to): (i64, i64),
-        most: u32,
-    ) -> Found<Vec<(i64, String)>> {
+        max_rows: u32,
+    ) -> PartialResult<Vec<(i64, String)>> {
         let binds = [module.0.into(), to];
-        let (rows, away) =
-            newest(self, (STATE_EVENTS, &binds), from, most, |row: &StateRow| (row.0, row.1)).await?;
-        Ok((rows.into_iter().rev().map(|(at, _, event_type)| (at, event_type)).collect(), away))
+        let (rows, history_unavailable) =
+            newest(self, (STATE_EVENTS, &binds), from, max_rows, |row: &StateRow| (row.0, row.1)).await?;
+        Ok((
+            rows.into_iter().rev().map(|(at, _, event_type)| (at, event_type)).collect(),
+            history_unavailable,
+        ))
     }
 }
 
 impl SampleReader<'_> {
     /// Returns up to `max_rows` events of a module in `[from, to)`, newest first.
-    pub async fn happened(
+    pub async fn module_events(
         &self,
         module: ModuleId,
         (from, to): (i64, i64),
-        most: u32,
-    ) -> Found<Vec<Happened>> {
+        max_rows: u32,
+    ) -> PartialResult<Vec<ModuleEvent>> {
         let binds = [module.0.into(), from, to];
-        let (rows, away) =
-            newest(self.store(), (HAPPENED, &binds), from, most, |row: &Row| (row.0, row.1)).await?;
-        let event = |(at, _, event_type, severity, text)| Happened { at, event_type, severity, text };
-        Ok((rows.into_iter().map(event).collect(), away))
+        let (rows, history_unavailable) =
+            newest(self.store(), (MODULE_EVENTS, &binds), from, max_rows, |row: &Row| (row.0, row.1)).await?;
+        let event = |(at, _, event_type, severity, text)| ModuleEvent { at, event_type, severity, text };
+        Ok((rows.into_iter().map(event).collect(), history_unavailable))
     }
 }

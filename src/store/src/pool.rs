@@ -15,12 +15,12 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 
 /// A callback that returns this node's session if its lease is currently valid, and otherwise `None`. Called
 /// immediately before each COMMIT.
-pub type Gate = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+pub type LeaseCheck = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// Timeout for one unit of work on a connection.
-pub(crate) const WORK_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for acquiring a connection.
-const ACQUIRE_LIMIT: Duration = Duration::from_secs(5);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     /// Set inside [`Store::cancel_queries_on_drop`].
@@ -35,13 +35,13 @@ pub(crate) struct Inner {
     pool: RwLock<MySqlPool>,
     epoch: watch::Sender<u64>,
     max_connections: u32,
-    pub(crate) gate: Gate,
-    pub(crate) ledger: AtomicBool,
+    pub(crate) lease_check: LeaseCheck,
+    pub(crate) list_runs: AtomicBool,
     /// Whether values packed into the agents' contact rows are supported: by all versions that read this
     /// database, and by its schema.
-    values_known: [AtomicBool; 2],
-    pub(crate) missed: crate::agent_info::Missed,
-    pub(crate) history: crate::history::Side,
+    packing_supported: [AtomicBool; 2],
+    pub(crate) missed_infos: crate::agent_info::MissedInfos,
+    pub(crate) history: crate::history::HistoryClient,
 }
 
 impl std::fmt::Debug for Store {
@@ -57,24 +57,28 @@ pub(crate) struct Conn {
     epoch: watch::Receiver<u64>,
     busy: bool,
     /// A permit from a concurrency limit, released together with the connection.
-    pub(crate) place: Option<OwnedSemaphorePermit>,
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// The pool and the server's id for this connection, if an abandoned query should be cancelled.
     cancel: Option<(MySqlPool, u64)>,
 }
 
 impl Store {
     /// Opens the pool and one connection, so that a wrong address or account is reported immediately.
-    pub async fn connect(e: &Endpoint, max_connections: u32, gate: Gate) -> Result<Store, StoreError> {
+    pub async fn connect(
+        e: &Endpoint,
+        max_connections: u32,
+        lease_check: LeaseCheck,
+    ) -> Result<Store, StoreError> {
         let pool = open(e, max_connections)?;
         let inner = Inner {
             pool: RwLock::new(pool),
             epoch: watch::Sender::new(e.epoch),
             max_connections,
-            gate,
-            ledger: AtomicBool::new(true),
-            values_known: Default::default(),
-            missed: crate::agent_info::Missed::default(),
-            history: crate::history::Side::default(),
+            lease_check,
+            list_runs: AtomicBool::new(true),
+            packing_supported: Default::default(),
+            missed_infos: crate::agent_info::MissedInfos::default(),
+            history: crate::history::HistoryClient::default(),
         };
         let store = Store(Arc::new(inner));
         store.ping().await?;
@@ -86,14 +90,14 @@ impl Store {
     pub async fn switch(&self, e: &Endpoint) -> Result<(), StoreError> {
         let pool = open(e, self.0.max_connections)?;
         let old = {
-            let mut held = self.0.pool.write().unwrap_or_else(PoisonError::into_inner);
+            let mut guard = self.0.pool.write().unwrap_or_else(PoisonError::into_inner);
             if e.epoch <= *self.0.epoch.borrow() {
                 return Ok(());
             }
             self.0.epoch.send_replace(e.epoch);
-            std::mem::replace(&mut *held, pool)
+            std::mem::replace(&mut *guard, pool)
         };
-        self.schema_knows_values(false);
+        self.set_schema_supports_packing(false);
         // Closing completes on its own, because each connection in use sees the new epoch and is dropped. A
         // disconnect that hangs is abandoned.
         let _ = tokio::time::timeout(Duration::from_secs(1), old.close()).await;
@@ -122,39 +126,39 @@ impl Store {
 
     /// Enables or disables the packed list of executions in the run history. Counts and changes are always
     /// stored.
-    pub fn set_ledger(&self, on: bool) {
-        self.0.ledger.store(on, Ordering::Relaxed);
+    pub fn set_list_runs(&self, on: bool) {
+        self.0.list_runs.store(on, Ordering::Relaxed);
     }
 
     /// Sets whether every version that reads this database supports values packed into the agents' contact
     /// rows. Until they do and the schema's view does too, each changed value is written to the module's own
     /// state row.
-    pub fn set_values_known(&self, known: bool) {
-        self.0.values_known[0].store(known, Ordering::Relaxed);
+    pub fn set_packing_supported(&self, supported: bool) {
+        self.0.packing_supported[0].store(supported, Ordering::Relaxed);
     }
 
-    pub(crate) fn schema_knows_values(&self, knows: bool) {
-        self.0.values_known[1].store(knows, Ordering::Relaxed);
+    pub(crate) fn set_schema_supports_packing(&self, supported: bool) {
+        self.0.packing_supported[1].store(supported, Ordering::Relaxed);
     }
 
     pub(crate) fn packs_values(&self) -> bool {
-        self.0.values_known.iter().all(|known| known.load(Ordering::Relaxed))
+        self.0.packing_supported.iter().all(|supported| supported.load(Ordering::Relaxed))
     }
 
     pub(crate) async fn acquire(&self) -> Result<Conn, StoreError> {
         let (pool, epoch) = {
-            let held = self.0.pool.read().unwrap_or_else(PoisonError::into_inner);
-            (held.clone(), self.0.epoch.subscribe())
+            let guard = self.0.pool.read().unwrap_or_else(PoisonError::into_inner);
+            (guard.clone(), self.0.epoch.subscribe())
         };
         let conn = pool.acquire().await.map_err(|error| match error {
             sqlx::Error::PoolTimedOut => StoreError::Timeout {
-                seconds: ACQUIRE_LIMIT.as_secs(),
+                seconds: ACQUIRE_TIMEOUT.as_secs(),
                 doing: "waiting for a free connection",
             },
             sqlx::Error::PoolClosed => StoreError::Moved,
             error => StoreError::Sql(error),
         })?;
-        let mut conn = Conn { conn: Some(conn), epoch, busy: false, place: None, cancel: None };
+        let mut conn = Conn { conn: Some(conn), epoch, busy: false, permit: None, cancel: None };
         if CANCEL_ON_DROP.try_with(|()| ()).is_ok() {
             conn.cancel = Some((pool, Box::pin(conn.server_id()).await?));
         }
@@ -182,7 +186,7 @@ impl Conn {
         // After a failover the pool is closed, so the id is never sent to another server.
         runtime.spawn(async move {
             let killed =
-                tokio::time::timeout(WORK_LIMIT, pool.execute(AssertSqlSafe(format!("KILL QUERY {id}"))))
+                tokio::time::timeout(QUERY_TIMEOUT, pool.execute(AssertSqlSafe(format!("KILL QUERY {id}"))))
                     .await;
             if let Ok(Err(error)) = killed {
                 tracing::debug!(%error, "could not cancel an abandoned query; it has probably finished already");
@@ -207,7 +211,7 @@ impl Conn {
         if matches!(result, Err(StoreError::Timeout { .. })) {
             self.cancel_query();
         }
-        if result.as_ref().is_err_and(StoreError::is_connection) {
+        if result.as_ref().is_err_and(StoreError::is_connection_error) {
             self.discard();
         }
         result
@@ -230,7 +234,7 @@ pub(crate) async fn limit<T>(
     tokio::select! {
         result = work => result,
         _ = epoch.changed() => Err(StoreError::Moved),
-        () = tokio::time::sleep(WORK_LIMIT) => Err(StoreError::Timeout { seconds: WORK_LIMIT.as_secs(), doing }),
+        () = tokio::time::sleep(QUERY_TIMEOUT) => Err(StoreError::Timeout { seconds: QUERY_TIMEOUT.as_secs(), doing }),
     }
 }
 
@@ -266,16 +270,16 @@ impl Drop for Conn {
 fn open(e: &Endpoint, max_connections: u32) -> Result<MySqlPool, StoreError> {
     let pool = MySqlPoolOptions::new()
         .max_connections(max_connections.max(1))
-        .acquire_timeout(ACQUIRE_LIMIT)
+        .acquire_timeout(ACQUIRE_TIMEOUT)
         .idle_timeout(Duration::from_secs(600))
-        .after_connect(|conn, _| Box::pin(set_up(conn)))
+        .after_connect(|conn, _| Box::pin(configure_session(conn)))
         .connect_lazy_with(e.options()?);
     Ok(pool)
 }
 
 /// Applies a writer's session settings. A transaction that its client left open must not block a takeover for
 /// long.
-async fn set_up(conn: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+async fn configure_session(conn: &mut MySqlConnection) -> Result<(), sqlx::Error> {
     conn.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await?;
     conn.execute("SET SESSION innodb_lock_wait_timeout=2").await?;
     match conn.execute("SET SESSION idle_transaction_timeout=1").await {

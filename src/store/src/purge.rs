@@ -10,20 +10,20 @@ pub(crate) mod manual;
 pub(crate) mod partitions;
 #[cfg(feature = "testdb")]
 pub(crate) use partitions::LIST as MONTHS;
-pub(crate) use partitions::ahead as months_ahead;
+pub(crate) use partitions::create_upcoming as months_ahead;
 
 /// Maximum number of rows per DELETE.
-const BLOCK: u32 = 1000;
+const ROWS_PER_DELETE: u32 = 1000;
 /// Maximum number of DELETEs of one kind per call. The remaining rows wait for the next call.
-const ROUNDS: u32 = 500;
+const MAX_DELETES_PER_CALL: u32 = 500;
 /// Retention of report keys, the run history and change records, in days.
-const KEEP_DAYS: u32 = 7;
+const INTERNAL_RETENTION_DAYS: u32 = 7;
 /// Retention of sent notifications, in days.
-const MESSAGE_DAYS: u32 = 90;
+const NOTIFICATION_RETENTION_DAYS: u32 = 90;
 /// Retention of the audit log, in days.
-const AUDIT_DAYS: u32 = 400;
+const AUDIT_RETENTION_DAYS: u32 = 400;
 /// Tables added by later schema versions. During a rolling update, the master may not have created them yet.
-const LATER: [&str; 8] = [
+const OPTIONAL_TABLES: [&str; 8] = [
     "tagent_info",
     "tagent_own",
     "talert_state",
@@ -36,7 +36,7 @@ const LATER: [&str; 8] = [
 const DAY: i64 = 86_400;
 /// Seconds after a deletion before the agent's counters are recomputed. By then, shard owners have applied
 /// the change.
-const SETTLED_S: i64 = 60;
+const RECOUNT_DELAY_S: i64 = 60;
 
 statements! {
     TEXTS = "DELETE FROM tagent_data_string WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
@@ -44,7 +44,7 @@ statements! {
     TEXTS_BETWEEN = "DELETE FROM tagent_data_string WHERE utimestamp>=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
     EVENTS_BETWEEN = "DELETE FROM tevent WHERE utimestamp>=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
     REPORTS = "DELETE FROM treport_done WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
-    LEDGER = "DELETE FROM trun_ledger WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
+    RUN_HISTORY = "DELETE FROM trun_ledger WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
     CHANGES = "DELETE FROM tchange WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
     SCHEDULE = "DELETE FROM trun_schedule WHERE seq IN (SELECT seq FROM (SELECT s.seq FROM trun_schedule s \
         JOIN trun_schedule n ON n.id_agent_module=s.id_agent_module AND n.seq>s.seq AND n.utimestamp<? \
@@ -60,10 +60,10 @@ statements! {
         FROM tagent_contact c LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
     INFOS = "DELETE FROM tagent_info WHERE id_agent IN (SELECT id FROM (SELECT i.id_agent AS id \
         FROM tagent_info i LEFT JOIN tagent a ON a.id_agent=i.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
-    OWNS = "DELETE FROM tagent_own WHERE id_agent IN (SELECT id FROM (SELECT o.id_agent AS id \
+    OVERRIDES = "DELETE FROM tagent_own WHERE id_agent IN (SELECT id FROM (SELECT o.id_agent AS id \
         FROM tagent_own o LEFT JOIN tagent a ON a.id_agent=o.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
     /// Trigger notifications of open alerts are kept, because they determine which channels get the resolve.
-    MESSAGES = "DELETE FROM tmessage WHERE queued_ms<?*1000 AND state IN ('sent', 'failed', 'held', 'dropped') \
+    NOTIFICATIONS = "DELETE FROM tmessage WHERE queued_ms<?*1000 AND state IN ('sent', 'failed', 'held', 'dropped') \
         AND NOT EXISTS (SELECT 1 FROM talert_template_modules w WHERE w.id_agent_module=tmessage.id_agent_module \
         AND w.id_alert_template=tmessage.id_alert_template AND w.begin=tmessage.reference AND w.internal_counter>0) \
         ORDER BY id LIMIT ?";
@@ -72,7 +72,7 @@ statements! {
         ON w.id_agent_module=d.id_agent_module AND w.id_alert_template=d.id_alert_template \
         WHERE w.id_agent_module IS NULL LIMIT ?) gone)";
     /// Open alerts are kept until the outbox has resolved them.
-    WATCHES = "DELETE FROM talert_template_modules WHERE internal_counter=0 AND id_agent_module IN (SELECT id FROM (SELECT w.id_agent_module AS id \
+    ALERT_STATES = "DELETE FROM talert_template_modules WHERE internal_counter=0 AND id_agent_module IN (SELECT id FROM (SELECT w.id_agent_module AS id \
         FROM talert_template_modules w LEFT JOIN tagent_module m ON m.id_agent_module=w.id_agent_module \
         WHERE w.internal_counter=0 AND m.id_agent_module IS NULL LIMIT ?) gone)";
     PROBLEMS = "DELETE FROM tproblem WHERE id_agent_module IN (SELECT id FROM (SELECT p.id_agent_module AS id \
@@ -83,7 +83,7 @@ statements! {
     AUDIT = "DELETE FROM taudit WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
     COUNTS = "DELETE FROM tagent_count WHERE id_agent IN (SELECT id FROM (SELECT c.id_agent AS id \
         FROM tagent_count c LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
-    DOUBTFUL = "SELECT id_agent, update_module_count FROM tagent WHERE update_module_count>0 \
+    STALE_COUNTERS = "SELECT id_agent, update_module_count FROM tagent WHERE update_module_count>0 \
         AND update_module_count<? ORDER BY id_agent LIMIT ?";
     COUNT_LOCK = "SELECT fired_count FROM tagent_count WHERE id_agent=? FOR UPDATE";
     RECOUNT = "UPDATE tagent_count n JOIN (SELECT COALESCE(SUM(s.status=0), 0)+0e0 AS c0, \
@@ -93,12 +93,12 @@ statements! {
         WHERE m.id_agent=? AND m.delete_pending=0 AND m.disabled=0) v \
         SET n.normal_count=v.c0, n.critical_count=v.c1, n.warning_count=v.c2, n.unknown_count=v.c3, \
         n.notinit_count=v.c4 WHERE n.id_agent=?";
-    CERTAIN = "UPDATE tagent SET update_module_count=0 WHERE id_agent=? AND update_module_count=?";
+    CLEAR_STALE_FLAG = "UPDATE tagent SET update_module_count=0 WHERE id_agent=? AND update_module_count=?";
 }
 
 /// The result of a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Purged {
+pub struct PurgeOutcome {
     /// The number of deleted rows, by table.
     pub rows: HashMap<&'static str, u64>,
     /// The number of monthly sample partitions that were dropped.
@@ -106,7 +106,7 @@ pub struct Purged {
     /// The number of agents whose counters were recomputed.
     pub recounted: u32,
     /// Whether work remains for the next call.
-    pub more: bool,
+    pub has_more: bool,
     /// A notice that describes what the retention hold protected from deletion, and how to end the hold.
     pub hold_notice: Option<String>,
 }
@@ -114,30 +114,30 @@ pub struct Purged {
 impl Store {
     /// Executes pending manual purges, deletes data past its retention ([`crate::Retention`]) and orphaned
     /// rows, and creates the upcoming monthly partitions. `now` is the server time.
-    pub async fn purge(&self, w: &Writer, now: i64) -> Result<Purged, CommitError> {
-        let keep = self.keep_days().await.map_err(CommitError::NotDone)?;
+    pub async fn purge(&self, w: &Writer, now: i64) -> Result<PurgeOutcome, CommitError> {
+        let retention = self.retention().await.map_err(CommitError::NotCommitted)?;
         // Data that must be archived first is deleted by the `history` job instead.
-        let history = self.history_settings().await.map_err(CommitError::NotDone)?;
+        let history = self.history_settings().await.map_err(CommitError::NotCommitted)?;
         let [numbers_start, texts_start, events_start] = history.retention_starts();
         // Releases before the retention hold stopped archiving without recording one.
-        let events = if keep.events == 0 { 0 } else { keep.events.max(history.event_days) };
-        let mut purged = Purged { hold_notice: history.hold_notice(), ..Purged::default() };
-        let older = |days: u32| if days == 0 { None } else { Some(now - i64::from(days) * DAY) };
+        let events = if retention.events == 0 { 0 } else { retention.events.max(history.event_days) };
+        let mut purged = PurgeOutcome { hold_notice: history.hold_notice(), ..PurgeOutcome::default() };
+        let cutoff = |days: u32| if days == 0 { None } else { Some(now - i64::from(days) * DAY) };
         let expired =
-            |start: Option<i64>, days: u32| Some(start?..older(days)?).filter(|range| !range.is_empty());
+            |start: Option<i64>, days: u32| Some(start?..cutoff(days)?).filter(|range| !range.is_empty());
         let by_range = [
-            ("tagent_data_string", TEXTS_BETWEEN, expired(texts_start, keep.texts)),
+            ("tagent_data_string", TEXTS_BETWEEN, expired(texts_start, retention.texts)),
             ("tevent", EVENTS_BETWEEN, expired(events_start, events)),
         ];
         let by_age = [
-            ("treport_done", REPORTS, older(KEEP_DAYS)),
-            ("trun_ledger", LEDGER, older(KEEP_DAYS)),
-            ("tchange", CHANGES, older(KEEP_DAYS)),
-            ("trun_schedule", SCHEDULE, older(KEEP_DAYS)),
-            ("taudit", AUDIT, older(AUDIT_DAYS)),
-            ("tmessage", MESSAGES, older(MESSAGE_DAYS)),
+            ("treport_done", REPORTS, cutoff(INTERNAL_RETENTION_DAYS)),
+            ("trun_ledger", RUN_HISTORY, cutoff(INTERNAL_RETENTION_DAYS)),
+            ("tchange", CHANGES, cutoff(INTERNAL_RETENTION_DAYS)),
+            ("trun_schedule", SCHEDULE, cutoff(INTERNAL_RETENTION_DAYS)),
+            ("taudit", AUDIT, cutoff(AUDIT_RETENTION_DAYS)),
+            ("tmessage", NOTIFICATIONS, cutoff(NOTIFICATION_RETENTION_DAYS)),
         ];
-        self.purge_ordered(w, &mut purged).await?;
+        self.run_manual_purges(w, &mut purged).await?;
         for (table, sql, range) in by_range {
             if let Some(range) = range {
                 self.delete(w, table, sql, &[range.start, range.end], &mut purged).await?;
@@ -148,31 +148,31 @@ impl Store {
                 self.delete(w, table, sql, &[limit], &mut purged).await?;
             }
         }
-        let left = [
+        let orphans = [
             ("tagent_module", MODULES),
             ("tmodule_state", STATES),
             ("tagent_data_inc", BASES),
             ("tagent_contact", CONTACTS),
             ("tagent_info", INFOS),
-            ("tagent_own", OWNS),
+            ("tagent_own", OVERRIDES),
             ("tagent_count", COUNTS),
-            ("talert_template_modules", WATCHES),
+            ("talert_template_modules", ALERT_STATES),
             ("talert_state", ALERT_DETAILS),
             ("tproblem", PROBLEMS),
             ("tevent_note", NOTES),
         ];
-        for (table, sql) in left {
+        for (table, sql) in orphans {
             self.delete(w, table, sql, &[], &mut purged).await?;
         }
         purged.recounted = self.recount(w, now).await?;
-        let expired = expired(numbers_start, keep.samples);
+        let expired = expired(numbers_start, retention.samples);
         // List the partitions under the fence, like any write, because dropping one cannot be undone.
         let months = fenced!(self, w, "listing partitions", |c| Ok(partitions::list(c).await?))?;
-        let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
+        let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
         purged.months =
-            run!(conn, "maintaining partitions", |c| partitions::keep(c, &months, now, expired.as_ref())
+            run!(conn, "maintaining partitions", |c| partitions::maintain(c, &months, now, expired.as_ref())
                 .await)
-            .map_err(CommitError::NotDone)?;
+            .map_err(CommitError::NotCommitted)?;
         Ok(purged)
     }
 
@@ -183,42 +183,51 @@ impl Store {
         table: &'static str,
         sql: &'static str,
         binds: &[i64],
-        purged: &mut Purged,
+        purged: &mut PurgeOutcome,
     ) -> Result<bool, CommitError> {
-        for _ in 0..ROUNDS {
-            let gone = fenced!(self, w, "purging", |c| {
+        for _ in 0..MAX_DELETES_PER_CALL {
+            let deleted = fenced!(self, w, "purging", |c| {
                 let query = binds.iter().fold(sqlx::query(sql), |query, bind| query.bind(*bind));
-                match query.bind(BLOCK).execute(&mut *c).await {
-                    Err(error) if LATER.contains(&table) && crate::agent_info::is_older(&error) => Ok(0),
-                    done => Ok(done?.rows_affected()),
+                match query.bind(ROWS_PER_DELETE).execute(&mut *c).await {
+                    Err(error)
+                        if OPTIONAL_TABLES.contains(&table)
+                            && crate::agent_info::is_schema_outdated(&error) =>
+                    {
+                        Ok(0)
+                    }
+                    result => Ok(result?.rows_affected()),
                 }
             })?;
-            *purged.rows.entry(table).or_default() += gone;
-            if gone < u64::from(BLOCK) {
+            *purged.rows.entry(table).or_default() += deleted;
+            if deleted < u64::from(ROWS_PER_DELETE) {
                 return Ok(true);
             }
         }
-        purged.more = true;
+        purged.has_more = true;
         Ok(false)
     }
 
     /// Recomputes the counters of agents from which something was deleted. While the counter row is locked, a
     /// writer's states and counter deltas are either both committed already or both committed later.
     async fn recount(&self, w: &Writer, now: i64) -> Result<u32, CommitError> {
-        let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
-        let doubtful: Vec<(u32, i64)> = run!(conn, "finding stale counters", |c| {
-            Ok(sqlx::query_as(DOUBTFUL).bind(now - SETTLED_S).bind(BLOCK).fetch_all(&mut *c).await?)
+        let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
+        let stale: Vec<(u32, i64)> = run!(conn, "finding stale counters", |c| {
+            Ok(sqlx::query_as(STALE_COUNTERS)
+                .bind(now - RECOUNT_DELAY_S)
+                .bind(ROWS_PER_DELETE)
+                .fetch_all(&mut *c)
+                .await?)
         })
-        .map_err(CommitError::NotDone)?;
+        .map_err(CommitError::NotCommitted)?;
         drop(conn);
-        for (agent, since) in &doubtful {
+        for (agent, since) in &stale {
             fenced!(self, w, "recomputing counters", |c| {
                 sqlx::query(COUNT_LOCK).bind(agent).fetch_optional(&mut *c).await?;
                 sqlx::query(RECOUNT).bind(agent).bind(agent).execute(&mut *c).await?;
-                sqlx::query(CERTAIN).bind(agent).bind(since).execute(&mut *c).await?;
+                sqlx::query(CLEAR_STALE_FLAG).bind(agent).bind(since).execute(&mut *c).await?;
                 Ok(())
             })?;
         }
-        Ok(u32::try_from(doubtful.len()).unwrap_or(u32::MAX))
+        Ok(u32::try_from(stale.len()).unwrap_or(u32::MAX))
     }
 }

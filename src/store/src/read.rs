@@ -4,12 +4,14 @@ use crate::columns::{self, Reader, agent_columns, module_columns, state_columns}
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
-use elpis_monitor::{Agent, AgentId, Counts, GroupId, Module, ModuleId, ModuleState, Shown, Status};
+use elpis_monitor::{
+    Agent, AgentId, GroupId, Module, ModuleId, ModuleState, RollupStatus, Status, StatusCounts,
+};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap};
 
 /// Maximum number of rows that one query returns.
-const MOST: u32 = 100_000;
+const MAX_ROWS: u32 = 100_000;
 
 macro_rules! shown_agent {
     () => {
@@ -84,34 +86,34 @@ macro_rules! module_select {
 statements! {
     AGENTS = concat!(agent_select!(), "WHERE (?='' OR a.name LIKE ? OR a.alias LIKE ? OR a.address LIKE ?) \
         AND (?=0 OR a.id_group=?) ORDER BY a.alias, a.id_agent LIMIT ? OFFSET ?");
-    AGENTS_WORST = ranked_agents!("worst DESC, shown_as, id");
-    AGENTS_NAMED = ranked_agents!("shown_as, id");
-    AGENTS_HEARD = ranked_agents!("heard, id");
+    AGENTS_BY_SEVERITY = ranked_agents!("worst DESC, shown_as, id");
+    AGENTS_BY_DISPLAY_NAME = ranked_agents!("shown_as, id");
+    AGENTS_BY_LAST_CONTACT = ranked_agents!("heard, id");
     AGENT_BY_NAME = concat!(agent_select!(), "WHERE a.name=?");
     AGENTS_BY_ALIAS = concat!(agent_select!(), "WHERE a.alias=? ORDER BY a.name LIMIT 5");
     AGENT_NAMES = "SELECT id_agent, name, alias FROM tagent";
-    AGENTS_AT = "SELECT address, alias FROM tagent WHERE FIND_IN_SET(address, ?)>0 LIMIT 100";
+    AGENTS_BY_ADDRESS = "SELECT address, alias FROM tagent WHERE FIND_IN_SET(address, ?)>0 LIMIT 100";
     AGENT_BY_ID = concat!(agent_select!(), "WHERE a.id_agent=?");
     ALL_MODULES = concat!(module_select!(), "WHERE m.delete_pending=0 AND (?=0 OR m.id_module=?) \
         ORDER BY a.alias, a.id_agent, m.name LIMIT ? OFFSET ?");
-    MODULES_OF = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?=0 OR m.id_module=?) \
+    AGENT_MODULES = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?=0 OR m.id_module=?) \
         ORDER BY m.name LIMIT ? OFFSET ?");
-    WORST_OF = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?='' OR m.name LIKE ?) \
+    AGENT_MODULES_BY_SEVERITY = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?='' OR m.name LIKE ?) \
         ORDER BY COALESCE(NULLIF(FIELD(s.status, 1, 2, 3), 0), 4), m.name LIMIT ? OFFSET ?");
     MODULE = concat!(module_select!(), "WHERE m.id_agent_module=? AND m.delete_pending=0");
     /// Scans in index order until the page is full.
-    LISTED = concat!(module_select!(), "JOIN (SELECT l.id_agent_module FROM tagent_module l FORCE INDEX (agent_name) \
+    LIST_MODULES = concat!(module_select!(), "JOIN (SELECT l.id_agent_module FROM tagent_module l FORCE INDEX (agent_name) \
         STRAIGHT_JOIN tagent b ON b.id_agent=l.id_agent LEFT JOIN tmodule_state t ON t.id_agent_module=l.id_agent_module \
         WHERE l.delete_pending=0 AND (?='' OR l.name LIKE ?) AND (?='' OR b.name LIKE ? OR b.alias LIKE ?) \
         AND (?<0 OR t.status=?) AND (?=0 OR l.id_module=?) ORDER BY l.id_agent, l.name LIMIT ? OFFSET ?) w \
         ON w.id_agent_module=m.id_agent_module ORDER BY m.id_agent, m.name");
     /// Like [`LIST_MODULES`], for a status that few modules have.
-    LISTED_IN = concat!(module_select!(), "JOIN (SELECT l.id_agent_module FROM tmodule_state t STRAIGHT_JOIN tagent_module l \
+    LIST_MODULES_IN_STATUS = concat!(module_select!(), "JOIN (SELECT l.id_agent_module FROM tmodule_state t STRAIGHT_JOIN tagent_module l \
         ON l.id_agent_module=t.id_agent_module STRAIGHT_JOIN tagent b ON b.id_agent=l.id_agent \
         WHERE l.delete_pending=0 AND (?='' OR l.name LIKE ?) AND (?='' OR b.name LIKE ? OR b.alias LIKE ?) \
         AND (?>=0 AND t.status=?) AND (?=0 OR l.id_module=?) ORDER BY l.id_agent, l.name LIMIT ? OFFSET ?) w \
         ON w.id_agent_module=m.id_agent_module ORDER BY m.id_agent, m.name");
-    WERE_WORSE = "SELECT s.id_agent, m.name, s.known_status FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    FAILING_BEFORE_UNKNOWN = "SELECT s.id_agent, m.name, s.known_status FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent=v.id JOIN tagent_module m ON m.id_agent_module=s.id_agent_module \
         WHERE s.status=3 AND s.known_status IN (1, 2) AND m.delete_pending=0 AND m.disabled=0 \
         ORDER BY s.known_status, m.name LIMIT 500";
@@ -122,12 +124,12 @@ statements! {
         ORDER BY alias LIMIT 10001";
     FIRED_AGENTS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM talert_template_modules w ", fired!(),
         " GROUP BY w.id_agent LIMIT 100000");
-    FIRED_OF = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM JSON_TABLE(?, '$[*]' COLUMNS \
+    FIRED_BY_AGENT_IDS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN talert_template_modules w ON w.id_agent=v.id ", fired!(), " GROUP BY w.id_agent");
     FIRED_MODULES = concat!("SELECT DISTINCT w.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN talert_template_modules w ON w.id_agent_module=v.id ", fired!());
     GROUPS = "SELECT id_group, name, parent, password, disabled FROM tgroup ORDER BY name";
-    SYSTEMS = "SELECT id_os, name FROM tconfig_os ORDER BY id_os";
+    OPERATING_SYSTEMS = "SELECT id_os, name FROM tconfig_os ORDER BY id_os";
     /// The roll-up data of all enabled agents.
     ROLL_UP = "SELECT a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, COALESCE(n.normal_count, 0), \
         COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
@@ -146,12 +148,12 @@ macro_rules! read {
 }
 
 /// Builds a LIKE pattern that matches any text containing `text`. Wildcards in `text` are escaped.
-fn containing(text: &str) -> String {
+fn contains_pattern(text: &str) -> String {
     format!("%{}%", text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_"))
 }
 
 /// Converts a glob such as `disk*` to a LIKE pattern. All other wildcards are escaped.
-fn pattern(text: &str) -> String {
+fn glob_pattern(text: &str) -> String {
     text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_").replace('*', "%")
 }
 
@@ -161,13 +163,13 @@ mod problems;
 mod rows;
 pub use events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
 #[cfg(feature = "testdb")]
-pub(crate) use events::{STATEMENTS as OF_EVENTS, texts};
+pub(crate) use events::{STATEMENTS as OF_EVENTS, sql_texts};
 pub use module_alerts::ModuleAlert;
 #[cfg(feature = "testdb")]
 pub(crate) use module_alerts::STATEMENTS as OF_MODULE_ALERTS;
 #[cfg(feature = "testdb")]
 pub(crate) use problems::STATEMENTS as OF_PROBLEMS;
-pub use problems::{Attention, FiredAlert, Problem, ProblemOwner, ProblemPage, ProblemQuery};
+pub use problems::{Acknowledgement, Attention, FiredAlert, Problem, ProblemPage, ProblemQuery};
 pub use rows::*;
 
 /// Reads one module with its state.
@@ -182,11 +184,11 @@ pub(crate) async fn module_row(
 impl Store {
     /// Returns agents sorted by alias. `now` (server time) determines which agents have stopped reporting.
     pub async fn agents(&self, f: &AgentFilter, now: i64) -> Result<Vec<AgentRow>, StoreError> {
-        let like = containing(&f.search);
+        let like = contains_pattern(&f.search);
         let group = f.group.map_or(0, |g| g.0);
         read!(self, "reading agents", |c| {
             let query = sqlx::query(AGENTS).bind(&f.search).bind(&like).bind(&like).bind(&like);
-            let query = query.bind(group).bind(group).bind(f.limit.min(MOST)).bind(f.offset);
+            let query = query.bind(group).bind(group).bind(f.limit.min(MAX_ROWS)).bind(f.offset);
             let rows = query.fetch_all(&mut *c).await?;
             rows::agents(c, &rows, now).await
         })
@@ -198,45 +200,50 @@ impl Store {
         &self,
         f: &AgentFilter,
         order: AgentOrder,
-        state: Option<Shown>,
+        state: Option<RollupStatus>,
         now: i64,
     ) -> Result<Vec<AgentRow>, StoreError> {
         let sql = match order {
-            AgentOrder::Worst => AGENTS_WORST,
-            AgentOrder::Name => AGENTS_NAMED,
-            AgentOrder::Heard => AGENTS_HEARD,
+            AgentOrder::Severity => AGENTS_BY_SEVERITY,
+            AgentOrder::Name => AGENTS_BY_DISPLAY_NAME,
+            AgentOrder::LastContact => AGENTS_BY_LAST_CONTACT,
         };
         let (like, group, state) =
-            (containing(&f.search), f.group.map_or(0, |g| g.0), state.map_or(-1, |s| s as i32));
+            (contains_pattern(&f.search), f.group.map_or(0, |g| g.0), state.map_or(-1, |s| s as i32));
         read!(self, "reading agents", |c| {
             let fired = rows::fired(c).await?;
             let ids =
                 serde_json::Value::from(fired.keys().map(|agent| agent.0).collect::<Vec<u32>>()).to_string();
             let query =
                 sqlx::query(sql).bind(now).bind(ids).bind(&f.search).bind(&like).bind(&like).bind(&like);
-            let query =
-                query.bind(group).bind(group).bind(state).bind(state).bind(f.limit.min(MOST)).bind(f.offset);
+            let query = query
+                .bind(group)
+                .bind(group)
+                .bind(state)
+                .bind(state)
+                .bind(f.limit.min(MAX_ROWS))
+                .bind(f.offset);
             query.fetch_all(&mut *c).await?.iter().map(|row| rows::agent(row, now, &fired)).collect()
         })
     }
 
     /// Returns the modules whose names match, with their states, sorted by agent and name. `state` optionally
     /// restricts them to one status.
-    pub async fn listed_modules(
+    pub async fn list_modules(
         &self,
-        like: &Like,
+        filter: &ModulePattern,
         state: Option<Status>,
         limit: u32,
         offset: u32,
     ) -> Result<Vec<ModuleRow>, StoreError> {
-        let (name, agent) = (pattern(&like.name), pattern(&like.agent));
+        let (name, agent) = (glob_pattern(&filter.name), glob_pattern(&filter.agent));
         let (kind, state) =
-            (like.kind.map_or(0, crate::ServerKind::number), state.map_or(-1, |state| state as i32));
+            (filter.kind.map_or(0, crate::ServerKind::number), state.map_or(-1, |state| state as i32));
         read!(self, "reading modules", |c| {
-            let sql = if state > Status::Normal as i32 { LISTED_IN } else { LISTED };
+            let sql = if state > Status::Normal as i32 { LIST_MODULES_IN_STATUS } else { LIST_MODULES };
             let query = sqlx::query(sql).bind(&name).bind(&name).bind(&agent).bind(&agent).bind(&agent);
             let query =
-                query.bind(state).bind(state).bind(kind).bind(kind).bind(limit.min(MOST)).bind(offset);
+                query.bind(state).bind(state).bind(kind).bind(kind).bind(limit.min(MAX_ROWS)).bind(offset);
             let rows = query.fetch_all(&mut *c).await?;
             rows::modules(c, &rows).await
         })
@@ -244,15 +251,15 @@ impl Store {
 
     /// Finds an agent as [`Store::resolve_agent`] does, and falls back to treating `key` as a bare id.
     pub async fn agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
-        match (self.agent_called(key, now).await?, key.parse::<u32>()) {
-            (None, Ok(id)) => self.agent_called(&format!("id:{id}"), now).await,
+        match (self.resolve_agent(key, now).await?, key.parse::<u32>()) {
+            (None, Ok(id)) => self.resolve_agent(&format!("id:{id}"), now).await,
             (found, _) => Ok(found),
         }
     }
 
     /// Finds an agent by `id:` followed by its id, otherwise by name, and otherwise by alias if the alias is
     /// unique.
-    pub async fn agent_called(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
+    pub async fn resolve_agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
         let rows: Vec<AgentRow> = read!(self, "reading an agent", |c| {
             let mut rows = match key.strip_prefix("id:").map(str::parse::<u32>) {
                 Some(Ok(id)) => sqlx::query(AGENT_BY_ID).bind(id).fetch_all(&mut *c).await?,
@@ -283,17 +290,21 @@ impl Store {
     }
 
     /// Returns the aliases of the agents with these main addresses, keyed by address.
-    pub async fn agents_at(&self, addresses: &[&str]) -> Result<HashMap<String, String>, StoreError> {
+    pub async fn aliases_by_address(
+        &self,
+        addresses: &[&str],
+    ) -> Result<HashMap<String, String>, StoreError> {
         read!(self, "reading agents by address", |c| {
             let list = addresses.join(",");
-            let rows: Vec<(String, String)> = sqlx::query_as(AGENTS_AT).bind(list).fetch_all(&mut *c).await?;
+            let rows: Vec<(String, String)> =
+                sqlx::query_as(AGENTS_BY_ADDRESS).bind(list).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().collect())
         })
     }
 
     /// Returns an agent's modules, most severe status first. `search` is a substring of the name; empty =
     /// all.
-    pub async fn worst_modules(
+    pub async fn modules_by_severity(
         &self,
         agent: AgentId,
         search: &str,
@@ -301,8 +312,11 @@ impl Store {
         offset: u32,
     ) -> Result<Vec<ModuleRow>, StoreError> {
         read!(self, "reading modules", |c| {
-            let query = sqlx::query(WORST_OF).bind(agent.0).bind(search).bind(containing(search));
-            let query = query.bind(limit.min(MOST)).bind(offset);
+            let query = sqlx::query(AGENT_MODULES_BY_SEVERITY)
+                .bind(agent.0)
+                .bind(search)
+                .bind(contains_pattern(search));
+            let query = query.bind(limit.min(MAX_ROWS)).bind(offset);
             let rows = query.fetch_all(&mut *c).await?;
             rows::modules(c, &rows).await
         })
@@ -310,9 +324,12 @@ impl Store {
 
     /// Returns the id, name and agent alias of the modules whose names match. More than 10,000 results mean
     /// that the list is truncated.
-    pub async fn find_modules(&self, like: &Like) -> Result<Vec<(ModuleId, String, String)>, StoreError> {
-        let (name, agent) = (pattern(&like.name), pattern(&like.agent));
-        let kind = like.kind.map_or(0, crate::ServerKind::number);
+    pub async fn find_modules(
+        &self,
+        filter: &ModulePattern,
+    ) -> Result<Vec<(ModuleId, String, String)>, StoreError> {
+        let (name, agent) = (glob_pattern(&filter.name), glob_pattern(&filter.agent));
+        let kind = filter.kind.map_or(0, crate::ServerKind::number);
         read!(self, "searching for modules", |c| {
             let query =
                 sqlx::query_as(FIND_MODULES).bind(&name).bind(&name).bind(&agent).bind(&agent).bind(&agent);
@@ -323,7 +340,7 @@ impl Store {
 
     /// Returns the id and alias of the agents whose names match.
     pub async fn find_agents(&self, name: &str) -> Result<Vec<(AgentId, String)>, StoreError> {
-        let name = pattern(name);
+        let name = glob_pattern(name);
         read!(self, "searching for agents", |c| {
             let query = sqlx::query_as(FIND_AGENTS).bind(&name).bind(&name).bind(&name);
             let rows: Vec<(u32, String)> = query.fetch_all(&mut *c).await?;
@@ -336,10 +353,10 @@ impl Store {
         let kind = f.kind.map_or(0, crate::ServerKind::number);
         read!(self, "reading modules", |c| {
             let query = match f.agent {
-                Some(agent) => sqlx::query(MODULES_OF).bind(agent.0),
+                Some(agent) => sqlx::query(AGENT_MODULES).bind(agent.0),
                 None => sqlx::query(ALL_MODULES),
             };
-            let query = query.bind(kind).bind(kind).bind(f.limit.min(MOST)).bind(f.offset);
+            let query = query.bind(kind).bind(kind).bind(f.limit.min(MAX_ROWS)).bind(f.offset);
             let rows = query.fetch_all(&mut *c).await?;
             rows::modules(c, &rows).await
         })
@@ -367,7 +384,9 @@ impl Store {
 
     /// Returns the id and name of each operating system.
     pub async fn operating_systems(&self) -> Result<Vec<(u16, String)>, StoreError> {
-        read!(self, "reading operating systems", |c| Ok(sqlx::query_as(SYSTEMS).fetch_all(&mut *c).await?))
+        read!(self, "reading operating systems", |c| Ok(sqlx::query_as(OPERATING_SYSTEMS)
+            .fetch_all(&mut *c)
+            .await?))
     }
 
     /// Returns the agent and module counts, in total and by group. `now` is the server time.
@@ -378,9 +397,9 @@ impl Store {
             let mut by_group: BTreeMap<GroupId, GroupRow> = BTreeMap::new();
             let fired = rows::fired(c).await?;
             for row in sqlx::query(ROLL_UP).bind(now).fetch_all(&mut *c).await? {
-                let rows::RolledUp { agent, counts, shown } = rows::roll_up(&row, now, &fired)?;
+                let rows::AgentRollup { agent, counts, status } = rows::roll_up(&row, now, &fired)?;
                 overview.modules.merge(counts);
-                *overview.agents.entry(shown).or_default() += 1;
+                *overview.agents.entry(status).or_default() += 1;
                 let entry = by_group.entry(agent.group).or_insert_with(|| GroupRow {
                     id: agent.group,
                     name: groups
@@ -388,15 +407,15 @@ impl Store {
                         .find(|g| g.id == agent.group)
                         .map_or_else(String::new, |g| g.name.clone()),
                     agents: 0,
-                    counts: Counts::default(),
-                    shown: Shown::default(),
+                    counts: StatusCounts::default(),
+                    status: RollupStatus::default(),
                 });
                 entry.agents += 1;
                 entry.counts.merge(counts);
-                entry.shown = entry.shown.max(shown);
+                entry.status = entry.status.max(status);
             }
             overview.groups = by_group.into_values().collect();
-            overview.groups.sort_by(|a, b| b.shown.cmp(&a.shown).then_with(|| a.name.cmp(&b.name)));
+            overview.groups.sort_by(|a, b| b.status.cmp(&a.status).then_with(|| a.name.cmp(&b.name)));
             Ok(overview)
         })
     }

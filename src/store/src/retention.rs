@@ -1,24 +1,24 @@
 //! Retention settings, stored in `tconfig` and applied by the purge job.
 
-use crate::batch::Stop;
-use crate::command::{Act, Applied, Command, Touched};
+use crate::batch::TxAbort;
+use crate::command::{Applied, AuditAction, AuditChange, Command};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum retention in days: a hundred years.
-const LONGEST: u32 = 36_500;
+const MAX_RETENTION_DAYS: u32 = 36_500;
 
 statements! {
-    LIMITS = "SELECT token, value FROM tconfig WHERE token IN ('days_purge', 'string_purge', 'event_purge')";
-    SET = "INSERT INTO tconfig (token, value) VALUES ('days_purge', ?), ('string_purge', ?), ('event_purge', ?) \
+    READ_RETENTION = "SELECT token, value FROM tconfig WHERE token IN ('days_purge', 'string_purge', 'event_purge')";
+    SAVE_RETENTION = "INSERT INTO tconfig (token, value) VALUES ('days_purge', ?), ('string_purge', ?), ('event_purge', ?) \
         ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
 /// The retention periods, in days; 0 = forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeepDays {
+pub struct Retention {
     /// The retention of numeric samples (`days_purge`), which are deleted a whole month at a time.
     pub samples: u32,
     /// The retention of text samples (`string_purge`).
@@ -27,20 +27,20 @@ pub struct KeepDays {
     pub events: u32,
 }
 
-impl Default for KeepDays {
+impl Default for Retention {
     fn default() -> Self {
-        KeepDays { samples: 45, texts: 7, events: 7 }
+        Retention { samples: 45, texts: 7, events: 7 }
     }
 }
 
-async fn read(c: &mut MySqlConnection) -> Result<KeepDays, sqlx::Error> {
-    let rows: Vec<(String, String)> = sqlx::query_as(LIMITS).fetch_all(&mut *c).await?;
+async fn read(c: &mut MySqlConnection) -> Result<Retention, sqlx::Error> {
+    let rows: Vec<(String, String)> = sqlx::query_as(READ_RETENTION).fetch_all(&mut *c).await?;
     let days = |token: &str, default: u32| {
         let value = rows.iter().find(|(t, _)| t == token).and_then(|(_, v)| v.trim().parse::<u32>().ok());
-        value.filter(|days| *days <= LONGEST).unwrap_or(default)
+        value.filter(|days| *days <= MAX_RETENTION_DAYS).unwrap_or(default)
     };
-    let default = KeepDays::default();
-    Ok(KeepDays {
+    let default = Retention::default();
+    Ok(Retention {
         samples: days("days_purge", default.samples),
         texts: days("string_purge", default.texts),
         events: days("event_purge", default.events),
@@ -49,7 +49,7 @@ async fn read(c: &mut MySqlConnection) -> Result<KeepDays, sqlx::Error> {
 
 impl Store {
     /// Returns the retention periods. Missing or invalid values in `tconfig` fall back to their defaults.
-    pub async fn keep_days(&self) -> Result<KeepDays, StoreError> {
+    pub async fn retention(&self) -> Result<Retention, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the retention settings", |c| Ok(read(c).await?))
     }
@@ -57,29 +57,29 @@ impl Store {
 
 /// The command that sets the retention periods. Expired data is deleted by the next purge, within an hour.
 #[derive(Clone, Copy, Debug)]
-pub struct SetKeepDays(pub KeepDays);
+pub struct SetRetention(pub Retention);
 
-impl Command for SetKeepDays {
-    type Done = ();
-    const DOING: &'static str = "saving the retention settings";
+impl Command for SetRetention {
+    type Output = ();
+    const DESCRIPTION: &'static str = "saving the retention settings";
 
     fn check(&self) -> Result<(), StoreError> {
-        let KeepDays { samples, texts, events } = self.0;
-        match [samples, texts, events].into_iter().find(|days| *days > LONGEST) {
+        let Retention { samples, texts, events } = self.0;
+        match [samples, texts, events].into_iter().find(|days| *days > MAX_RETENTION_DAYS) {
             Some(days) => Err(StoreError::Invalid(format!(
-                "{days} days exceeds the maximum of {LONGEST}; use 0 to keep data forever"
+                "{days} days exceeds the maximum of {MAX_RETENTION_DAYS}; use 0 to keep data forever"
             ))),
             None => Ok(()),
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
-        let KeepDays { samples, texts, events } = self.0;
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let Retention { samples, texts, events } = self.0;
         let before = read(c).await?;
         if before == self.0 {
-            return Ok(Applied { done: (), touched: Vec::new() });
+            return Ok(Applied { output: (), affected: Vec::new() });
         }
-        let query = sqlx::query(SET).bind(samples.to_string()).bind(texts.to_string());
+        let query = sqlx::query(SAVE_RETENTION).bind(samples.to_string()).bind(texts.to_string());
         query.bind(events.to_string()).execute(&mut *c).await?;
         let lines = [
             ("samples", before.samples, samples),
@@ -89,16 +89,16 @@ impl Command for SetKeepDays {
         let changes = lines.into_iter().filter(|(_, before, after)| before != after);
         let changes =
             changes.map(|(name, before, after)| (name.to_owned(), before.to_string(), after.to_string()));
-        let touched = Touched {
+        let touched = AuditChange {
             kind: "setting".to_owned(),
             id: 0,
             name: "retention (days)".to_owned(),
-            of: String::new(),
-            act: Act::Changed,
+            agent_name: String::new(),
+            action: AuditAction::Changed,
             changes: changes.collect(),
-            kept: Vec::new(),
+            overrides: Vec::new(),
             summary: String::new(),
         };
-        Ok(Applied { done: (), touched: vec![touched] })
+        Ok(Applied { output: (), affected: vec![touched] })
     }
 }

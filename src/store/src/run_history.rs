@@ -7,7 +7,7 @@ use elpis_monitor::{ModuleId, schedule};
 use std::collections::BTreeMap;
 
 mod pack;
-pub(crate) use pack::Packed;
+pub(crate) use pack::PackedRuns;
 
 /// Seconds before and after a settings change in which no runs are expected. Servers apply changes within a
 /// second or two.
@@ -18,7 +18,7 @@ const IN_FLIGHT_S: i64 = 45;
 /// Maximum number of runs that one comparison holds in memory, at 16 bytes each.
 const MAX_RUNS: usize = 20_000_000;
 /// Number of rows per query.
-const PAGE: u32 = 2_000;
+const PAGE_SIZE: u32 = 2_000;
 
 statements! {
     PAGE_OF_RUNS = "SELECT writer, incarnation, number, packed FROM trun_ledger WHERE last_slot>=? AND first_slot<? \
@@ -26,12 +26,12 @@ statements! {
         ORDER BY writer, incarnation, number LIMIT ?";
     SEGMENTS = "SELECT id_agent_module, utimestamp, interval_s FROM trun_schedule WHERE utimestamp<? \
         ORDER BY id_agent_module, seq";
-    RECORDED = "SELECT COUNT(*) FROM trun_ledger WHERE writer=? AND incarnation=? AND number=?";
+    FLUSH_EXISTS = "SELECT COUNT(*) FROM trun_ledger WHERE writer=? AND incarnation=? AND number=?";
 }
 
 /// The runs that were due and those recorded in a range of slots. Times are in Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
-pub struct LedgerReport {
+pub struct RunHistoryReport {
     /// The start of the range, inclusive.
     pub from: i64,
     /// The end of the range, exclusive.
@@ -64,7 +64,7 @@ impl Store {
     pub(crate) async fn is_recorded(&self, w: &crate::Writer, number: u64) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: i64 = run!(conn, "checking whether a batch was committed", |c| {
-            let query = sqlx::query_scalar(RECORDED).bind(&w.name).bind(w.incarnation).bind(number);
+            let query = sqlx::query_scalar(FLUSH_EXISTS).bind(&w.name).bind(w.incarnation).bind(number);
             Ok(query.fetch_one(&mut *c).await?)
         })?;
         Ok(rows > 0)
@@ -72,7 +72,7 @@ impl Store {
 
     /// Compares the run history with the schedule over `[from, to)`. Runs for slots more recent than the
     /// longest check timeout may still be in progress, so `to` should be at least 30 s in the past.
-    pub async fn ledger_check(&self, from: i64, to: i64) -> Result<LedgerReport, StoreError> {
+    pub async fn check_run_history(&self, from: i64, to: i64) -> Result<RunHistoryReport, StoreError> {
         let mut by_node = BTreeMap::new();
         let mut runs = Vec::new();
         let mut last = (String::new(), 0u64, 0u64);
@@ -81,7 +81,7 @@ impl Store {
             let rows: Vec<(String, u64, u64, Vec<u8>)> = run!(conn, "reading the run history", |c| {
                 let query = sqlx::query_as(PAGE_OF_RUNS).bind(from).bind(to);
                 let query =
-                    query.bind(&last.0).bind(&last.0).bind(last.1).bind(last.1).bind(last.2).bind(PAGE);
+                    query.bind(&last.0).bind(&last.0).bind(last.1).bind(last.1).bind(last.2).bind(PAGE_SIZE);
                 Ok(query.fetch_all(&mut *c).await?)
             })?;
             let Some(end) = rows.last() else { break };
@@ -111,34 +111,39 @@ impl Store {
         let segments: Vec<(u32, i64, u32)> = run!(conn, "reading the schedule", |c| {
             Ok(sqlx::query_as(SEGMENTS).bind(to.saturating_add(IN_FLIGHT_S)).fetch_all(&mut *c).await?)
         })?;
-        Ok(LedgerReport { by_node, ..compare(from, to, runs, &segments) })
+        Ok(RunHistoryReport { by_node, ..compare(from, to, runs, &segments) })
     }
 }
 
 /// Compares runs with schedule segments. `segments` holds (module, start, interval), grouped by module and in
 /// order; each segment ends the previous one.
-fn compare(from: i64, to: i64, mut runs: Vec<(ModuleId, i64)>, segments: &[(u32, i64, u32)]) -> LedgerReport {
-    let mut report = LedgerReport { from, to, ..LedgerReport::default() };
+fn compare(
+    from: i64,
+    to: i64,
+    mut runs: Vec<(ModuleId, i64)>,
+    segments: &[(u32, i64, u32)],
+) -> RunHistoryReport {
+    let mut report = RunHistoryReport { from, to, ..RunHistoryReport::default() };
     runs.sort_unstable();
     let all = runs.len();
-    let twice = runs.chunk_by(|a, b| a == b).filter(|same| same.len() > 1).count();
-    report.recorded_twice = twice as u64;
+    let duplicates = runs.chunk_by(|a, b| a == b).filter(|same| same.len() > 1).count();
+    report.recorded_twice = duplicates as u64;
     runs.dedup();
     debug_assert!(all >= runs.len());
     report.recorded = runs.len() as u64;
-    for of_module in segments.chunk_by(|a, b| a.0 == b.0) {
-        let Some(first) = of_module.first() else { continue };
+    for module_segments in segments.chunk_by(|a, b| a.0 == b.0) {
+        let Some(first) = module_segments.first() else { continue };
         let module = ModuleId(first.0);
         let start = runs.partition_point(|run| run.0 < module);
         let end = runs.partition_point(|run| run.0 <= module);
         let slots: Vec<i64> = runs[start..end].iter().map(|run| run.1).collect();
-        for (i, (_, begin, interval)) in of_module.iter().enumerate() {
+        for (i, (_, begin, interval)) in module_segments.iter().enumerate() {
             if *interval == 0 {
                 continue;
             }
             // Apply the grace period: a segment that ends within the range ends early, and one that starts
             // within it starts late.
-            let until = match of_module.get(i + 1) {
+            let until = match module_segments.get(i + 1) {
                 None => to,
                 Some((_, stop, 0)) => {
                     let last = schedule::current_slot(module, *interval, stop - GRACE_S - 1);
@@ -161,7 +166,7 @@ fn count_missed(
     begin: i64,
     until: i64,
     runs: &[i64],
-    report: &mut LedgerReport,
+    report: &mut RunHistoryReport,
 ) {
     if begin >= until {
         return;
@@ -191,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gaps_doubles_and_changes_of_settings_are_told_apart() {
+    fn distinguishes_gaps_duplicates_and_settings_changes() {
         let id = 7;
         let module = ModuleId(id);
         let slots: Vec<i64> =

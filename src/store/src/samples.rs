@@ -4,11 +4,13 @@
 //! database first ([`crate::history`]).
 
 use crate::columns::Reader;
-use crate::history::{ANSWER, Found, Seam, TOTAL, old};
+use crate::history::{ArchiveBoundary, PartialResult, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
 use crate::pool::{Conn, run};
 use crate::statements::statements;
 use crate::{Store, StoreError};
-use elpis_monitor::graph::{CARRY_S, Count, Fold, Graph, Window, unknown};
+use elpis_monitor::graph::{
+    CountGraphBuilder, Graph, GraphBuilder, MAX_CARRY_OVER_S, Window, unknown_periods,
+};
 use elpis_monitor::{Module, Value};
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
@@ -17,15 +19,15 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// Maximum number of samples held in memory at once.
-const MOST: u32 = 100_000;
+const MAX_SAMPLES: u32 = 100_000;
 /// Maximum size of the text samples held in memory at once, in bytes.
 const MAX_TEXT_BYTES: usize = 64 << 20;
 /// Maximum number of samples aggregated into one graph: one every 80 seconds for five years.
-const MOST_FOLDED: u32 = 2_000_000;
+const MAX_GRAPH_SAMPLES: u32 = 2_000_000;
 /// Minimum number of seconds for which a value is carried forward if no other sample follows.
-const CARRIED_S: i64 = 86_400;
+const MIN_CARRY_FORWARD_S: i64 = 86_400;
 /// Maximum number of state events read to determine when a module was unknown.
-const MOST_EVENTS: u32 = 10_000;
+const MAX_STATE_EVENTS: u32 = 10_000;
 
 statements! {
     NUMBERS = "SELECT utimestamp, data, n FROM tagent_data WHERE id_agent_module=? AND utimestamp>=? AND utimestamp<? \
@@ -63,65 +65,65 @@ pub struct Samples {
     /// The first sample at or after the end of the range.
     pub after: Option<(i64, Value)>,
     /// Whether the limit was exceeded, so that the latest samples are missing.
-    pub cut: bool,
+    pub truncated: bool,
     /// Whether the history database is unreachable, so that the oldest samples are missing.
-    pub away: bool,
+    pub history_unavailable: bool,
 }
 
 /// A module's history, aggregated for a graph.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Past {
+pub struct ModuleHistory {
     /// The aggregated values.
     pub graph: Graph,
     /// The periods within the window in which the module was unknown, in ascending order.
     pub unknown: Vec<(i64, i64)>,
     /// Whether there were too many samples, so that the latest ones are missing.
-    pub cut: bool,
+    pub truncated: bool,
     /// Whether the history database is unreachable, so that the oldest samples are missing.
-    pub away: bool,
+    pub history_unavailable: bool,
 }
 
 /// A sample as ((time, ordinal), value).
-type Stored = ((i64, u16), Value);
+type StoredSample = ((i64, u16), Value);
 type Rows<'c> = BoxStream<'c, Result<MySqlRow, sqlx::Error>>;
 
-fn stored(row: &MySqlRow, text: bool) -> Result<Stored, sqlx::Error> {
+fn read_sample(row: &MySqlRow, text: bool) -> Result<StoredSample, sqlx::Error> {
     let mut r = Reader::new(row);
     let at = r.take()?;
     let value = if text { Value::Text(r.take()?) } else { Value::Number(r.take()?) };
     Ok(((at, r.take()?), value))
 }
 
-fn shown((key, value): Stored) -> (i64, Value) {
+fn without_ordinal((key, value): StoredSample) -> (i64, Value) {
     (key.0, value)
 }
 
 /// Streams the samples of a time range in ascending order. Requests `max_rows` plus one, to detect
 /// truncation.
-fn span<'c>(
+fn stream_range<'c>(
     c: &'c mut MySqlConnection,
     sql: &'static str,
     module: &Module,
     (from, to): (i64, i64),
-    most: u32,
+    max_rows: u32,
 ) -> Rows<'c> {
-    sqlx::query(sql).bind(module.id.0).bind(from).bind(to).bind(most.saturating_add(1)).fetch(c)
+    sqlx::query(sql).bind(module.id.0).bind(from).bind(to).bind(max_rows.saturating_add(1)).fetch(c)
 }
 
 /// Reads the next sample from a result stream.
-async fn next(rows: &mut Rows<'_>, text: bool) -> Result<Option<Stored>, sqlx::Error> {
-    rows.try_next().await?.map(|row| stored(&row, text)).transpose()
+async fn next_sample(rows: &mut Rows<'_>, text: bool) -> Result<Option<StoredSample>, sqlx::Error> {
+    rows.try_next().await?.map(|row| read_sample(&row, text)).transpose()
 }
 
-async fn all(
+async fn fetch_samples(
     c: &mut MySqlConnection,
     sql: &'static str,
     text: bool,
     binds: &[i64],
-) -> Result<Vec<Stored>, StoreError> {
+) -> Result<Vec<StoredSample>, StoreError> {
     let query = binds.iter().fold(sqlx::query(sql), |query, bind| query.bind(*bind));
     let (mut rows, mut samples, mut bytes) = (query.fetch(c), Vec::new(), 0);
-    while let Some(sample) = next(&mut rows, text).await? {
+    while let Some(sample) = next_sample(&mut rows, text).await? {
         bytes += text_bytes(&sample.1);
         if bytes <= MAX_TEXT_BYTES {
             samples.push(sample);
@@ -150,218 +152,246 @@ impl SampleReader<'_> {
 
     /// Passes the samples in `[from, to)` to `visit` one at a time, in ascending order. Returns whether there
     /// were more than `max_rows`.
-    async fn each(
+    async fn for_each_sample(
         &self,
         module: &Module,
         (from, to): (i64, i64),
-        most: u32,
+        max_rows: u32,
         times_only: bool,
-        take: &mut (dyn FnMut(i64, Value) + Send),
-    ) -> Found<bool> {
+        visit: &mut (dyn FnMut(i64, Value) + Send),
+    ) -> PartialResult<bool> {
         let text = module.is_text();
         let sql = match (text, times_only) {
             (true, true) => TEXT_TIMES,
             (true, false) => TEXTS,
             (false, _) => NUMBERS,
         };
-        let seam = self.0.seam(text).await?;
-        if from < seam.moved {
+        let boundary = self.0.sample_boundary(text).await?;
+        if from < boundary.archived_before {
             // Boxed, like everything that only a few reads need, to keep the future small for all others.
-            return Box::pin(self.each_of_both(module, sql, (from, to), most, &seam, take)).await;
+            return Box::pin(self.for_each_merged_sample(
+                module,
+                sql,
+                (from, to),
+                max_rows,
+                &boundary,
+                visit,
+            ))
+            .await;
         }
         let mut conn = self.0.acquire().await?;
-        let cut = run!(conn, "reading samples", |c| {
-            let mut rows = span(c, sql, module, (from, to), most);
-            let mut left = most;
-            let mut cut = false;
-            while let Some(row) = next(&mut rows, text).await? {
+        let truncated = run!(conn, "reading samples", |c| {
+            let mut rows = stream_range(c, sql, module, (from, to), max_rows);
+            let mut left = max_rows;
+            let mut truncated = false;
+            while let Some(row) = next_sample(&mut rows, text).await? {
                 match left.checked_sub(1) {
-                    Some(less) => left = less,
+                    Some(decremented) => left = decremented,
                     None => {
-                        cut = true;
+                        truncated = true;
                         continue;
                     }
                 }
-                let (at, value) = shown(row);
-                take(at, value);
+                let (at, value) = without_ordinal(row);
+                visit(at, value);
             }
-            Ok(cut)
+            Ok(truncated)
         })?;
         drop(conn);
-        if from < self.0.seam(text).await?.moved {
+        if from < self.0.sample_boundary(text).await?.archived_before {
             // Some samples may just have been archived. The caller retries, and the retry reads both
             // databases.
             return Err(StoreError::Moved);
         }
-        Ok((cut, false))
+        Ok((truncated, false))
     }
 
     /// Like [`Self::for_each_sample`], but merges both databases by time and ordinal. A sample that is in
     /// both is visited once.
-    async fn each_of_both(
+    async fn for_each_merged_sample(
         &self,
         module: &Module,
         sql: &'static str,
         window: (i64, i64),
-        most: u32,
-        seam: &Seam,
-        take: &mut (dyn FnMut(i64, Value) + Send),
-    ) -> Found<bool> {
+        max_rows: u32,
+        boundary: &ArchiveBoundary,
+        visit: &mut (dyn FnMut(i64, Value) + Send),
+    ) -> PartialResult<bool> {
         let text = module.is_text();
         let mut conn = self.0.acquire().await?;
-        let mut broken = None;
+        let mut history_error = None;
         let found = run!(conn, "reading samples", |c| {
-            let mut here = span(c, sql, module, window, most);
-            let mut new = next(&mut here, text).await?;
-            let until = Instant::now() + TOTAL;
-            let mut side = self.0.old_side(seam).await;
-            let mut away = side.is_none();
-            let mut there =
-                side.as_mut().map(Conn::parts).transpose()?.map(|(c, _)| span(c, sql, module, window, most));
-            let (mut old, mut old_is_next) = (None, true);
-            let (mut left, mut cut) = (most, false);
+            let mut main_rows = stream_range(c, sql, module, window, max_rows);
+            let mut main_next = next_sample(&mut main_rows, text).await?;
+            let until = Instant::now() + TOTAL_TIMEOUT;
+            let mut history_conn = self.0.history_connection(boundary).await;
+            let mut history_unavailable = history_conn.is_none();
+            let mut history_rows = history_conn
+                .as_mut()
+                .map(Conn::parts)
+                .transpose()?
+                .map(|(c, _)| stream_range(c, sql, module, window, max_rows));
+            let (mut history_next, mut advance_history) = (None, true);
+            let (mut left, mut truncated) = (max_rows, false);
             loop {
-                if let (true, Some(rows)) = (old_is_next, &mut there) {
-                    let late = |limit: Duration| StoreError::Timeout {
+                if let (true, Some(rows)) = (advance_history, &mut history_rows) {
+                    let timed_out = |limit: Duration| StoreError::Timeout {
                         seconds: limit.as_secs(),
                         doing: "reading archived samples",
                     };
                     // `timeout` lets a buffered row through even after the deadline, so check the deadline
                     // explicitly.
-                    let answer = match until.saturating_duration_since(Instant::now()) {
-                        Duration::ZERO => Err(late(TOTAL)),
-                        left => match timeout(ANSWER.min(left), next(rows, text)).await {
+                    let response = match until.saturating_duration_since(Instant::now()) {
+                        Duration::ZERO => Err(timed_out(TOTAL_TIMEOUT)),
+                        left => match timeout(READ_TIMEOUT.min(left), next_sample(rows, text)).await {
                             Ok(row) => row.map_err(StoreError::from),
-                            Err(_) => Err(late(ANSWER.min(left))),
+                            Err(_) => Err(timed_out(READ_TIMEOUT.min(left))),
                         },
                     };
-                    old = answer.unwrap_or_else(|error| {
-                        (away, broken) = (true, Some(error));
+                    history_next = response.unwrap_or_else(|error| {
+                        (history_unavailable, history_error) = (true, Some(error));
                         None
                     });
                 }
-                if broken.is_some() {
-                    there = None;
+                if history_error.is_some() {
+                    history_rows = None;
                 }
-                let (of_old, of_new) = match (&old, &new) {
+                let (from_history, from_main) = match (&history_next, &main_next) {
                     (None, None) => break,
-                    (Some(old), Some(new)) => (old.0 <= new.0, new.0 <= old.0),
-                    (old, new) => (old.is_some(), new.is_some()),
+                    (Some(history_next), Some(main_next)) => {
+                        (history_next.0 <= main_next.0, main_next.0 <= history_next.0)
+                    }
+                    (history_next, main_next) => (history_next.is_some(), main_next.is_some()),
                 };
-                let row = if of_new { new.take() } else { old.take() };
-                if of_new {
-                    new = next(&mut here, text).await?;
+                let row = if from_main { main_next.take() } else { history_next.take() };
+                if from_main {
+                    main_next = next_sample(&mut main_rows, text).await?;
                 }
-                old_is_next = of_old;
-                if of_old {
-                    old = None;
+                advance_history = from_history;
+                if from_history {
+                    history_next = None;
                 }
                 match (left.checked_sub(1), row) {
-                    (Some(less), Some(row)) => {
-                        left = less;
-                        let (at, value) = shown(row);
-                        take(at, value);
+                    (Some(decremented), Some(row)) => {
+                        left = decremented;
+                        let (at, value) = without_ordinal(row);
+                        visit(at, value);
                     }
-                    _ => cut = true,
+                    _ => truncated = true,
                 }
             }
-            drop(there);
-            if let (Some(side), false) = (&mut side, away) {
-                side.done(Ok(()))?;
+            drop(history_rows);
+            if let (Some(history_conn), false) = (&mut history_conn, history_unavailable) {
+                history_conn.done(Ok(()))?;
             }
-            Ok((cut, away))
+            Ok((truncated, history_unavailable))
         })?;
-        if let Some(error) = broken {
-            self.0.old_side_is_away(seam, &error).await;
+        if let Some(error) = history_error {
+            self.0.mark_history_unreachable(boundary, &error).await;
         }
         Ok(found)
     }
 
     /// Queries the main database, and also the history database unless `is_complete` returns true for the
     /// rows found and the archive boundary.
-    async fn ask(
+    async fn query_both(
         &self,
         module: &Module,
-        [of_numbers, of_texts]: [&'static str; 2],
-        rest: &[i64],
-        knows: impl Fn(&[Stored], i64) -> bool,
-    ) -> Found<Vec<Stored>> {
+        [numeric_sql, text_sql]: [&'static str; 2],
+        params: &[i64],
+        is_complete: impl Fn(&[StoredSample], i64) -> bool,
+    ) -> PartialResult<Vec<StoredSample>> {
         let text = module.is_text();
-        let sql = if text { of_texts } else { of_numbers };
-        let binds = [&[i64::from(module.id.0)], rest].concat();
+        let sql = if text { text_sql } else { numeric_sql };
+        let binds = [&[i64::from(module.id.0)], params].concat();
         let mut conn = self.0.acquire().await?;
-        let here = run!(conn, "reading samples", |c| all(c, sql, text, &binds).await)?;
+        let main_rows = run!(conn, "reading samples", |c| fetch_samples(c, sql, text, &binds).await)?;
         drop(conn);
-        let seam = self.0.seam(text).await?;
-        if seam.moved == 0 || knows(&here, seam.moved) {
-            return Ok((here, false));
+        let boundary = self.0.sample_boundary(text).await?;
+        if boundary.archived_before == 0 || is_complete(&main_rows, boundary.archived_before) {
+            return Ok((main_rows, false));
         }
-        let Some(there) = old!(self.0, &seam, |c| all(c, sql, text, &binds).await) else {
-            return Ok((here, true));
+        let Some(history_rows) =
+            query_history!(self.0, &boundary, |c| fetch_samples(c, sql, text, &binds).await)
+        else {
+            return Ok((main_rows, true));
         };
-        let mut both = here;
-        both.extend(there);
-        both.sort_by_key(|row| row.0);
-        both.dedup_by_key(|row| row.0);
-        Ok((both, false))
+        let mut merged = main_rows;
+        merged.extend(history_rows);
+        merged.sort_by_key(|row| row.0);
+        merged.dedup_by_key(|row| row.0);
+        Ok((merged, false))
     }
 
     /// Finds the last sample before `at`. A sample older than `oldest` may be missed.
-    async fn found_before(&self, module: &Module, at: i64, oldest: i64) -> Found<Option<(i64, Value)>> {
-        let is_newer = |rows: &[Stored], moved| moved <= oldest || rows.iter().any(|row| row.0.0 >= moved);
-        let (mut rows, mut away) = self.ask(module, [NUMBER_BEFORE, TEXT_BEFORE], &[at], is_newer).await?;
-        if away && !module.module_type.is_async() {
+    async fn find_before(
+        &self,
+        module: &Module,
+        at: i64,
+        oldest: i64,
+    ) -> PartialResult<Option<(i64, Value)>> {
+        let is_newer = |rows: &[StoredSample], archived_before| {
+            archived_before <= oldest || rows.iter().any(|row| row.0.0 >= archived_before)
+        };
+        let (mut rows, mut history_unavailable) =
+            self.query_both(module, [NUMBER_BEFORE, TEXT_BEFORE], &[at], is_newer).await?;
+        if history_unavailable && !module.module_type.is_async() {
             // A module that reports regularly counts as having no data after this long, so older samples are
             // irrelevant.
-            let counts = CARRIED_S + 2 * i64::from(module.interval_s);
-            away = at < self.0.seam(module.is_text()).await?.moved + counts;
+            let validity_s = MIN_CARRY_FORWARD_S + 2 * i64::from(module.interval_s);
+            history_unavailable =
+                at < self.0.sample_boundary(module.is_text()).await?.archived_before + validity_s;
         }
-        Ok((rows.pop().map(shown), away))
+        Ok((rows.pop().map(without_ordinal), history_unavailable))
     }
 
-    async fn found_after(&self, module: &Module, at: i64) -> Found<Option<(i64, Value)>> {
-        let (rows, away) =
-            self.ask(module, [NUMBER_AFTER, TEXT_AFTER], &[at], |_, moved| at >= moved).await?;
-        Ok((rows.into_iter().next().map(shown), away))
+    async fn find_after(&self, module: &Module, at: i64) -> PartialResult<Option<(i64, Value)>> {
+        let (rows, history_unavailable) = self
+            .query_both(module, [NUMBER_AFTER, TEXT_AFTER], &[at], |_, archived_before| at >= archived_before)
+            .await?;
+        Ok((rows.into_iter().next().map(without_ordinal), history_unavailable))
     }
 
     /// Returns the last sample before a time, regardless of its age.
     pub async fn before(&self, module: &Module, at: i64) -> Result<Option<(i64, Value)>, StoreError> {
-        Ok(self.found_before(module, at, 0).await?.0)
+        Ok(self.find_before(module, at, 0).await?.0)
     }
 
     /// Returns the first sample at or after a time.
     pub async fn after(&self, module: &Module, at: i64) -> Result<Option<(i64, Value)>, StoreError> {
-        Ok(self.found_after(module, at).await?.0)
+        Ok(self.find_after(module, at).await?.0)
     }
 
     /// Returns up to `max_rows` samples in `[from, to)`, newest first.
     pub async fn newest(
         &self,
         module: &Module,
-        span: (i64, i64),
-        most: u32,
+        range: (i64, i64),
+        max_rows: u32,
     ) -> Result<Vec<(i64, Value)>, StoreError> {
-        Ok(self.newest_known(module, span, most).await?.0)
+        Ok(self.newest_with_status(module, range, max_rows).await?.0)
     }
 
     /// Like [`Self::newest`], and also returns whether older samples may be missing because the history
     /// database is unreachable.
-    pub async fn newest_known(
+    pub async fn newest_with_status(
         &self,
         module: &Module,
         (from, to): (i64, i64),
-        most: u32,
+        max_rows: u32,
     ) -> Result<(Vec<(i64, Value)>, bool), StoreError> {
-        let most = most.min(MOST);
-        let is_all = |rows: &[Stored], moved| {
-            from >= moved || (rows.len() >= most as usize && rows.last().is_some_and(|row| row.0.0 >= moved))
+        let max_rows = max_rows.min(MAX_SAMPLES);
+        let is_complete = |rows: &[StoredSample], archived_before| {
+            from >= archived_before
+                || (rows.len() >= max_rows as usize
+                    && rows.last().is_some_and(|row| row.0.0 >= archived_before))
         };
-        let rest = [from, to, most.into()];
-        let (mut rows, away) = self.ask(module, [NEWEST_NUMBERS, NEWEST_TEXTS], &rest, is_all).await?;
+        let params = [from, to, max_rows.into()];
+        let (mut rows, history_unavailable) =
+            self.query_both(module, [NEWEST_NUMBERS, NEWEST_TEXTS], &params, is_complete).await?;
         rows.sort_by_key(|row| std::cmp::Reverse(row.0));
-        rows.truncate(most as usize);
-        Ok((rows.into_iter().map(shown).collect(), away))
+        rows.truncate(max_rows as usize);
+        Ok((rows.into_iter().map(without_ordinal).collect(), history_unavailable))
     }
 
     /// Returns up to `max_rows` samples in `[from, to)`, plus the last one before the range and the first one
@@ -370,53 +400,73 @@ impl SampleReader<'_> {
         &self,
         module: &Module,
         (from, to): (i64, i64),
-        most: u32,
+        max_rows: u32,
     ) -> Result<Samples, StoreError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        let mut take = |at, value| {
+        let mut visit = |at, value| {
             bytes += text_bytes(&value);
             if bytes <= MAX_TEXT_BYTES {
                 rows.push((at, value));
             }
         };
-        let (cut, away) = self.each(module, (from, to), most.min(MOST), false, &mut take).await?;
-        let cut = cut || bytes > MAX_TEXT_BYTES;
-        let (before, after) =
-            (self.found_before(module, from, 0).await?, self.found_after(module, to).await?);
-        Ok(Samples { before: before.0, rows, after: after.0, cut, away: away || before.1 || after.1 })
+        let (truncated, history_unavailable) =
+            self.for_each_sample(module, (from, to), max_rows.min(MAX_SAMPLES), false, &mut visit).await?;
+        let truncated = truncated || bytes > MAX_TEXT_BYTES;
+        let (before, after) = (self.find_before(module, from, 0).await?, self.find_after(module, to).await?);
+        Ok(Samples {
+            before: before.0,
+            rows,
+            after: after.0,
+            truncated,
+            history_unavailable: history_unavailable || before.1 || after.1,
+        })
     }
 
     /// Aggregates a module's history into the buckets of `window`. The samples are streamed, so they are
     /// never all in memory, however long the window is.
-    pub async fn past(&self, module: &Module, window: Window) -> Result<Past, StoreError> {
-        let span = window.span();
-        let (events, no_events) = self.0.states_in(module.id, span, MOST_EVENTS).await?;
+    pub async fn module_history(&self, module: &Module, window: Window) -> Result<ModuleHistory, StoreError> {
+        let range = window.span();
+        let (events, events_unavailable) = self.0.state_events_in(module.id, range, MAX_STATE_EVENTS).await?;
         if module.is_text() {
-            let mut count = Count::new(window);
-            let (cut, away) = self.each(module, span, MOST_FOLDED, true, &mut |at, _| count.take(at)).await?;
-            let (graph, unknown) = (count.end(), unknown(&events, &[], span));
-            return Ok(Past { graph, unknown, cut, away: away || no_events });
+            let mut count = CountGraphBuilder::new(window);
+            let (truncated, history_unavailable) = self
+                .for_each_sample(module, range, MAX_GRAPH_SAMPLES, true, &mut |at, _| count.push(at))
+                .await?;
+            let (graph, unknown) = (count.finish(), unknown_periods(&events, &[], range));
+            return Ok(ModuleHistory {
+                graph,
+                unknown,
+                truncated,
+                history_unavailable: history_unavailable || events_unavailable,
+            });
         }
         let number = |(at, value)| match value {
             Value::Number(number) => Some((at, number)),
             Value::Text(_) => None,
         };
-        let before = self.found_before(module, span.0, span.0 - CARRY_S).await?;
-        let mut fold = Fold::new(window, before.0.and_then(number), self.regular(module).await?);
-        let mut take = |at, value| {
+        let before = self.find_before(module, range.0, range.0 - MAX_CARRY_OVER_S).await?;
+        let mut fold =
+            GraphBuilder::new(window, before.0.and_then(number), self.regular_interval_s(module).await?);
+        let mut visit = |at, value| {
             if let Value::Number(number) = value {
-                fold.take(at, number);
+                fold.push(at, number);
             }
         };
-        let (cut, away) = self.each(module, span, MOST_FOLDED, false, &mut take).await?;
-        let after = self.found_after(module, span.1).await?;
-        let graph = fold.end(after.0.and_then(number));
-        let unknown = unknown(&events, &graph.silent, span);
-        Ok(Past { graph, unknown, cut, away: away || before.1 || after.1 || no_events })
+        let (truncated, history_unavailable) =
+            self.for_each_sample(module, range, MAX_GRAPH_SAMPLES, false, &mut visit).await?;
+        let after = self.find_after(module, range.1).await?;
+        let graph = fold.finish(after.0.and_then(number));
+        let unknown = unknown_periods(&events, &graph.gaps, range);
+        Ok(ModuleHistory {
+            graph,
+            unknown,
+            truncated,
+            history_unavailable: history_unavailable || before.1 || after.1 || events_unavailable,
+        })
     }
 
     /// Returns the module's interval in seconds if it stores a sample at least once a day.
-    async fn regular(&self, module: &Module) -> Result<Option<i64>, StoreError> {
+    async fn regular_interval_s(&self, module: &Module) -> Result<Option<i64>, StoreError> {
         if !module.is_synchronous() || !module.cron.is_empty() || !module.history_data {
             return Ok(None);
         }
@@ -425,16 +475,16 @@ impl SampleReader<'_> {
         }
         let mut conn = self.0.acquire().await?;
         run!(conn, "reading an agent's interval", |c| {
-            let own: Option<u32> =
+            let agent_interval: Option<u32> =
                 sqlx::query_scalar(INTERVAL).bind(module.agent.0).fetch_optional(&mut *c).await?;
-            Ok(own.map(i64::from))
+            Ok(agent_interval.map(i64::from))
         })
     }
 }
 
 impl Store {
     /// Returns a reader for stored samples.
-    pub fn past(&self) -> SampleReader<'_> {
+    pub fn sample_reader(&self) -> SampleReader<'_> {
         SampleReader(self)
     }
 
@@ -446,7 +496,7 @@ impl Store {
         to: i64,
         limit: u32,
     ) -> Result<Vec<(i64, Value)>, StoreError> {
-        self.past().newest(module, (from, to), limit).await
+        self.sample_reader().newest(module, (from, to), limit).await
     }
 
     /// Returns up to `max` stored samples of a module in `[from, to)`, plus the last one before the range and
@@ -458,6 +508,6 @@ impl Store {
         to: i64,
         max: u32,
     ) -> Result<Samples, StoreError> {
-        self.past().samples(module, (from, to), max).await
+        self.sample_reader().samples(module, (from, to), max).await
     }
 }

@@ -1,10 +1,10 @@
 //! The state that self-monitoring stores besides the built-in agent's samples, and its queries about other
 //! components.
 
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use crate::batch::{fenced, write};
 use crate::columns::{self, Reader, agent_columns, module_columns};
-use crate::jobs::{RECALL, REMEMBER};
+use crate::jobs::{LOAD_JOB_STATE, SAVE_JOB_STATE};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, ServerRow, Store, StoreError, Writer, server};
@@ -20,7 +20,7 @@ pub const SELF_MONITORING_JOB: &str = "self-monitoring";
 /// Milliseconds after its due time or first attempt at which a notification becomes overdue.
 const OVERDUE_MS: i64 = 120_000;
 /// Milliseconds for which a failed notification is counted.
-const FAILED_FOR_MS: i64 = 24 * 3_600_000;
+const FAILURE_WINDOW_MS: i64 = 24 * 3_600_000;
 
 statements! {
     BUILT_IN_AGENT = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE a.name=?");
@@ -67,7 +67,7 @@ pub struct UndeliveredCount {
     /// The number still queued two minutes after they were due.
     pub overdue: i64,
     /// The number that need an operator's review.
-    pub held: i64,
+    pub needs_review: i64,
     /// The number that failed permanently within the last day, if the channel has delivered nothing since.
     pub failed: i64,
     /// Whether no channel at all has delivered anything since those failures.
@@ -79,7 +79,7 @@ pub struct UndeliveredCount {
 impl UndeliveredCount {
     /// Returns the total number of undelivered notifications.
     pub fn total(&self) -> i64 {
-        self.overdue + self.held + self.failed
+        self.overdue + self.needs_review + self.failed
     }
 }
 
@@ -92,12 +92,12 @@ impl fmt::Display for UndeliveredCount {
 
 impl Store {
     /// Returns the saved state of any job; empty if it has none.
-    pub async fn job_memory(&self, job: &str) -> Result<String, StoreError> {
+    pub async fn job_state_text(&self, job: &str) -> Result<String, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job's saved state", |c| {
-            match sqlx::query_scalar::<_, String>(RECALL).bind(job).fetch_optional(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(String::new()),
-                memory => Ok(memory?.unwrap_or_default()),
+            match sqlx::query_scalar::<_, String>(LOAD_JOB_STATE).bind(job).fetch_optional(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Ok(String::new()),
+                saved => Ok(saved?.unwrap_or_default()),
             }
         })
     }
@@ -105,7 +105,7 @@ impl Store {
     /// Returns the state of self-monitoring, or `None` if it has not started. A corrupt row is treated as
     /// missing, and the job replaces it.
     pub async fn self_monitoring(&self) -> Result<Option<SelfMonitoringState>, StoreError> {
-        Ok(serde_json::from_str(&self.job_memory(SELF_MONITORING_JOB).await?).ok())
+        Ok(serde_json::from_str(&self.job_state_text(SELF_MONITORING_JOB).await?).ok())
     }
 
     /// Stores the job's state, an optional outage event and the rows of `tserver` (unless `servers` is empty)
@@ -117,11 +117,12 @@ impl Store {
         event: Option<&Event>,
         servers: &[ServerRow],
     ) -> Result<(), CommitError> {
-        let invalid = |error: serde_json::Error| CommitError::NotDone(StoreError::Invalid(error.to_string()));
+        let invalid =
+            |error: serde_json::Error| CommitError::NotCommitted(StoreError::Invalid(error.to_string()));
         let state = serde_json::to_string(state).map_err(invalid)?;
         Ok(fenced!(self, w, "recording the cluster's health", |c| {
             write::events(c, event.map_or(&[], std::slice::from_ref)).await?;
-            sqlx::query(REMEMBER).bind(SELF_MONITORING_JOB).bind(&state).execute(&mut *c).await?;
+            sqlx::query(SAVE_JOB_STATE).bind(SELF_MONITORING_JOB).bind(&state).execute(&mut *c).await?;
             if !servers.is_empty() {
                 server::replace(c, servers).await?;
             }
@@ -159,36 +160,36 @@ impl Store {
         let now_ms = now.saturating_mul(1000);
         run!(conn, "counting undelivered notifications", |c| {
             let query =
-                sqlx::query_as(UNDELIVERED_COUNTS).bind(now_ms - FAILED_FOR_MS).bind(now_ms - OVERDUE_MS);
-            let groups: Vec<Group> = query.fetch_all(&mut *c).await?;
+                sqlx::query_as(UNDELIVERED_COUNTS).bind(now_ms - FAILURE_WINDOW_MS).bind(now_ms - OVERDUE_MS);
+            let groups: Vec<UndeliveredRow> = query.fetch_all(&mut *c).await?;
             let first_failure = groups.iter().filter(|group| group.2 == "failed").map(|group| group.4).min();
             let sent = match first_failure {
                 Some(id) => sqlx::query_as(LATEST_SENT).bind(id).fetch_all(&mut *c).await?,
                 None => Vec::new(),
             };
-            Ok(count(groups, &sent))
+            Ok(count_by_channel(groups, &sent))
         })
     }
 }
 
 /// A query row: channel id, channel name, state, number of notifications, id of the latest one, and an error.
-type Group = (u32, String, String, i64, u64, String);
+type UndeliveredRow = (u32, String, String, i64, u64, String);
 
 /// Combines the query rows into counts per channel. `sent` holds the id of each channel's latest delivered
 /// notification.
-fn count(groups: Vec<Group>, sent: &[(u32, u64)]) -> Vec<UndeliveredCount> {
+fn count_by_channel(groups: Vec<UndeliveredRow>, sent: &[(u32, u64)]) -> Vec<UndeliveredCount> {
     let mut channels: BTreeMap<String, UndeliveredCount> = BTreeMap::new();
     for (id, channel, state, number, latest, reason) in groups {
         let mut later = sent.iter().filter(|(_, sent)| *sent > latest);
         let is_last_attempt = later.clone().next().is_none();
-        if state == "failed" && later.any(|(by, _)| *by == id) {
+        if state == "failed" && later.any(|(channel_id, _)| *channel_id == id) {
             continue;
         }
         let counts =
             channels.entry(channel.clone()).or_insert(UndeliveredCount { channel, ..Default::default() });
         match state.as_str() {
             "failed" => (counts.failed, counts.is_last_attempt) = (number, is_last_attempt),
-            "held" => counts.held = number,
+            "held" => counts.needs_review = number,
             _ => counts.overdue = number,
         }
         if counts.reason.is_empty() {

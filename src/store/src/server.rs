@@ -1,8 +1,8 @@
 //! The server list (`tserver`, `tserver_state`), maintained for users and external tools that read it.
 //! Self-monitoring writes it. It is informational: work is assigned in Raft.
 
-use crate::agent_info::is_older;
-use crate::bulk::{Binder, Bulk, cut};
+use crate::agent_info::is_schema_outdated;
+use crate::bulk::{Binder, Bulk, truncate};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{ServerKind, Store, StoreError};
@@ -17,13 +17,13 @@ const UPSERT: Bulk = Bulk {
         laststart=IF(VALUES(laststart)>laststart+2, VALUES(laststart), laststart), \
         keepalive=GREATEST(keepalive, VALUES(keepalive)), version=VALUES(version), threads=VALUES(threads), \
         queued_modules=VALUES(queued_modules)",
-    repeatable: true,
+    idempotent: true,
 };
 const UPSERT_STATE: Bulk = Bulk {
     head: "INSERT INTO tserver_state (name, server_type, master, lag_s) VALUES ",
     row: "(?,?,?,?)",
     tail: " ON DUPLICATE KEY UPDATE master=VALUES(master), lag_s=VALUES(lag_s)",
-    repeatable: true,
+    idempotent: true,
 };
 
 statements! {
@@ -37,8 +37,8 @@ pub(crate) const SERVERS: &str = "SELECT name, server_type, ip_address, status, 
 pub(crate) const SERVER_STATES: &str = "SELECT name, server_type, master, lag_s FROM tserver_state";
 
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    vec![UPSERT.text(2), UPSERT_STATE.text(2)]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![UPSERT.sql(2), UPSERT_STATE.sql(2)]
 }
 
 /// A node's data server or network server.
@@ -78,7 +78,7 @@ impl ServerRow {
 /// update.
 pub(crate) async fn replace(c: &mut MySqlConnection, servers: &[ServerRow]) -> Result<(), sqlx::Error> {
     match write(c, servers).await {
-        Err(error) if is_older(&error) => {
+        Err(error) if is_schema_outdated(&error) => {
             tracing::debug!(%error, "the list of servers is incomplete until the database is migrated");
             Ok(())
         }
@@ -87,26 +87,27 @@ pub(crate) async fn replace(c: &mut MySqlConnection, servers: &[ServerRow]) -> R
 }
 
 async fn write(c: &mut MySqlConnection, servers: &[ServerRow]) -> Result<(), sqlx::Error> {
-    let names = serde_json::Value::from_iter(servers.iter().map(|server| cut(&server.name, 100))).to_string();
+    let names =
+        serde_json::Value::from_iter(servers.iter().map(|server| truncate(&server.name, 100))).to_string();
     // An upsert without the id would use up an auto-increment value each time.
     let ids: Vec<(u32, String, u8)> = sqlx::query_as(SERVER_IDS).fetch_all(&mut *c).await?;
     let bind = |q: &mut Binder, server: &ServerRow| {
-        let (name, server_type) = (cut(&server.name, 100), server.server_type());
+        let (name, server_type) = (truncate(&server.name, 100), server.server_type());
         q.add(ids.iter().find(|row| row.1 == name && row.2 == server_type).map(|row| row.0));
         q.add(name);
         q.add(server_type);
-        q.add(cut(&server.address, 100));
+        q.add(truncate(&server.address, 100));
         q.add(server.status);
         q.add(server.started);
         q.add(server.keepalive);
-        q.add(cut(&server.version, 100));
+        q.add(truncate(&server.version, 100));
         q.add(server.threads);
         q.add(server.queued);
     };
     UPSERT.run(c, servers, |_| 400, bind).await?;
     sqlx::query(DELETE_SERVERS).bind(&names).execute(&mut *c).await?;
     let bind_state = |q: &mut Binder, server: &ServerRow| {
-        q.add(cut(&server.name, 100));
+        q.add(truncate(&server.name, 100));
         q.add(server.server_type());
         q.add(u8::from(server.is_master));
         q.add(server.lag_s);
@@ -125,7 +126,7 @@ impl Store {
         let (rows, states): (Vec<Columns>, Vec<StateColumns>) = run!(conn, "reading servers", |c| {
             let rows = sqlx::query_as(SERVERS).fetch_all(&mut *c).await?;
             match sqlx::query_as(SERVER_STATES).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Ok((rows, Vec::new())),
+                Err(error) if is_schema_outdated(&error) => Ok((rows, Vec::new())),
                 states => Ok((rows, states?)),
             }
         })?;

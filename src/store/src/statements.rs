@@ -2,7 +2,7 @@
 //! against a migrated database.
 
 #[cfg(feature = "testdb")]
-use crate::AccessRole;
+use crate::DbRole;
 
 /// Defines SQL constants, and a `STATEMENTS` list of all those in the file.
 macro_rules! statements {
@@ -17,7 +17,7 @@ pub(crate) use statements;
 /// Returns the name and SQL text of every statement in the crate.
 #[cfg(feature = "testdb")]
 pub(crate) fn all() -> Vec<(String, String)> {
-    let mut all: Vec<_> = AccessRole::ALL.into_iter().flat_map(of_role).collect();
+    let mut all: Vec<_> = DbRole::ALL.into_iter().flat_map(for_role).collect();
     all.sort();
     all.dedup();
     all
@@ -25,7 +25,7 @@ pub(crate) fn all() -> Vec<(String, String)> {
 
 /// Returns the statements that a role executes.
 #[cfg(feature = "testdb")]
-pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
+pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
     use crate::{
         agent_info, agent_overrides, alerts, audit, batch::write, certificates, changes, command, compact,
         create, diagnostics, downgrade, fence, history, intake, jobs, load, module_events, purge, read,
@@ -33,11 +33,12 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
     };
     // Network servers of version 0.1.0, which still run during an update, write check results. They need none
     // of the statements that only reports require.
-    let from_files = |name: &str| matches!(name, "RESCHEDULE" | "RECORD_CHANGES" | "MODULES");
-    let results: Vec<_> = write::STATEMENTS.iter().copied().filter(|(name, _)| !from_files(name)).collect();
+    let is_report_only = |name: &str| matches!(name, "RESCHEDULE" | "RECORD_CHANGES" | "MODULES");
+    let results: Vec<_> =
+        write::STATEMENTS.iter().copied().filter(|(name, _)| !is_report_only(name)).collect();
     type Texts<'a> = Vec<&'a [(&'a str, &'a str)]>;
     let (fixed, built): (Texts<'_>, Vec<Vec<String>>) = match role {
-        AccessRole::Data => (
+        DbRole::Data => (
             vec![
                 write::STATEMENTS,
                 changes::STATEMENTS,
@@ -45,25 +46,25 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                 fence::STATEMENTS,
                 intake::STATEMENTS,
                 downgrade::STATEMENTS,
-                &[("GROUPS", read::GROUPS), ("RECORDED", run_history::RECORDED)],
-                alerts::texts::CASCADE,
-                alerts::texts::COMPOUND,
-                alerts::texts::RULES,
+                &[("GROUPS", read::GROUPS), ("RECORDED", run_history::FLUSH_EXISTS)],
+                alerts::test_sql::CASCADE,
+                alerts::test_sql::COMPOUND,
+                alerts::test_sql::RULES,
             ],
             vec![
-                alerts::texts::of_results(),
-                write::texts(),
-                load::texts(),
-                load::texts_of_files(),
-                intake::texts(),
-                create::texts(),
+                alerts::test_sql::for_results(),
+                write::sql_texts(),
+                load::sql_texts(),
+                load::report_statements(),
+                intake::sql_texts(),
+                create::sql_texts(),
             ],
         ),
-        AccessRole::Network => (
+        DbRole::Network => (
             vec![&results, changes::STATEMENTS, fence::STATEMENTS],
-            vec![write::texts_of_results(), load::texts()],
+            vec![write::result_statements(), load::sql_texts()],
         ),
-        AccessRole::Worker => (
+        DbRole::Worker => (
             vec![
                 fence::STATEMENTS,
                 jobs::STATEMENTS,
@@ -71,42 +72,46 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                 purge::manual::job::STATEMENTS,
                 compact::STATEMENTS,
                 &[
-                    ("CHOSEN", compact::CHOSEN),
+                    ("CHOSEN", compact::READ_SETTINGS),
                     ("MONTHS", purge::MONTHS),
-                    ("LIMITS", retention::LIMITS),
+                    ("LIMITS", retention::READ_RETENTION),
                     ("DELIVERY", command::READ_DELIVERY),
                     ("HEARTBEAT_IS_PAUSED", command::HEARTBEAT_IS_PAUSED),
                     ("COUNT_RESTORED", command::COUNT_RESTORED),
                     ("NOTIFICATION_ORIGINS", command::NOTIFICATION_ORIGINS),
-                    ("HISTORY_SETTINGS", command::HISTORY_SETTINGS),
-                    ("HISTORY_PASSWORD", command::HISTORY_PASSWORD),
+                    ("HISTORY_SETTINGS", command::READ_HISTORY_SETTINGS),
+                    ("HISTORY_PASSWORD", command::READ_HISTORY_PASSWORD),
                 ],
-                alerts::texts::OUTBOX,
-                alerts::texts::RESOLVES,
-                alerts::texts::RULES,
+                alerts::test_sql::OUTBOX,
+                alerts::test_sql::RESOLVES,
+                alerts::test_sql::RULES,
                 self_monitoring::STATEMENTS,
                 &[("LIMIT_HITS", intake::LIMIT_HITS)],
                 server::STATEMENTS,
             ],
             vec![
-                write::texts_of_jobs(),
-                history::texts(),
-                compact::texts(),
-                alerts::texts::of_letters(),
-                server::texts(),
+                write::job_statements(),
+                history::test_statements(),
+                compact::sql_texts(),
+                alerts::test_sql::for_notifications(),
+                server::sql_texts(),
             ],
         ),
-        AccessRole::Console => (
+        DbRole::Console => (
             [
                 command::STATEMENTS,
                 &[
                     users::STATEMENTS,
-                    alerts::texts::MESSAGES,
-                    alerts::texts::RULES,
-                    alerts::texts::COMPOUND,
-                    &[("CHOSEN", compact::CHOSEN)],
+                    alerts::test_sql::MESSAGES,
+                    alerts::test_sql::RULES,
+                    alerts::test_sql::COMPOUND,
+                    &[("CHOSEN", compact::READ_SETTINGS)],
                     compact::OF_SETTINGS,
-                    &[("RAISE", alerts::RAISE), ("WAYS", alerts::WAYS), ("LIMITS", alerts::LIMITS)],
+                    &[
+                        ("RAISE", alerts::BUMP_REVISION),
+                        ("WAYS", alerts::CHANNELS),
+                        ("LIMITS", alerts::CHANNEL_LIMITS),
+                    ],
                     audit::STATEMENTS,
                     certificates::STATEMENTS,
                     &[("RESCHEDULE", write::RESCHEDULE)],
@@ -116,7 +121,7 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                     module_events::STATEMENTS,
                     history::OF_READERS,
                     agent_info::STATEMENTS,
-                    &[("JOBS", jobs::ALL)],
+                    &[("JOBS", jobs::ALL_JOBS)],
                     retention::STATEMENTS,
                     run_history::STATEMENTS,
                     agent_overrides::STATEMENTS,
@@ -136,12 +141,12 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
             ]
             .concat(),
             vec![
-                create::texts(),
-                read::texts(),
-                write::texts_of_operators(),
-                alerts::texts::of_operators(),
-                command::texts(),
-                agent_overrides::texts_of_operators(),
+                create::sql_texts(),
+                read::sql_texts(),
+                write::operator_statements(),
+                alerts::test_sql::for_operators(),
+                command::test_statements(),
+                agent_overrides::operator_statements(),
             ],
         ),
     };

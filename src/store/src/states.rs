@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The offset added to the `server_type` of an agent's times row to get that of its values row.
-pub(crate) const VALUES: u8 = 10;
+pub(crate) const VALUES_TYPE_OFFSET: u8 = 10;
 /// Size of a module's entry in the values row, in bytes.
-const VALUE: usize = 12;
+const VALUE_ENTRY_BYTES: usize = 12;
 /// If the values row has more than this many entries per changed value, writing the changed values to their
 /// own state rows is cheaper than rewriting it.
-const SPARSE: usize = 50;
+const SPARSE_RATIO: usize = 50;
 
 /// The times and values of the last samples of an agent's modules.
 ///
@@ -27,48 +27,48 @@ const SPARSE: usize = 50;
 /// seconds. A rejected value or a failed check advances only the sample time. The server time stays, so that
 /// the module becomes stale.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct LastSamples {
     times: [Vec<u8>; 2],
     values: [Vec<u8>; 2],
 }
 
 /// The value and time (Unix seconds) of the last stored sample. The value is the number with five decimal
 /// places, as in its text form, multiplied by 100,000.
-pub(crate) type Stored = (i64, i64);
+pub(crate) type StoredValue = (i64, i64);
 
-impl Seen {
+impl LastSamples {
     /// Loads one of the agent's stored rows, identified by its `server_type`. Drops an incomplete last entry.
-    pub(crate) fn take(&mut self, server_type: u8, mut bytes: Vec<u8>) {
+    pub(crate) fn load_row(&mut self, server_type: u8, mut bytes: Vec<u8>) {
         let (rows, entry) = match server_type {
-            ..VALUES => (&mut self.times, 8),
-            _ => (&mut self.values, VALUE),
+            ..VALUES_TYPE_OFFSET => (&mut self.times, 8),
+            _ => (&mut self.values, VALUE_ENTRY_BYTES),
         };
         bytes.truncate(bytes.len() / entry * entry);
-        if let Some(row) = rows.get_mut(usize::from(server_type % VALUES).wrapping_sub(1)) {
+        if let Some(row) = rows.get_mut(usize::from(server_type % VALUES_TYPE_OFFSET).wrapping_sub(1)) {
             *row = bytes;
         }
     }
 
     /// Returns the times row in its stored format.
     pub fn as_bytes(&self, kind: ServerKind) -> &[u8] {
-        &self.times[place(kind)]
+        &self.times[kind_index(kind)]
     }
 
     /// Returns a module's (server time, sample time), or zeros if it has never reported.
     pub fn get(&self, kind: ServerKind, position: u16) -> (i64, i64) {
-        let entry = self.times[place(kind)].get(usize::from(position) * 8..).unwrap_or_default();
+        let entry = self.times[kind_index(kind)].get(usize::from(position) * 8..).unwrap_or_default();
         (second(entry), second(entry.get(4..).unwrap_or_default()))
     }
 
     /// Returns a module's last stored number.
-    pub(crate) fn stored(&self, kind: ServerKind, position: u16) -> Option<Stored> {
-        stored(self.values[place(kind)].get(usize::from(position) * VALUE..)?)
+    pub(crate) fn stored_value(&self, kind: ServerKind, position: u16) -> Option<StoredValue> {
+        stored(self.values[kind_index(kind)].get(usize::from(position) * VALUE_ENTRY_BYTES..)?)
     }
 
     /// Sets both times of a module. Times are clamped to the years 1970 to 2106.
     pub fn set(&mut self, kind: ServerKind, position: u16, server: i64, sample: i64) {
         let ([a, b, c, d], [e, f, g, h]) = (time(server), time(sample));
-        put(&mut self.times[place(kind)], usize::from(position) * 8, &[a, b, c, d, e, f, g, h]);
+        write_entry(&mut self.times[kind_index(kind)], usize::from(position) * 8, &[a, b, c, d, e, f, g, h]);
     }
 
     /// Records the parts of a state that its own row may not contain.
@@ -76,16 +76,20 @@ impl Seen {
         let kind = ServerKind::of(module);
         let sample = if module.is_check() { state.last_slot } else { state.timestamp };
         self.set(kind, module.position, state.utimestamp, sample);
-        if let Some(number) = scaled(&state.data).filter(|_| state.last_try > 0) {
+        if let Some(number) = parse_scaled(&state.data).filter(|_| state.last_try > 0) {
             let [a, b, c, d] = time(state.last_try);
-            let [e, f, g, h, i, j, k, l] = (number.cast_unsigned() ^ SIGN).to_be_bytes();
+            let [e, f, g, h, i, j, k, l] = (number.cast_unsigned() ^ SIGN_BIT).to_be_bytes();
             let entry = [a, b, c, d, e, f, g, h, i, j, k, l];
-            put(&mut self.values[place(kind)], usize::from(module.position) * VALUE, &entry);
+            write_entry(
+                &mut self.values[kind_index(kind)],
+                usize::from(module.position) * VALUE_ENTRY_BYTES,
+                &entry,
+            );
         }
     }
 }
 
-const SIGN: u64 = 1 << 63;
+const SIGN_BIT: u64 = 1 << 63;
 
 fn time(second: i64) -> [u8; 4] {
     u32::try_from(second.max(0)).unwrap_or(u32::MAX).to_be_bytes()
@@ -95,7 +99,7 @@ fn second(bytes: &[u8]) -> i64 {
     bytes.first_chunk().map_or(0, |bytes| i64::from(u32::from_be_bytes(*bytes)))
 }
 
-fn put(row: &mut Vec<u8>, at: usize, entry: &[u8]) {
+fn write_entry(row: &mut Vec<u8>, at: usize, entry: &[u8]) {
     if row.len() < at + entry.len() {
         row.resize(at + entry.len(), 0);
     }
@@ -103,17 +107,17 @@ fn put(row: &mut Vec<u8>, at: usize, entry: &[u8]) {
 }
 
 /// Decodes an entry of the agent's values row. Returns `None` if the entry is missing or empty.
-pub(crate) fn stored(entry: &[u8]) -> Option<Stored> {
-    let number = u64::from_be_bytes(*entry.get(4..)?.first_chunk()?) ^ SIGN;
+pub(crate) fn stored(entry: &[u8]) -> Option<StoredValue> {
+    let number = u64::from_be_bytes(*entry.get(4..)?.first_chunk()?) ^ SIGN_BIT;
     Some((number.cast_signed(), second(entry))).filter(|(_, at)| *at > 0)
 }
 
 /// Parses a number in the states' text format and multiplies it by 100,000. Returns `None` if the text would
 /// not round-trip or the number is too large.
-fn scaled(text: &str) -> Option<i64> {
+fn parse_scaled(text: &str) -> Option<i64> {
     let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
     let point = digits.len().checked_sub(6).filter(|point| digits.get(*point) == Some(&b'.'))?;
-    let has_head = point == 1 || (point > 1 && digits.first() != Some(&b'0'));
+    let has_canonical_integer_part = point == 1 || (point > 1 && digits.first() != Some(&b'0'));
     let mut number = 0_i64;
     for digit in digits[..point].iter().chain(&digits[point + 1..]) {
         let digit = i64::from(digit.checked_sub(b'0').filter(|digit| *digit < 10)?);
@@ -122,37 +126,37 @@ fn scaled(text: &str) -> Option<i64> {
     }
     let number =
         if digits.len() < text.len() { Some(number).filter(|n| *n != 0) } else { number.checked_neg() };
-    number.filter(|_| has_head)
+    number.filter(|_| has_canonical_integer_part)
 }
 
-fn unscaled(number: i64) -> String {
-    let (sign, all) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
-    format!("{sign}{}.{:05}", all / 100_000, all % 100_000)
+fn format_scaled(number: i64) -> String {
+    let (sign, magnitude) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
+    format!("{sign}{}.{:05}", magnitude / 100_000, magnitude % 100_000)
 }
 
 /// Advances a state read from its row to the last sample, by the same rule as the view `tagent_status`.
-pub(crate) fn complete(
+pub(crate) fn apply_last_sample(
     (server, sample): (i64, i64),
-    stored: Option<Stored>,
+    stored: Option<StoredValue>,
     is_check: bool,
     state: &mut ModuleState,
 ) {
     // A check that produced no value advances the slot, but not the server time.
-    let brought = state.last_error.is_empty() || server > state.utimestamp;
+    let has_value = state.last_error.is_empty() || server > state.utimestamp;
     state.utimestamp = state.utimestamp.max(server);
     state.last_execution_try = state.last_execution_try.max(sample);
-    if brought {
+    if has_value {
         state.timestamp = state.timestamp.max(sample);
     }
     if is_check {
         state.last_slot = state.last_slot.max(sample);
     }
     if let Some((number, at)) = stored.filter(|(_, at)| *at > state.last_try) {
-        (state.data, state.last_try) = (unscaled(number), at);
+        (state.data, state.last_try) = (format_scaled(number), at);
     }
 }
 
-fn place(kind: ServerKind) -> usize {
+fn kind_index(kind: ServerKind) -> usize {
     usize::from(kind.number()) - 1
 }
 
@@ -177,7 +181,7 @@ pub(crate) struct Contact {
     pub(crate) utimestamp: i64,
     /// The name of the node that ran the checks, if it is not the writer's node.
     pub(crate) by: Option<Arc<str>>,
-    pub(crate) seen: Vec<u8>,
+    pub(crate) times: Vec<u8>,
     /// The values row; empty = leave it unchanged.
     pub(crate) values: Vec<u8>,
 }
@@ -201,29 +205,31 @@ impl States {
 
     /// Saves a state in which only the numeric value and its storage time changed.
     pub fn save_value(&mut self, module: &Module, state: ModuleState) {
-        if self.rows.contains_key(&module.id) || scaled(&state.data).is_none() {
+        if self.rows.contains_key(&module.id) || parse_scaled(&state.data).is_none() {
             return self.save(module.agent, module.id, state);
         }
-        let of = (module.agent, ServerKind::of(module).number());
-        if self.values.insert(module.id, (of, state)).is_none() {
-            *self.changed.entry(of).or_default() += 1;
+        let row_key = (module.agent, ServerKind::of(module).number());
+        if self.values.insert(module.id, (row_key, state)).is_none() {
+            *self.changed.entry(row_key).or_default() += 1;
         }
     }
 
     /// Records a state in which only times changed. If the batch writes the module's row anyway, the row must
     /// contain the newest times.
-    pub fn follow(&mut self, module: ModuleId, state: &ModuleState) {
-        let value = self.values.get_mut(&module).map(|(_, held)| held);
-        if let Some(held) = self.rows.get_mut(&module).map(|(_, held)| held).or(value) {
-            held.clone_from(state);
+    pub fn update_times(&mut self, module: ModuleId, state: &ModuleState) {
+        let value = self.values.get_mut(&module).map(|(_, pending)| pending);
+        if let Some(pending) = self.rows.get_mut(&module).map(|(_, pending)| pending).or(value) {
+            pending.clone_from(state);
         }
     }
 
     /// Returns the state rows to write, in key order. `pack_values` allows values to be stored in the contact
     /// rows instead.
-    pub(crate) fn rows(&self, packs: bool) -> Vec<StateRow<'_>> {
-        let is_packed = |of| packs && self.contacts.get(of).is_some_and(|contact| !contact.values.is_empty());
-        let values = self.values.iter().filter(|(_, (of, _))| !is_packed(of));
+    pub(crate) fn rows(&self, pack_values: bool) -> Vec<StateRow<'_>> {
+        let is_packed = |row_key| {
+            pack_values && self.contacts.get(row_key).is_some_and(|contact| !contact.values.is_empty())
+        };
+        let values = self.values.iter().filter(|(_, (row_key, _))| !is_packed(row_key));
         let values = values.map(|(module, ((agent, _), state))| (*module, *agent, state));
         let mut rows: Vec<_> =
             self.rows.iter().map(|(module, (agent, state))| (*module, *agent, state)).chain(values).collect();
@@ -232,12 +238,12 @@ impl States {
     }
 
     /// Returns the contact rows to write, in key order: agent, `server_type`, contact and row data.
-    pub(crate) fn contacts(&self, packs: bool) -> Vec<(AgentId, u8, &Contact, &[u8])> {
+    pub(crate) fn contacts(&self, pack_values: bool) -> Vec<(AgentId, u8, &Contact, &[u8])> {
         let mut rows = Vec::with_capacity(self.contacts.len() * 2);
         for ((agent, kind), contact) in &self.contacts {
-            rows.push((*agent, *kind, contact, contact.seen.as_slice()));
-            if packs && !contact.values.is_empty() {
-                rows.push((*agent, *kind + VALUES, contact, contact.values.as_slice()));
+            rows.push((*agent, *kind, contact, contact.times.as_slice()));
+            if pack_values && !contact.values.is_empty() {
+                rows.push((*agent, *kind + VALUES_TYPE_OFFSET, contact, contact.values.as_slice()));
             }
         }
         rows.sort_unstable_by_key(|(agent, kind, ..)| (*agent, *kind));
@@ -245,28 +251,35 @@ impl States {
     }
 
     /// Sets a new baseline for a rate or difference: the raw value and its time.
-    pub fn base(&mut self, module: ModuleId, raw: f64, time: i64) {
+    pub fn set_base(&mut self, module: ModuleId, raw: f64, time: i64) {
         self.bases.insert(module, (raw, time));
     }
 
     /// Records that the agent's modules of this kind reported at the given server time (Unix seconds).
-    pub fn heard(&mut self, agent: AgentId, kind: ServerKind, utimestamp: i64, seen: &Seen) {
-        self.heard_by(None, agent, kind, utimestamp, seen);
+    pub fn record_contact(
+        &mut self,
+        agent: AgentId,
+        kind: ServerKind,
+        utimestamp: i64,
+        last_samples: &LastSamples,
+    ) {
+        self.record_contact_by(None, agent, kind, utimestamp, last_samples);
     }
 
     /// Like [`Self::record_contact`], for checks that ran on the node `by`; `None` = the writer's own node.
-    pub fn heard_by(
+    pub fn record_contact_by(
         &mut self,
         by: Option<Arc<str>>,
         agent: AgentId,
         kind: ServerKind,
         utimestamp: i64,
-        seen: &Seen,
+        last_samples: &LastSamples,
     ) {
-        let row = &seen.values[place(kind)];
+        let row = &last_samples.values[kind_index(kind)];
         let changed = self.changed.get(&(agent, kind.number())).copied().unwrap_or(0);
-        let values = if changed * SPARSE >= row.len() / VALUE { row.clone() } else { Vec::new() };
-        let contact = Contact { utimestamp, by, seen: seen.as_bytes(kind).to_vec(), values };
+        let values =
+            if changed * SPARSE_RATIO >= row.len() / VALUE_ENTRY_BYTES { row.clone() } else { Vec::new() };
+        let contact = Contact { utimestamp, by, times: last_samples.as_bytes(kind).to_vec(), values };
         self.contacts.insert((agent, kind.number()), contact);
     }
 }
@@ -278,26 +291,26 @@ mod tests {
     #[test]
     fn positions_and_kinds_are_independent_and_bounded() {
         let (data, network) = (ServerKind::Data, ServerKind::Network);
-        let mut seen = Seen::default();
-        seen.set(data, 3, 1_700_000_000, 1_699_999_990);
-        seen.set(data, 0, -5, i64::MAX);
-        assert_eq!(seen.get(data, 3), (1_700_000_000, 1_699_999_990));
-        assert_eq!(seen.get(data, 0), (0, i64::from(u32::MAX)));
+        let mut last_samples = LastSamples::default();
+        last_samples.set(data, 3, 1_700_000_000, 1_699_999_990);
+        last_samples.set(data, 0, -5, i64::MAX);
+        assert_eq!(last_samples.get(data, 3), (1_700_000_000, 1_699_999_990));
+        assert_eq!(last_samples.get(data, 0), (0, i64::from(u32::MAX)));
         assert_eq!(
-            (seen.get(data, 2), seen.get(data, 60_000), seen.get(network, 3)),
+            (last_samples.get(data, 2), last_samples.get(data, 60_000), last_samples.get(network, 3)),
             ((0, 0), (0, 0), (0, 0))
         );
-        let mut again = Seen::default();
-        again.take(1, [seen.as_bytes(data), &[1, 2, 3]].concat());
-        assert_eq!(again, seen);
+        let mut reloaded = LastSamples::default();
+        reloaded.load_row(1, [last_samples.as_bytes(data), &[1, 2, 3]].concat());
+        assert_eq!(reloaded, last_samples);
     }
 
     #[test]
-    fn only_numbers_that_come_back_as_the_same_text_are_packed() {
+    fn packs_only_numbers_that_round_trip() {
         for text in
             ["0.00000", "91.70000", "-0.00001", "-12.50000", "92233720368547.75807", "-92233720368547.75808"]
         {
-            assert_eq!(scaled(text).map(unscaled).as_deref(), Some(text));
+            assert_eq!(parse_scaled(text).map(format_scaled).as_deref(), Some(text));
         }
         for text in [
             "",
@@ -311,42 +324,48 @@ mod tests {
             "a.bcdef",
             "NaN",
         ] {
-            assert_eq!(scaled(text), None, "{text}");
+            assert_eq!(parse_scaled(text), None, "{text}");
         }
     }
 
     #[test]
-    fn the_later_of_two_stored_values_counts() {
+    fn later_stored_value_wins() {
         let mut module = Module::with_defaults(AgentId(1), "m", elpis_monitor::ModuleType::GENERIC_DATA);
         module.position = 2;
-        let mut seen = Seen::default();
-        seen.record(
+        let mut last_samples = LastSamples::default();
+        last_samples.record(
             &module,
             &ModuleState { data: "7.50000".into(), last_try: 100, ..ModuleState::default() },
         );
-        let mut again = Seen::default();
-        again.take(1, seen.times[0].clone());
-        again.take(VALUES + 1, [seen.values[0].as_slice(), &[1; 11]].concat());
-        assert_eq!(again, seen);
-        assert_eq!((seen.stored(ServerKind::Data, 1), seen.stored(ServerKind::Network, 2)), (None, None));
+        let mut reloaded = LastSamples::default();
+        reloaded.load_row(1, last_samples.times[0].clone());
+        reloaded.load_row(VALUES_TYPE_OFFSET + 1, [last_samples.values[0].as_slice(), &[1; 11]].concat());
+        assert_eq!(reloaded, last_samples);
+        assert_eq!(
+            (
+                last_samples.stored_value(ServerKind::Data, 1),
+                last_samples.stored_value(ServerKind::Network, 2)
+            ),
+            (None, None)
+        );
         for (last_try, expected) in [(99, ("7.50000", 100)), (100, ("old", 100)), (101, ("old", 101))] {
             let mut state = ModuleState { data: "old".into(), last_try, ..ModuleState::default() };
-            complete((0, 0), seen.stored(ServerKind::Data, 2), false, &mut state);
+            apply_last_sample((0, 0), last_samples.stored_value(ServerKind::Data, 2), false, &mut state);
             assert_eq!((state.data.as_str(), state.last_try), expected);
         }
     }
 
     #[test]
-    fn a_failed_check_ages_the_module_but_not_its_slot() {
+    fn failed_check_advances_slot_but_not_server_time() {
         let mut state = ModuleState {
             utimestamp: 100,
             timestamp: 90,
             last_error: "no answer".into(),
             ..ModuleState::default()
         };
-        let mut seen = Seen::default();
-        seen.set(ServerKind::Network, 1, 100, 160);
-        complete(seen.get(ServerKind::Network, 1), None, true, &mut state);
+        let mut last_samples = LastSamples::default();
+        last_samples.set(ServerKind::Network, 1, 100, 160);
+        apply_last_sample(last_samples.get(ServerKind::Network, 1), None, true, &mut state);
         assert_eq!(
             (state.utimestamp, state.timestamp, state.last_slot, state.last_execution_try),
             (100, 90, 160, 160)

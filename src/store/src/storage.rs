@@ -4,22 +4,22 @@
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};
-use elpis_monitor::{Kind, ModuleType};
+use elpis_monitor::{ModuleType, ValueKind};
 
 const DAY_S: i64 = 86_400;
 /// Minimum age of a month, in seconds, before it alone gives a reliable growth rate.
-const YOUNG_S: i64 = 3 * DAY_S;
+const MIN_MONTH_AGE_S: i64 = 3 * DAY_S;
 
 statements! {
-    OF_MONTHS = "SELECT COALESCE(CAST(NULLIF(partition_description, 'MAXVALUE') AS SIGNED), 0), \
+    PARTITION_SIZES = "SELECT COALESCE(CAST(NULLIF(partition_description, 'MAXVALUE') AS SIGNED), 0), \
         CAST(table_rows AS SIGNED), CAST(data_length+index_length AS SIGNED) FROM information_schema.partitions \
         WHERE table_schema=DATABASE() AND table_name='tagent_data' AND partition_name IS NOT NULL \
         ORDER BY partition_ordinal_position";
     /// Estimates the time of the oldest sample by reading one row for each of the first modules created.
-    OLDEST = "SELECT MIN((SELECT d.utimestamp FROM tagent_data d WHERE d.id_agent_module=m.id_agent_module \
+    OLDEST_SAMPLE = "SELECT MIN((SELECT d.utimestamp FROM tagent_data d WHERE d.id_agent_module=m.id_agent_module \
         ORDER BY d.utimestamp LIMIT 1)) FROM (SELECT id_agent_module FROM tagent_module ORDER BY id_agent_module LIMIT 50) m";
     /// The expected number of samples per day, from the modules' intervals.
-    DUE = "SELECT m.id_type_module, CAST(SUM(86400/GREATEST(1, IF(m.module_interval>0, m.module_interval, a.`interval`))) \
+    EXPECTED_PER_DAY = "SELECT m.id_type_module, CAST(SUM(86400/GREATEST(1, IF(m.module_interval>0, m.module_interval, a.`interval`))) \
         AS DOUBLE) FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent WHERE m.disabled=0 AND m.delete_pending=0 \
         AND m.history_data=1 AND a.disabled=0 GROUP BY m.id_type_module";
 }
@@ -30,14 +30,14 @@ pub struct SampleSizes {
     /// The time of the oldest sample, in Unix seconds; `None` if there are no samples.
     pub oldest: Option<i64>,
     /// The monthly partitions, in order.
-    pub months: Vec<Month>,
+    pub months: Vec<PartitionSize>,
     /// The number of values that modules are expected to deliver per day, from their intervals.
-    pub due_a_day: f64,
+    pub expected_per_day: f64,
 }
 
 /// The size of one monthly partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Month {
+pub struct PartitionSize {
     /// The exclusive end, in Unix seconds; 0 = the catch-all partition for later samples.
     pub until: i64,
     /// The number of rows.
@@ -48,7 +48,7 @@ pub struct Month {
 
 /// The growth per day.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Growth {
+pub struct DailyGrowth {
     /// Rows per day.
     pub rows: f64,
     /// Bytes per day.
@@ -58,37 +58,42 @@ pub struct Growth {
 impl SampleSizes {
     /// Estimates the daily growth from the current month, and in its first days also from the previous one.
     /// Older months are ignored because they may be downsampled. Returns `None` with less than a day of data.
-    pub fn growth(&self, now: i64) -> Option<Growth> {
-        let this = self.months.iter().position(|month| month.until == 0 || month.until > now)?;
-        let is_young = this > 0 && now - self.months[this - 1].until < YOUNG_S;
-        let first = this - usize::from(is_young);
-        let begins = if first == 0 { i64::MIN } else { self.months[first - 1].until };
-        let days = (now - self.oldest?.max(begins)) as f64 / DAY_S as f64;
-        let sum = |of: fn(&Month) -> i64| self.months[first..=this].iter().map(of).sum::<i64>() as f64;
-        (days >= 1.0)
-            .then(|| Growth { rows: sum(|month| month.rows) / days, bytes: sum(|month| month.bytes) / days })
+    pub fn growth(&self, now: i64) -> Option<DailyGrowth> {
+        let current = self.months.iter().position(|month| month.until == 0 || month.until > now)?;
+        let is_new_month = current > 0 && now - self.months[current - 1].until < MIN_MONTH_AGE_S;
+        let first = current - usize::from(is_new_month);
+        let start = if first == 0 { i64::MIN } else { self.months[first - 1].until };
+        let days = (now - self.oldest?.max(start)) as f64 / DAY_S as f64;
+        let sum = |field: fn(&PartitionSize) -> i64| {
+            self.months[first..=current].iter().map(field).sum::<i64>() as f64
+        };
+        (days >= 1.0).then(|| DailyGrowth {
+            rows: sum(|month| month.rows) / days,
+            bytes: sum(|month| month.bytes) / days,
+        })
     }
 
     /// Returns the fraction of values that needed no row because they were unchanged, or `None` if it is not
     /// known yet.
-    pub fn saved(&self, now: i64) -> Option<f64> {
-        let growth = self.growth(now).filter(|_| self.due_a_day > 0.0)?;
-        Some((1.0 - growth.rows / self.due_a_day).max(0.0))
+    pub fn saved_fraction(&self, now: i64) -> Option<f64> {
+        let growth = self.growth(now).filter(|_| self.expected_per_day > 0.0)?;
+        Some((1.0 - growth.rows / self.expected_per_day).max(0.0))
     }
 
     /// Returns the days until `free_bytes` are used up. `retention_days` is the retention of samples; 0 =
     /// forever. Returns `None` if this is not known yet or the disk never fills.
-    pub fn days_left(&self, now: i64, free_bytes: u64, keep_days: u32) -> Option<i64> {
+    pub fn days_left(&self, now: i64, free_bytes: u64, retention_days: u32) -> Option<i64> {
         let growth = self.growth(now).filter(|growth| growth.bytes > 0.0)?;
         let days = (free_bytes as f64 / growth.bytes) as i64;
         // A month is dropped once all of it has expired. From then on, deletions balance the growth.
-        let still_grows = self.oldest.map_or(0, |oldest| i64::from(keep_days) + 31 - (now - oldest) / DAY_S);
-        (keep_days == 0 || days < still_grows).then_some(days)
+        let growth_days_left =
+            self.oldest.map_or(0, |oldest| i64::from(retention_days) + 31 - (now - oldest) / DAY_S);
+        (retention_days == 0 || days < growth_days_left).then_some(days)
     }
 }
 
 /// Estimates the start of the first month that has rows. Used when the first modules have no numeric samples.
-fn begins(months: &[Month]) -> Option<i64> {
+fn estimated_start(months: &[PartitionSize]) -> Option<i64> {
     months.iter().find(|month| month.rows > 0 && month.until > 0).map(|month| month.until - 31 * DAY_S)
 }
 
@@ -97,18 +102,22 @@ impl Store {
     pub async fn sample_sizes(&self) -> Result<SampleSizes, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading partition sizes", |c| {
-            let months: Vec<(i64, i64, i64)> = sqlx::query_as(OF_MONTHS).fetch_all(&mut *c).await?;
-            let month = |(until, rows, bytes)| Month { until, rows, bytes };
-            let months: Vec<Month> = months.into_iter().map(month).collect();
-            let due: Vec<(u16, f64)> = sqlx::query_as(DUE).fetch_all(&mut *c).await?;
-            let is_steady = |id: u16| {
-                ModuleType::from_id(id).is_some_and(|one| one.kind() != Kind::Text && !one.is_async())
+            let months: Vec<(i64, i64, i64)> = sqlx::query_as(PARTITION_SIZES).fetch_all(&mut *c).await?;
+            let month = |(until, rows, bytes)| PartitionSize { until, rows, bytes };
+            let months: Vec<PartitionSize> = months.into_iter().map(month).collect();
+            let expected: Vec<(u16, f64)> = sqlx::query_as(EXPECTED_PER_DAY).fetch_all(&mut *c).await?;
+            let is_regular_numeric = |id: u16| {
+                ModuleType::from_id(id).is_some_and(|one| one.kind() != ValueKind::Text && !one.is_async())
             };
-            let oldest: Option<i64> = sqlx::query_scalar(OLDEST).fetch_one(&mut *c).await?;
+            let oldest: Option<i64> = sqlx::query_scalar(OLDEST_SAMPLE).fetch_one(&mut *c).await?;
             Ok(SampleSizes {
-                oldest: oldest.or_else(|| begins(&months)),
+                oldest: oldest.or_else(|| estimated_start(&months)),
                 months,
-                due_a_day: due.iter().filter(|(id, _)| is_steady(*id)).map(|(_, a_day)| a_day).sum(),
+                expected_per_day: expected
+                    .iter()
+                    .filter(|(id, _)| is_regular_numeric(*id))
+                    .map(|(_, per_day)| per_day)
+                    .sum(),
             })
         })
     }
@@ -121,25 +130,29 @@ mod tests {
     const GIB: i64 = 1 << 30;
 
     fn samples(oldest: i64) -> SampleSizes {
-        let month = |number: i64, rows| Month { until: number * 30 * DAY_S, rows, bytes: rows * 50 };
+        let month = |number: i64, rows| PartitionSize { until: number * 30 * DAY_S, rows, bytes: rows * 50 };
         let months = vec![
             month(1, 999),
             month(2, 30_000),
             month(3, 15_000),
             month(4, 0),
-            Month { until: 0, rows: 0, bytes: 0 },
+            PartitionSize { until: 0, rows: 0, bytes: 0 },
         ];
-        SampleSizes { oldest: Some(oldest), months, due_a_day: 4_000.0 }
+        SampleSizes { oldest: Some(oldest), months, expected_per_day: 4_000.0 }
     }
 
     #[test]
-    fn this_month_tells_how_quickly_it_grows() {
+    fn estimates_growth_from_current_month() {
         let now = 75 * DAY_S;
-        assert_eq!(samples(0).growth(now), Some(Growth { rows: 1000.0, bytes: 50_000.0 }));
-        assert_eq!(samples(0).saved(now), Some(0.75));
+        assert_eq!(samples(0).growth(now), Some(DailyGrowth { rows: 1000.0, bytes: 50_000.0 }));
+        assert_eq!(samples(0).saved_fraction(now), Some(0.75));
         // The first sample is from the middle of the current month.
         assert_eq!(samples(65 * DAY_S).growth(now).unwrap().rows, 1500.0);
-        assert_eq!(samples(72 * DAY_S).saved(now), Some(0.0), "more rows than expected means no savings");
+        assert_eq!(
+            samples(72 * DAY_S).saved_fraction(now),
+            Some(0.0),
+            "more rows than expected means no savings"
+        );
         assert_eq!(
             samples(0).growth(61 * DAY_S).unwrap().rows,
             45_000.0 / 31.0,
@@ -147,12 +160,12 @@ mod tests {
         );
         assert_eq!(samples(now - 3600).growth(now), None);
         assert_eq!(SampleSizes::default().growth(now), None);
-        assert_eq!(begins(&samples(0).months), Some(-DAY_S));
-        assert_eq!(begins(&samples(0).months[3..]), None);
+        assert_eq!(estimated_start(&samples(0).months), Some(-DAY_S));
+        assert_eq!(estimated_start(&samples(0).months[3..]), None);
     }
 
     #[test]
-    fn a_disk_lasts_for_ever_where_as_much_goes_as_comes() {
+    fn disk_never_fills_when_retention_balances_growth() {
         let (now, samples) = (75 * DAY_S, samples(0));
         let free = |gib: i64| u64::try_from(gib * GIB).unwrap();
         assert_eq!(samples.days_left(now, free(1), 0), Some(GIB / 50_000));

@@ -1,8 +1,9 @@
 //! A private MariaDB for tests: one server per test process, one migrated database per test.
 
 use crate::{
-    AccessRole, AddChecks, By, Command as Order, CommitError, DeleteAgent, DeleteModule, Endpoint, Gate,
-    LoadedAgent, Made, New, NewCheck, RunCheck, Secret, Store, StoreError, Writer, migrate,
+    AddChecks, AuditContext, Command as Order, CommitError, CreateRequest, Created, DbRole, DeleteAgent,
+    DeleteModule, Endpoint, LeaseCheck, LoadedAgent, NewCheck, RunCheck, Secret, Store, StoreError, Writer,
+    migrate,
 };
 use elpis_monitor::{Agent, AgentId, Module, ModuleId};
 use sqlx::mysql::MySqlConnection;
@@ -17,13 +18,13 @@ use std::time::{Duration, Instant};
 /// The server and its watchdog: a shell that waits for its standard input to close, which happens however
 /// this process exits. The shell then kills the server and removes its directory.
 struct Server {
-    _babysitter: Child,
+    _watchdog: Child,
     socket: PathBuf,
 }
 
 static SERVER: OnceLock<Result<Server, String>> = OnceLock::new();
 static DURABLE: OnceLock<Result<Server, String>> = OnceLock::new();
-static NEXT: AtomicU32 = AtomicU32::new(1);
+static NEXT_ID: AtomicU32 = AtomicU32::new(1);
 
 /// Server options for tests. Nothing is flushed to disk, because these tests do not simulate power loss.
 const SETTINGS: &[&str] = &[
@@ -49,7 +50,7 @@ const SETTINGS: &[&str] = &[
 
 /// Options like those of a small production server: commits survive a power loss, both in the tables and in
 /// the binary log.
-pub const LASTING: &[&str] = &[
+pub const DURABLE_SETTINGS: &[&str] = &[
     "--innodb-buffer-pool-size=1G",
     "--innodb-log-file-size=512M",
     "--innodb-flush-log-at-trx-commit=1",
@@ -65,7 +66,7 @@ pub const LASTING: &[&str] = &[
     "--skip-name-resolve",
 ];
 
-const BABYSITTER: &str = r#"dir=$1; shift
+const WATCHDOG_SCRIPT: &str = r#"dir=$1; shift
 setpriv --pdeathsig KILL -- mariadbd "$@" >"$dir/log" 2>&1 &
 pid=$!
 read -r line
@@ -89,29 +90,29 @@ impl TestDb {
 
     /// Creates a migrated database on a server with durable settings and a 1 GiB buffer pool, for benchmarks.
     pub async fn durable() -> Result<TestDb, String> {
-        let db = TestDb::on(&DURABLE, LASTING).await?;
+        let db = TestDb::on_server(&DURABLE, DURABLE_SETTINGS).await?;
         migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
         Ok(db)
     }
 
     /// Like [`TestDb::fresh`], but does not create the database.
     pub async fn empty() -> Result<TestDb, String> {
-        TestDb::on(&SERVER, SETTINGS).await
+        TestDb::on_server(&SERVER, SETTINGS).await
     }
 
     /// Refers to a database on a server that is already running, reached through its socket without a
     /// password.
-    pub fn of(name: &str, socket: PathBuf, user: &str) -> TestDb {
+    pub fn existing(name: &str, socket: PathBuf, user: &str) -> TestDb {
         TestDb { name: name.to_owned(), socket, user: user.to_owned() }
     }
 
-    async fn on(
+    async fn on_server(
         server: &'static OnceLock<Result<Server, String>>,
         settings: &'static [&'static str],
     ) -> Result<TestDb, String> {
-        let begin = move || server.get_or_init(|| start(settings)).as_ref().map_err(Clone::clone);
-        let server = tokio::task::spawn_blocking(begin).await.map_err(|e| e.to_string())??;
-        let name = format!("t{}", NEXT.fetch_add(1, Ordering::Relaxed));
+        let start_once = move || server.get_or_init(|| start(settings)).as_ref().map_err(Clone::clone);
+        let server = tokio::task::spawn_blocking(start_once).await.map_err(|e| e.to_string())??;
+        let name = format!("t{}", NEXT_ID.fetch_add(1, Ordering::Relaxed));
         Ok(TestDb { name, socket: server.socket.clone(), user: "root".to_owned() })
     }
 
@@ -131,8 +132,8 @@ impl TestDb {
     }
 
     /// Returns a store with a custom lease check.
-    pub async fn store_with(&self, gate: Gate) -> Result<Store, String> {
-        Store::connect(&self.endpoint(), 8, gate).await.map_err(|e| e.to_string())
+    pub async fn store_with(&self, lease_check: LeaseCheck) -> Result<Store, String> {
+        Store::connect(&self.endpoint(), 8, lease_check).await.map_err(|e| e.to_string())
     }
 
     /// Opens a raw connection, for inspecting the database and for operations that the product never
@@ -142,7 +143,7 @@ impl TestDb {
     }
 
     /// Locks a table against all other connections until the returned connection is dropped.
-    pub async fn locked(&self, table: &str) -> Result<MySqlConnection, String> {
+    pub async fn lock_table(&self, table: &str) -> Result<MySqlConnection, String> {
         let mut conn = self.connection().await?;
         let lock = AssertSqlSafe(format!("LOCK TABLES {table} WRITE"));
         conn.execute(lock).await.map_err(|e| e.to_string())?;
@@ -171,8 +172,8 @@ pub fn statements() -> Vec<(String, String)> {
 
 /// Returns a role's statements, and its privileges as (table, privilege).
 #[allow(clippy::type_complexity)] // two plain lists
-pub fn role(role: AccessRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
-    (crate::statements::of_role(role), crate::db_accounts::privileges(role))
+pub fn role(role: DbRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
+    (crate::statements::for_role(role), crate::db_accounts::privileges(role))
 }
 
 /// Formats a row. The text protocol returns every value as text.
@@ -193,13 +194,13 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn start(settings: &[&str]) -> Result<Server, String> {
-    let what = |what: &'static str| {
-        move |e: std::io::Error| format!("{what}: {e} (is mariadb-server-core installed?)")
+    let context = |context: &'static str| {
+        move |e: std::io::Error| format!("{context}: {e} (is mariadb-server-core installed?)")
     };
     // Use a short name, because socket paths are limited to 107 bytes.
     let dir =
-        tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(what("temporary directory"))?.keep();
-    let root = std::fs::metadata(&dir).map_err(what("temporary directory"))?.uid() == 0;
+        tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(context("temporary directory"))?.keep();
+    let root = std::fs::metadata(&dir).map_err(context("temporary directory"))?.uid() == 0;
     let data = dir.join("data");
     let socket = dir.join("s");
     let user: &[&str] = if root { &["--user=root"] } else { &[] };
@@ -212,13 +213,13 @@ fn start(settings: &[&str]) -> Result<Server, String> {
         .args(user)
         .stdin(Stdio::null())
         .output()
-        .map_err(what("mariadb-install-db"))?;
+        .map_err(context("mariadb-install-db"))?;
     if !installed.status.success() {
         return Err(format!("mariadb-install-db: {}", String::from_utf8_lossy(&installed.stderr)));
     }
-    let babysitter = Command::new("sh")
+    let watchdog = Command::new("sh")
         .env("TMPDIR", &dir)
-        .args(["-c", BABYSITTER, "sh"])
+        .args(["-c", WATCHDOG_SCRIPT, "sh"])
         .arg(&dir)
         .arg("--no-defaults")
         .arg(format!("--datadir={}", data.display()))
@@ -228,7 +229,7 @@ fn start(settings: &[&str]) -> Result<Server, String> {
         .args(settings)
         .stdin(Stdio::piped())
         .spawn()
-        .map_err(what("sh"))?;
+        .map_err(context("sh"))?;
     let deadline = Instant::now() + Duration::from_secs(30);
     while std::os::unix::net::UnixStream::connect(&socket).is_err() {
         if Instant::now() > deadline {
@@ -237,22 +238,28 @@ fn start(settings: &[&str]) -> Result<Server, String> {
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    Ok(Server { _babysitter: babysitter, socket })
+    Ok(Server { _watchdog: watchdog, socket })
 }
 
 /// Helpers for tests and tools that execute commands without a real user.
 impl Store {
     /// Executes a command and returns its result.
-    pub async fn ordered<C: Order>(&self, w: &Writer, command: &C, now: i64) -> Result<C::Done, CommitError> {
-        let number = u128::from(NEXT.fetch_add(1, Ordering::Relaxed)) << 64 | u128::from(std::process::id());
-        let by = By {
+    pub async fn run_command<C: Order>(
+        &self,
+        w: &Writer,
+        command: &C,
+        now: i64,
+    ) -> Result<C::Output, CommitError> {
+        let number =
+            u128::from(NEXT_ID.fetch_add(1, Ordering::Relaxed)) << 64 | u128::from(std::process::id());
+        let context = AuditContext {
             user: "test".to_owned(),
-            means: "api",
+            source: "api",
             address: String::new(),
-            operation: C::DOING.to_owned(),
+            operation: C::DESCRIPTION.to_owned(),
             key: number.to_be_bytes(),
         };
-        Ok(self.order(w, &by, command, now).await?.done)
+        Ok(self.execute(w, &context, command, now).await?.output)
     }
 
     /// Creates an agent with modules. If an agent of that name exists, it is returned with these modules
@@ -263,10 +270,10 @@ impl Store {
         agent: &Agent,
         modules: &[Module],
     ) -> Result<LoadedAgent, CommitError> {
-        let wanted = [New::Agent(Box::new(agent.clone()), modules.to_vec())];
-        match self.create(w, &wanted, agent.last_contact).await?.pop() {
-            Some(Ok(Made::Agent(made))) => Ok(*made),
-            other => Err(not_made(other)),
+        let requests = [CreateRequest::Agent(Box::new(agent.clone()), modules.to_vec())];
+        match self.create(w, &requests, agent.last_contact).await?.pop() {
+            Some(Ok(Created::Agent(created))) => Ok(*created),
+            other => Err(creation_error(other)),
         }
     }
 
@@ -278,16 +285,18 @@ impl Store {
         modules: &[Module],
         now: i64,
     ) -> Result<Vec<Module>, CommitError> {
-        match self.create(w, &[New::Modules(agent, modules.to_vec())], now).await?.pop() {
-            Some(Ok(Made::Modules(_, made))) => Ok(made),
-            other => Err(not_made(other)),
+        match self.create(w, &[CreateRequest::Modules(agent, modules.to_vec())], now).await?.pop() {
+            Some(Ok(Created::Modules(_, created))) => Ok(created),
+            other => Err(creation_error(other)),
         }
     }
 
     /// Adds a check. If the agent already has a check of that name, it is returned unchanged.
     pub async fn add_check(&self, w: &Writer, check: &NewCheck, now: i64) -> Result<Module, CommitError> {
         let mut added = self.add_checks(w, std::slice::from_ref(check), now).await?;
-        added.pop().ok_or_else(|| CommitError::NotDone(StoreError::Invalid("no check was given".to_owned())))
+        added
+            .pop()
+            .ok_or_else(|| CommitError::NotCommitted(StoreError::Invalid("no check was given".to_owned())))
     }
 
     /// Adds many checks.
@@ -298,32 +307,32 @@ impl Store {
         now: i64,
     ) -> Result<Vec<Module>, CommitError> {
         let mut added = Vec::new();
-        for part in checks.chunks(AddChecks::MOST) {
-            let placed = self.ordered(w, &AddChecks(part), now).await?;
-            added.extend(placed.into_iter().map(|(module, _)| module));
+        for part in checks.chunks(AddChecks::MAX_CHECKS) {
+            let results = self.run_command(w, &AddChecks(part), now).await?;
+            added.extend(results.into_iter().map(|(module, _)| module));
         }
         Ok(added)
     }
 
     /// Deletes a module.
     pub async fn delete_module(&self, w: &Writer, module: ModuleId, now: i64) -> Result<(), CommitError> {
-        self.ordered(w, &DeleteModule(module), now).await
+        self.run_command(w, &DeleteModule(module), now).await
     }
 
     /// Deletes an agent with its modules.
     pub async fn delete_agent(&self, w: &Writer, agent: AgentId, now: i64) -> Result<(), CommitError> {
-        self.ordered(w, &DeleteAgent(agent), now).await
+        self.run_command(w, &DeleteAgent(agent), now).await
     }
 
     /// Forces one run of a network check.
     pub async fn force_run(&self, w: &Writer, module: ModuleId) -> Result<(), CommitError> {
-        self.ordered(w, &RunCheck(module), 0).await
+        self.run_command(w, &RunCheck(module), 0).await
     }
 }
 
-fn not_made(made: Option<Result<Made, StoreError>>) -> CommitError {
-    let error = made.and_then(Result::err);
-    CommitError::NotDone(
+fn creation_error(created: Option<Result<Created, StoreError>>) -> CommitError {
+    let error = created.and_then(Result::err);
+    CommitError::NotCommitted(
         error.unwrap_or_else(|| StoreError::Invalid("the result has an unexpected type".to_owned())),
     )
 }

@@ -3,19 +3,19 @@
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
 use crate::{Store, StoreError};
-use elpis_monitor::Settings;
+use elpis_monitor::GlobalSettings;
 use elpis_monitor::time::offset_at;
 use jiff::tz::TimeZone;
 use sqlx::mysql::MySqlConnection;
 
 /// Returns the time zone for local times.
-pub fn zone(settings: &Settings) -> TimeZone {
-    let chosen = Some(settings.timezone.as_str()).filter(|name| !name.is_empty());
-    chosen.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system)
+pub fn zone(settings: &GlobalSettings) -> TimeZone {
+    let configured = Some(settings.timezone.as_str()).filter(|name| !name.is_empty());
+    configured.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system)
 }
 
 /// Returns the offset of local time from UTC at a Unix time, in seconds.
-pub fn local_offset_s(settings: &Settings, now: i64) -> i64 {
+pub fn local_offset_s(settings: &GlobalSettings, now: i64) -> i64 {
     offset_at(&zone(settings), now)
 }
 

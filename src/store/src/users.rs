@@ -1,6 +1,6 @@
 //! Console users and their sessions, plus small queries that only the console needs.
 
-use crate::batch::{Stop, fenced};
+use crate::batch::{TxAbort, fenced};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Secret, Store, StoreError, Writer};
@@ -9,15 +9,15 @@ use sqlx::mysql::MySqlConnection;
 statements! {
     USER = "SELECT id_user, fullname, password, is_admin FROM tuser WHERE id_user=? AND disabled=0";
     USERS = "SELECT id_user, fullname, is_admin, last_connect FROM tuser WHERE disabled=0 ORDER BY id_user";
-    HAS_USERS = "SELECT EXISTS (SELECT 1 FROM tuser WHERE is_admin<>0)";
-    FIRST_USER = "INSERT INTO tuser (id_user, fullname, password, is_admin, registered) \
+    HAS_ADMIN = "SELECT EXISTS (SELECT 1 FROM tuser WHERE is_admin<>0)";
+    INSERT_FIRST_USER = "INSERT INTO tuser (id_user, fullname, password, is_admin, registered) \
         SELECT ?, ?, ?, 1, ? FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM tuser WHERE is_admin<>0)";
-    SIGNED_IN = "UPDATE tuser SET last_connect=GREATEST(last_connect, ?) WHERE id_user=?";
-    OPEN = "INSERT INTO tsession (token, id_user, created, expires, address) \
+    RECORD_SIGN_IN = "UPDATE tuser SET last_connect=GREATEST(last_connect, ?) WHERE id_user=?";
+    OPEN_SESSION = "INSERT INTO tsession (token, id_user, created, expires, address) \
         SELECT ?, id_user, ?, ?, ? FROM tuser WHERE id_user=? AND password=? AND disabled=0 \
         ON DUPLICATE KEY UPDATE expires=VALUES(expires)";
-    OLD = "DELETE FROM tsession WHERE expires<? ORDER BY expires LIMIT 500";
-    CLOSE = "DELETE FROM tsession WHERE token=?";
+    DELETE_EXPIRED_SESSIONS = "DELETE FROM tsession WHERE expires<? ORDER BY expires LIMIT 500";
+    CLOSE_SESSION = "DELETE FROM tsession WHERE token=?";
     SESSION = "SELECT s.id_user, s.expires, u.password, u.is_admin FROM tsession s JOIN tuser u ON u.id_user=s.id_user \
         WHERE s.token=? AND s.expires>? AND u.disabled=0";
     FIRST_SCHEDULED = "SELECT MIN(utimestamp) FROM trun_schedule";
@@ -53,7 +53,7 @@ pub struct Session {
 
 /// A session that has not expired.
 #[derive(Clone, Debug)]
-pub struct OpenSession {
+pub struct ActiveSession {
     /// The name of the user.
     pub user: String,
     /// The expiry time, in Unix seconds.
@@ -108,17 +108,17 @@ impl Store {
 
     /// Returns whether an administrator exists who can sign in and create other users. Viewers do not count,
     /// because the CLI can create one before the console is set up.
-    pub async fn has_users(&self) -> Result<bool, StoreError> {
+    pub async fn has_admin(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
-        let there: i64 = run!(conn, "checking for administrators", |c| Ok(sqlx::query_scalar(HAS_USERS)
+        let exists: i64 = run!(conn, "checking for administrators", |c| Ok(sqlx::query_scalar(HAS_ADMIN)
             .fetch_one(&mut *c)
             .await?))?;
-        Ok(there != 0)
+        Ok(exists != 0)
     }
 
     /// Creates the first user as an administrator. Does nothing if an administrator already exists.
     pub async fn create_first_user(&self, w: &Writer, user: &User, now: i64) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "creating the first user", |c| first_user(c, user, now).await)?)
+        Ok(fenced!(self, w, "creating the first user", |c| insert_first_user(c, user, now).await)?)
     }
 
     /// Opens a session and deletes some expired ones. `verified_hash` is the stored hash that the password
@@ -127,9 +127,9 @@ impl Store {
         &self,
         w: &Writer,
         session: &Session,
-        checked: &Secret,
+        verified_hash: &Secret,
     ) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "opening a session", |c| open_session(c, session, checked).await)?)
+        Ok(fenced!(self, w, "opening a session", |c| open_session(c, session, verified_hash).await)?)
     }
 
     /// Closes a session. Succeeds if the session does not exist.
@@ -138,12 +138,12 @@ impl Store {
     }
 
     /// Returns the session with this token hash, if it is still valid at `now` and its user is enabled.
-    pub async fn session(&self, token: &[u8; 32], now: i64) -> Result<Option<OpenSession>, StoreError> {
+    pub async fn session(&self, token: &[u8; 32], now: i64) -> Result<Option<ActiveSession>, StoreError> {
         let mut conn = self.acquire().await?;
         let row: Option<(String, i64, String, u8)> = run!(conn, "reading a session", |c| {
             Ok(sqlx::query_as(SESSION).bind(token.as_slice()).bind(now).fetch_optional(&mut *c).await?)
         })?;
-        Ok(row.map(|(user, expires, password, admin)| OpenSession {
+        Ok(row.map(|(user, expires, password, admin)| ActiveSession {
             user,
             expires,
             password: Secret::new(password),
@@ -161,8 +161,8 @@ impl Store {
     }
 }
 
-async fn first_user(c: &mut MySqlConnection, user: &User, now: i64) -> Result<(), Stop> {
-    let query = sqlx::query(FIRST_USER).bind(&user.name).bind(&user.full_name);
+async fn insert_first_user(c: &mut MySqlConnection, user: &User, now: i64) -> Result<(), TxAbort> {
+    let query = sqlx::query(INSERT_FIRST_USER).bind(&user.name).bind(&user.full_name);
     match query.bind(user.password.expose()).bind(now).execute(&mut *c).await {
         // Another node has just created a user with the same name.
         Err(error) if crate::error::number(&error) == Some(crate::error::DUPLICATE) => Ok(()),
@@ -170,25 +170,32 @@ async fn first_user(c: &mut MySqlConnection, user: &User, now: i64) -> Result<()
     }
 }
 
-async fn open_session(c: &mut MySqlConnection, session: &Session, checked: &Secret) -> Result<(), Stop> {
-    sqlx::query(OLD).bind(session.created).execute(&mut *c).await?;
-    let opened = sqlx::query(OPEN)
+async fn open_session(
+    c: &mut MySqlConnection,
+    session: &Session,
+    verified_hash: &Secret,
+) -> Result<(), TxAbort> {
+    sqlx::query(DELETE_EXPIRED_SESSIONS).bind(session.created).execute(&mut *c).await?;
+    let opened = sqlx::query(OPEN_SESSION)
         .bind(session.token.as_slice())
         .bind(session.created)
         .bind(session.expires)
-        .bind(crate::bulk::cut(&session.address, 64).to_owned())
+        .bind(crate::bulk::truncate(&session.address, 64).to_owned())
         .bind(&session.user)
-        .bind(checked.expose())
+        .bind(verified_hash.expose())
         .execute(&mut *c)
         .await?;
     if opened.rows_affected() == 0 {
-        return Err(Stop::Error(StoreError::NotFound(format!("user {} with this password", session.user))));
+        return Err(TxAbort::Error(StoreError::NotFound(format!(
+            "user {} with this password",
+            session.user
+        ))));
     }
-    sqlx::query(SIGNED_IN).bind(session.created).bind(&session.user).execute(&mut *c).await?;
+    sqlx::query(RECORD_SIGN_IN).bind(session.created).bind(&session.user).execute(&mut *c).await?;
     Ok(())
 }
 
-async fn close_session(c: &mut MySqlConnection, token: &[u8; 32]) -> Result<(), Stop> {
-    sqlx::query(CLOSE).bind(token.as_slice()).execute(&mut *c).await?;
+async fn close_session(c: &mut MySqlConnection, token: &[u8; 32]) -> Result<(), TxAbort> {
+    sqlx::query(CLOSE_SESSION).bind(token.as_slice()).execute(&mut *c).await?;
     Ok(())
 }

@@ -34,9 +34,9 @@ pub struct ClientConfig {
     /// Server password, if the server requires one.
     pub password: Option<String>,
     /// Maximum time to wait for data from the server.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
     /// Maximum size of a fetched file, in bytes.
-    pub size: u64,
+    pub max_file_size: u64,
 }
 
 /// Error of a file transfer.
@@ -53,19 +53,19 @@ pub enum ClientError {
     Connection(String, #[source] io::Error),
     /// The server rejected a request.
     #[error("the server rejected {what}: {reply}")]
-    Refused {
+    Rejected {
         /// The rejected item: a file name or the password.
         what: String,
         /// The server's reply; empty if the server closed the connection.
         reply: String,
     },
     /// The server rejected some files; the others were sent.
-    #[error("{refused} of {all} files were rejected and the others were sent: {list}")]
-    Some {
+    #[error("{rejected} of {total} files were rejected and the others were sent: {list}")]
+    PartiallyRejected {
         /// Number of rejected files.
-        refused: usize,
+        rejected: usize,
         /// Total number of files.
-        all: usize,
+        total: usize,
         /// Names of the rejected files, each with the server's reply.
         list: String,
     },
@@ -93,19 +93,19 @@ pub async fn send(config: &ClientConfig, files: &[PathBuf]) -> Result<(), Client
 /// ones from being sent.
 pub async fn send_contents(config: &ClientConfig, files: &[(String, Vec<u8>)]) -> Result<(), ClientError> {
     let mut peer = connect(config).await?;
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for (name, content) in files {
         if let Some(reply) = peer.send(name, content).await? {
-            refused.push((name, reply));
+            rejected.push((name, reply));
         }
     }
-    peer.say(b"QUIT\n").await?;
-    match (refused.as_slice(), files.len()) {
+    peer.write(b"QUIT\n").await?;
+    match (rejected.as_slice(), files.len()) {
         ([], _) => Ok(()),
-        ([(name, reply)], 1) => Err(ClientError::Refused { what: (*name).clone(), reply: reply.clone() }),
-        (some, all) => {
-            let list: Vec<String> = some.iter().map(|(name, reply)| format!("{name}: {reply}")).collect();
-            Err(ClientError::Some { refused: some.len(), all, list: list.join("; ") })
+        ([(name, reply)], 1) => Err(ClientError::Rejected { what: (*name).clone(), reply: reply.clone() }),
+        (failures, total) => {
+            let list: Vec<String> = failures.iter().map(|(name, reply)| format!("{name}: {reply}")).collect();
+            Err(ClientError::PartiallyRejected { rejected: failures.len(), total, list: list.join("; ") })
         }
     }
 }
@@ -119,78 +119,83 @@ pub async fn fetch(
     let mut peer = connect(config).await?;
     for name in names {
         file_name(name.as_bytes()).ok_or_else(|| ClientError::Name(name.into()))?;
-        peer.say(format!("RECV <{name}>\n").as_bytes()).await?;
-        let reply = peer.line().await?;
+        peer.write(format!("RECV <{name}>\n").as_bytes()).await?;
+        let reply = peer.read_line().await?;
         let size = reply.strip_prefix("RECV SIZE ").and_then(|size| size.parse().ok());
-        let refused = || ClientError::Refused { what: name.clone(), reply: reply.clone() };
-        let size: u64 = size.filter(|size| *size <= config.size).ok_or_else(refused)?;
+        let rejected = || ClientError::Rejected { what: name.clone(), reply: reply.clone() };
+        let size: u64 = size.filter(|size| *size <= config.max_file_size).ok_or_else(rejected)?;
         // Pandora FMS's server aborts the session when it has nothing to write, so create an empty file
         // without requesting its content.
-        peer.say(if size == 0 { b"RECV ERR\n" } else { b"RECV OK\n" }).await?;
-        let content = peer.bytes(size).await?;
+        peer.write(if size == 0 { b"RECV ERR\n" } else { b"RECV OK\n" }).await?;
+        let content = peer.read_bytes(size).await?;
         let path = into.join(name);
         tokio::fs::write(&path, content).await.map_err(|e| ClientError::File(path, e))?;
     }
-    peer.say(b"QUIT\n").await
+    peer.write(b"QUIT\n").await
 }
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-struct Peer<'a> {
+struct Connection<'a> {
     config: &'a ClientConfig,
     stream: Box<dyn Stream>,
 }
 
-async fn connect(config: &ClientConfig) -> Result<Peer<'_>, ClientError> {
+async fn connect(config: &ClientConfig) -> Result<Connection<'_>, ClientError> {
     let failed = |e| ClientError::Connection(config.address.clone(), e);
-    let opened = timeout(config.idle, TcpStream::connect(&config.address)).await;
+    let opened = timeout(config.idle_timeout, TcpStream::connect(&config.address)).await;
     let tcp = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(failed)?;
     let _ = tcp.set_nodelay(true);
     let ca = match &config.tls {
-        Tls::Off => return greet(Peer { config, stream: Box::new(tcp) }).await,
+        Tls::Off => return authenticate(Connection { config, stream: Box::new(tcp) }).await,
         Tls::Unverified => None,
         Tls::Verified(ca) => Some(ca.as_path()),
     };
     let host = config.address.rsplit_once(':').map_or(config.address.as_str(), |(host, _)| host);
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
         .map_err(|e| failed(io::Error::new(io::ErrorKind::InvalidInput, e)))?;
-    let shaken = timeout(config.idle, TlsConnector::from(tls::sender(ca)?).connect(name, tcp)).await;
-    let stream = shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(failed)?;
-    greet(Peer { config, stream: Box::new(stream) }).await
+    let handshake =
+        timeout(config.idle_timeout, TlsConnector::from(tls::tentacle_client_config(ca)?).connect(name, tcp))
+            .await;
+    let stream = handshake.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(failed)?;
+    authenticate(Connection { config, stream: Box::new(stream) }).await
 }
 
-async fn greet(mut peer: Peer<'_>) -> Result<Peer<'_>, ClientError> {
+async fn authenticate(mut peer: Connection<'_>) -> Result<Connection<'_>, ClientError> {
     if let Some(password) = &peer.config.password {
-        peer.say(format!("PASS {}\n", digest(password)).as_bytes()).await?;
+        peer.write(format!("PASS {}\n", digest(password)).as_bytes()).await?;
         peer.expect("PASS OK", "the password").await?;
     }
     Ok(peer)
 }
 
-impl Peer<'_> {
-    fn failed(&self, error: io::Error) -> ClientError {
+impl Connection<'_> {
+    fn connection_error(&self, error: io::Error) -> ClientError {
         ClientError::Connection(self.config.address.clone(), error)
     }
 
-    async fn say(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
-        let limit = self.config.idle * 4;
-        let said = timeout(limit, async {
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
+        let limit = self.config.idle_timeout * 4;
+        let write = timeout(limit, async {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         });
-        said.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|e| self.failed(e))
+        write
+            .await
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .map_err(|e| self.connection_error(e))
     }
 
     /// Sends one file and returns the server's reply if the file was rejected. A closed connection is an
     /// error, because no further file can be sent.
     async fn send(&mut self, name: &str, content: &[u8]) -> Result<Option<String>, ClientError> {
         for part in [format!("SEND <{name}> SIZE {}\n", content.len()).as_bytes(), content] {
-            self.say(part).await?;
-            let reply = self.line().await?;
+            self.write(part).await?;
+            let reply = self.read_line().await?;
             match reply.as_str() {
                 "SEND OK" => {}
-                "" => return Err(ClientError::Refused { what: name.to_owned(), reply }),
+                "" => return Err(ClientError::Rejected { what: name.to_owned(), reply }),
                 _ => return Ok(Some(reply)),
             }
         }
@@ -198,38 +203,41 @@ impl Peer<'_> {
     }
 
     async fn expect(&mut self, reply: &str, what: &str) -> Result<(), ClientError> {
-        let said = self.line().await?;
-        if said == reply {
+        let actual = self.read_line().await?;
+        if actual == reply {
             return Ok(());
         }
-        let _ = self.say(b"QUIT\n").await;
-        Err(ClientError::Refused { what: what.to_owned(), reply: said })
+        let _ = self.write(b"QUIT\n").await;
+        Err(ClientError::Rejected { what: what.to_owned(), reply: actual })
     }
 
-    async fn line(&mut self) -> Result<String, ClientError> {
+    async fn read_line(&mut self) -> Result<String, ClientError> {
         let mut line = Vec::new();
         while line.len() < 1024 {
-            match timeout(self.config.idle, self.stream.read_u8()).await {
+            match timeout(self.config.idle_timeout, self.stream.read_u8()).await {
                 Ok(Ok(b'\n')) => break,
                 Ok(Ok(byte)) => line.push(byte),
                 // Pandora FMS's server closes the connection without a reply and without a TLS
                 // `close_notify`.
                 Ok(Err(e)) if e.kind() == io::ErrorKind::UnexpectedEof => break,
-                Ok(Err(e)) => return Err(self.failed(e)),
-                Err(_) => return Err(self.failed(io::ErrorKind::TimedOut.into())),
+                Ok(Err(e)) => return Err(self.connection_error(e)),
+                Err(_) => return Err(self.connection_error(io::ErrorKind::TimedOut.into())),
             }
         }
         Ok(String::from_utf8_lossy(&line).into_owned())
     }
 
-    async fn bytes(&mut self, size: u64) -> Result<Vec<u8>, ClientError> {
+    async fn read_bytes(&mut self, size: u64) -> Result<Vec<u8>, ClientError> {
         let mut content = Vec::new();
         let mut chunk = vec![0; 64 * 1024];
         while (content.len() as u64) < size {
-            let room = chunk.len().min((size - content.len() as u64) as usize);
-            let read = timeout(self.config.idle, self.stream.read(&mut chunk[..room])).await;
-            match read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|e| self.failed(e))? {
-                0 => return Err(self.failed(io::ErrorKind::UnexpectedEof.into())),
+            let capacity = chunk.len().min((size - content.len() as u64) as usize);
+            let read = timeout(self.config.idle_timeout, self.stream.read(&mut chunk[..capacity])).await;
+            match read
+                .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+                .map_err(|e| self.connection_error(e))?
+            {
+                0 => return Err(self.connection_error(io::ErrorKind::UnexpectedEof.into())),
                 n => content.extend_from_slice(&chunk[..n]),
             }
         }

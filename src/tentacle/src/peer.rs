@@ -1,7 +1,7 @@
 //! Node-to-node request/reply protocol over TLS with pinned keys. Each message consists of a length prefix, a
 //! line of JSON, and optional content.
 
-use crate::spool::{EntryId, Header, Intake, LARGE, SpoolError, Stored};
+use crate::spool::{EntryId, Header, Intake, LARGE_FILE_BYTES, SpoolError, Stored};
 use crate::tls::NodeKey;
 use elpis_node_api::{Node, NodeId};
 use rustls::pki_types::ServerName;
@@ -21,17 +21,17 @@ use tokio_rustls::client::TlsStream;
 /// Version of the message format.
 const VERSION: u32 = 1;
 /// Maximum message size in bytes.
-const MESSAGE_BYTES: usize = 32 << 20;
+const MAX_MESSAGE_BYTES: usize = 32 << 20;
 /// Size of the length prefix in bytes.
-const SIZE_BYTES: usize = 4;
+const LENGTH_PREFIX_BYTES: usize = 4;
 /// Number of content bytes that are sent in the same write as the JSON line.
-const PIECE: usize = 16 << 10;
+const FIRST_WRITE_BYTES: usize = 16 << 10;
 /// Maximum number of IDs in the reply to [`Request::List`].
-const LIST_MAX: usize = 20_000;
+const MAX_LISTED_IDS: usize = 20_000;
 /// Maximum number of connections to one node; each carries one request at a time. Connections are pooled
 /// because opening one costs more than sending a file. The total from all nodes must stay below the
 /// receiver's limit (`MAX_PEER_CONNECTIONS`).
-const CONNECTIONS: usize = 32;
+const MAX_CONNECTIONS_PER_NODE: usize = 32;
 
 /// Request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,7 +49,8 @@ pub(crate) enum Request {
     /// Return this entry.
     Fetch(u16, EntryId),
     /// Connect this stream to the receiving node's data server, so that a source can deliver readings to it.
-    Judge,
+    #[serde(rename = "judge")]
+    DataServer,
 }
 
 /// Reply to a [`Request`].
@@ -57,9 +58,11 @@ pub(crate) enum Request {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reply {
     /// The replica is stored. `false` means that the entry had already been committed on this node.
-    Kept(bool),
+    #[serde(rename = "kept")]
+    Stored(bool),
     /// One reply per replica of a batch, in request order.
-    Each(Vec<Reply>),
+    #[serde(rename = "each")]
+    Batch(Vec<Reply>),
     Deleted,
     /// Sorted entry IDs, and whether more are available.
     Listed(Vec<(u16, EntryId)>, bool),
@@ -67,7 +70,8 @@ pub(crate) enum Reply {
     Content(Header),
     Gone,
     /// The stream is now connected to the data server.
-    Judge,
+    #[serde(rename = "judge")]
+    DataServer,
     Refused(String),
 }
 
@@ -80,7 +84,7 @@ struct Message<T> {
 /// Handles a request that carries no content. Blocks on disk I/O.
 pub(crate) fn serve(intake: &Intake, request: Request) -> (Reply, Vec<u8>) {
     let spool = intake.spool();
-    let done = match request {
+    let result = match request {
         Request::Delete(items) => {
             let entries: Vec<_> = items.into_iter().map(|(shard, id)| spool.entry(shard, id)).collect();
             intake.delete_all(&entries).map(|()| (Reply::Deleted, Vec::new()))
@@ -90,11 +94,11 @@ pub(crate) fn serve(intake: &Intake, request: Request) -> (Reply, Vec<u8>) {
             Some(Stored { header, content }) => (Reply::Content(header), content),
             None => (Reply::Gone, Vec::new()),
         }),
-        Request::Put(_) | Request::PutAll(_) | Request::Judge => {
+        Request::Put(_) | Request::PutAll(_) | Request::DataServer => {
             Ok((Reply::Refused("this request type is handled elsewhere".to_owned()), Vec::new()))
         }
     };
-    done.unwrap_or_else(|error| (Reply::Refused(error.to_string()), Vec::new()))
+    result.unwrap_or_else(|error| (Reply::Refused(error.to_string()), Vec::new()))
 }
 
 fn list(
@@ -107,8 +111,8 @@ fn list(
     for shard in shards {
         let entries = intake.entries(shard)?.into_iter().map(|entry| (shard, entry.id));
         ids.extend(entries.filter(|item| after.is_none_or(|after| *item > after)));
-        if ids.len() > LIST_MAX {
-            ids.truncate(LIST_MAX);
+        if ids.len() > MAX_LISTED_IDS {
+            ids.truncate(MAX_LISTED_IDS);
             return Ok((Reply::Listed(ids, true), Vec::new()));
         }
     }
@@ -122,14 +126,14 @@ pub(crate) async fn write<T: Serialize>(
     body: T,
     content: &[u8],
 ) -> io::Result<()> {
-    let mut message = vec![0_u8; SIZE_BYTES];
+    let mut message = vec![0_u8; LENGTH_PREFIX_BYTES];
     serde_json::to_writer(&mut message, &Message { version: VERSION, body })?;
     message.push(b'\n');
-    let size = message.len() - SIZE_BYTES + content.len();
+    let size = message.len() - LENGTH_PREFIX_BYTES + content.len();
     let size = u32::try_from(size).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
-    message[..SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-    let (begin, rest) = content.split_at(content.len().min(PIECE));
-    message.extend_from_slice(begin);
+    message[..LENGTH_PREFIX_BYTES].copy_from_slice(&size.to_be_bytes());
+    let (head, rest) = content.split_at(content.len().min(FIRST_WRITE_BYTES));
+    message.extend_from_slice(head);
     stream.write_all(&message).await?;
     stream.write_all(rest).await?;
     stream.flush().await
@@ -140,10 +144,10 @@ pub(crate) async fn read<T: DeserializeOwned>(
 ) -> io::Result<(T, Vec<u8>)> {
     let size = stream.read_u32().await? as usize;
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
-    if size > MESSAGE_BYTES {
+    if size > MAX_MESSAGE_BYTES {
         return Err(invalid("message from another node is too large"));
     }
-    let mut bytes = Vec::with_capacity(size.min(LARGE));
+    let mut bytes = Vec::with_capacity(size.min(LARGE_FILE_BYTES));
     stream.take(size as u64).read_to_end(&mut bytes).await?;
     if bytes.len() < size {
         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -159,14 +163,14 @@ pub(crate) async fn read<T: DeserializeOwned>(
 
 /// Connection pool for one node.
 #[derive(Debug)]
-struct Way {
+struct Pool {
     idle: Vec<TlsStream<TcpStream>>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-impl Default for Way {
-    fn default() -> Way {
-        Way { idle: Vec::new(), turns: Arc::new(Semaphore::new(CONNECTIONS)) }
+impl Default for Pool {
+    fn default() -> Pool {
+        Pool { idle: Vec::new(), permits: Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_NODE)) }
     }
 }
 
@@ -175,52 +179,52 @@ impl Default for Way {
 pub(crate) struct Peers {
     key: NodeKey,
     /// Connection pools, keyed by node ID and by the node's address and key pin.
-    ways: Mutex<HashMap<(NodeId, String), Way>>,
+    pools: Mutex<HashMap<(NodeId, String), Pool>>,
 }
 
 impl Peers {
     pub(crate) fn new(key: NodeKey) -> Peers {
-        Peers { key, ways: Mutex::default() }
+        Peers { key, pools: Mutex::default() }
     }
 
     /// Sends one request and waits up to `time_limit` for the reply.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         id: NodeId,
         node: &Node,
         request: &Request,
         content: &[u8],
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<(Reply, Vec<u8>)> {
-        let asked = timeout(within, self.ask_once(id, node, request, content)).await;
-        match asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
+        let result = timeout(time_limit, self.exchange_pooled(id, node, request, content)).await;
+        match result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
             (Reply::Refused(why), _) => Err(io::Error::other(why)),
             reply => Ok(reply),
         }
     }
 
-    async fn ask_once(
+    async fn exchange_pooled(
         &self,
         id: NodeId,
         node: &Node,
         request: &Request,
         content: &[u8],
     ) -> io::Result<(Reply, Vec<u8>)> {
-        let place = (id, format!("{} {}", node.spool_address, node.spki));
-        let turns = self.ways().entry(place.clone()).or_default().turns.clone();
-        let _turn = turns.acquire().await.map_err(io::Error::other)?;
-        let kept = self.ways().get_mut(&place).and_then(|way| way.idle.pop());
-        if let Some(mut stream) = kept {
+        let pool_key = (id, format!("{} {}", node.spool_address, node.spki));
+        let permits = self.pools().entry(pool_key.clone()).or_default().permits.clone();
+        let _permit = permits.acquire().await.map_err(io::Error::other)?;
+        let pooled = self.pools().get_mut(&pool_key).and_then(|pool| pool.idle.pop());
+        if let Some(mut stream) = pooled {
             // The peer may have closed the pooled connection. All requests are idempotent, so retry on a new
             // one.
             if let Ok(reply) = exchange(&mut stream, request, content).await {
-                self.keep(&place, stream);
+                self.return_to_pool(&pool_key, stream);
                 return Ok(reply);
             }
         }
         let mut stream = self.connect(node).await?;
         let reply = exchange(&mut stream, request, content).await?;
-        self.keep(&place, stream);
+        self.return_to_pool(&pool_key, stream);
         Ok(reply)
     }
 
@@ -228,19 +232,19 @@ impl Peers {
     pub(crate) async fn connect(&self, node: &Node) -> io::Result<TlsStream<TcpStream>> {
         let tcp = TcpStream::connect(&node.spool_address).await?;
         tcp.set_nodelay(true)?;
-        let config = self.key.towards(&node.spki).map_err(io::Error::other)?;
+        let config = self.key.client_config(&node.spki).map_err(io::Error::other)?;
         let name = ServerName::try_from("elpis").map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, tcp).await
     }
 
-    fn keep(&self, place: &(NodeId, String), stream: TlsStream<TcpStream>) {
-        if let Some(way) = self.ways().get_mut(place) {
-            way.idle.push(stream);
+    fn return_to_pool(&self, pool_key: &(NodeId, String), stream: TlsStream<TcpStream>) {
+        if let Some(pool) = self.pools().get_mut(pool_key) {
+            pool.idle.push(stream);
         }
     }
 
-    fn ways(&self) -> MutexGuard<'_, HashMap<(NodeId, String), Way>> {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pools(&self) -> MutexGuard<'_, HashMap<(NodeId, String), Pool>> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

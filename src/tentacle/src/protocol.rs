@@ -10,7 +10,7 @@ mod command;
 mod name;
 
 pub use command::Command;
-pub use name::{file_name, valid_name};
+pub use name::{file_name, is_valid_name};
 
 use md5::{Digest as _, Md5};
 use std::collections::VecDeque;
@@ -20,32 +20,32 @@ use std::time::{Duration, Instant};
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Maximum size of an uploaded file, in bytes.
-    pub size: u64,
+    pub max_file_size: u64,
     /// Maximum time without data from the peer.
-    pub idle: Duration,
+    pub idle_timeout: Duration,
     /// Maximum time to receive a complete command line.
-    pub command: Duration,
+    pub command_timeout: Duration,
     /// Maximum time to receive a complete payload.
-    pub transfer: Duration,
+    pub transfer_timeout: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Limits {
-            size: 2_000_000,
+            max_file_size: 2_000_000,
             // Pandora FMS's timeout of one second, times four attempts (the first one and three retries).
-            idle: Duration::from_secs(4),
-            command: Duration::from_secs(20),
-            transfer: Duration::from_secs(300),
+            idle_timeout: Duration::from_secs(4),
+            command_timeout: Duration::from_secs(20),
+            transfer_timeout: Duration::from_secs(300),
         }
     }
 }
 
 /// Length in bytes at which an unterminated command line ends the session. A line that arrives complete may
 /// be twice as long.
-const COMMAND_BYTES: usize = 1024;
+const MAX_COMMAND_BYTES: usize = 1024;
 /// Maximum number of bytes to buffer when the peer sends ahead while a result is outstanding.
-const AHEAD_BYTES: usize = 64 * 1024;
+const MAX_READ_AHEAD_BYTES: usize = 64 * 1024;
 
 /// The next step that the caller must perform.
 #[derive(Debug, PartialEq, Eq)]
@@ -79,11 +79,11 @@ pub enum Action {
 
 /// Result of an [`Action`].
 #[derive(Debug)]
-pub enum Answer {
+pub enum ActionResult {
     /// The offer was accepted, or the file was stored.
-    Yes,
+    Accepted,
     /// The file was rejected. The reason is sent to the peer in parentheses.
-    Refused(&'static str),
+    Rejected(&'static str),
     /// Content of the requested file.
     Content(Vec<u8>),
     /// The requested file does not exist.
@@ -115,8 +115,8 @@ pub struct Session {
     state: State,
     buffer: Vec<u8>,
     actions: VecDeque<Action>,
-    last_byte: Instant,
-    since: Instant,
+    last_activity: Instant,
+    phase_started: Instant,
 }
 
 #[derive(Debug)]
@@ -153,8 +153,8 @@ impl Session {
             state: if password.is_some() { State::Password } else { State::Command },
             buffer: Vec::new(),
             actions: VecDeque::new(),
-            last_byte: now,
-            since: now,
+            last_activity: now,
+            phase_started: now,
         }
     }
 
@@ -163,8 +163,8 @@ impl Session {
         if bytes.is_empty() || matches!(self.state, State::Closed) {
             return;
         }
-        self.last_byte = now;
-        if self.buffer.len() + bytes.len() > self.room() {
+        self.last_activity = now;
+        if self.buffer.len() + bytes.len() > self.buffer_limit() {
             return self.close(Closed::TooLong);
         }
         self.buffer.extend_from_slice(bytes);
@@ -172,7 +172,7 @@ impl Session {
     }
 
     /// Returns the next action to perform, if any.
-    pub fn action(&mut self) -> Option<Action> {
+    pub fn next_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
@@ -185,24 +185,24 @@ impl Session {
     }
 
     /// Reports the result of the outstanding action.
-    pub fn answer(&mut self, answer: Answer, now: Instant) {
-        self.last_byte = now;
-        self.since = now;
-        match (std::mem::replace(&mut self.state, State::Command), answer) {
+    pub fn complete(&mut self, result: ActionResult, now: Instant) {
+        self.last_activity = now;
+        self.phase_started = now;
+        match (std::mem::replace(&mut self.state, State::Command), result) {
             (State::Closed, _) => self.state = State::Closed,
-            (State::Offering { name, size }, Answer::Yes) => {
+            (State::Offering { name, size }, ActionResult::Accepted) => {
                 self.state = State::Payload { name, size };
                 self.write("SEND OK\n");
             }
-            (State::Storing, Answer::Yes) => self.write("SEND OK\n"),
-            (State::Offering { .. } | State::Storing, Answer::Refused(reason)) => {
+            (State::Storing, ActionResult::Accepted) => self.write("SEND OK\n"),
+            (State::Offering { .. } | State::Storing, ActionResult::Rejected(reason)) => {
                 self.write(&format!("SEND ERR ({reason})\n"));
             }
-            (State::Fetching, Answer::Content(content)) => {
+            (State::Fetching, ActionResult::Content(content)) => {
                 self.write(&format!("RECV SIZE {}\n", content.len()));
                 self.state = State::Announced { content };
             }
-            (State::Fetching, Answer::Missing) => self.write("RECV ERR (file does not exist)\n"),
+            (State::Fetching, ActionResult::Missing) => self.write("RECV ERR (file does not exist)\n"),
             _ => return self.close(Closed::Internal),
         }
         self.advance(now);
@@ -211,12 +211,12 @@ impl Session {
     /// Returns when [`Session::expire`] must be called, or `None` while the result of an action is
     /// outstanding.
     pub fn deadline(&self) -> Option<Instant> {
-        let whole = match self.state {
-            State::Payload { .. } => self.limits.transfer,
-            _ if self.wants_input() => self.limits.command,
+        let phase_timeout = match self.state {
+            State::Payload { .. } => self.limits.transfer_timeout,
+            _ if self.wants_input() => self.limits.command_timeout,
             _ => return None,
         };
-        Some((self.last_byte + self.limits.idle).min(self.since + whole))
+        Some((self.last_activity + self.limits.idle_timeout).min(self.phase_started + phase_timeout))
     }
 
     /// Closes the session if its deadline has passed.
@@ -226,12 +226,12 @@ impl Session {
         }
     }
 
-    fn room(&self) -> usize {
+    fn buffer_limit(&self) -> usize {
         match &self.state {
             State::Payload { size, .. } => {
-                usize::try_from(*size).unwrap_or(usize::MAX).saturating_add(AHEAD_BYTES)
+                usize::try_from(*size).unwrap_or(usize::MAX).saturating_add(MAX_READ_AHEAD_BYTES)
             }
-            _ => AHEAD_BYTES,
+            _ => MAX_READ_AHEAD_BYTES,
         }
     }
 
@@ -240,7 +240,7 @@ impl Session {
             State::Payload { size, .. } => {
                 let size = usize::try_from(*size).unwrap_or(usize::MAX);
                 if self.buffer.len() >= size {
-                    self.payload_complete(size, now);
+                    self.handle_payload(size, now);
                 }
             }
             State::Password | State::Command | State::Announced { .. } => {
@@ -248,8 +248,8 @@ impl Session {
                 // read does not count as a complete line.
                 match (self.buffer.last(), self.buffer.len()) {
                     (None, _) => {}
-                    (Some(b'\n'), ..=2048) => self.line_complete(now),
-                    (Some(b'\n'), _) | (Some(_), COMMAND_BYTES..) => self.close(Closed::TooLong),
+                    (Some(b'\n'), ..=2048) => self.handle_line(now),
+                    (Some(b'\n'), _) | (Some(_), MAX_COMMAND_BYTES..) => self.close(Closed::TooLong),
                     _ => {}
                 }
             }
@@ -257,45 +257,47 @@ impl Session {
         }
     }
 
-    fn payload_complete(&mut self, size: usize, now: Instant) {
+    fn handle_payload(&mut self, size: usize, now: Instant) {
         let State::Payload { name, .. } = std::mem::replace(&mut self.state, State::Storing) else { return };
         let ahead = self.buffer.split_off(size);
         let content = std::mem::replace(&mut self.buffer, ahead);
-        self.since = now;
+        self.phase_started = now;
         self.actions.push_back(Action::Store { name, content });
     }
 
-    fn line_complete(&mut self, now: Instant) {
+    fn handle_line(&mut self, now: Instant) {
         let line = std::mem::take(&mut self.buffer);
-        self.since = now;
+        self.phase_started = now;
         let line = line.strip_suffix(b"\n").unwrap_or(&line);
         // Tolerate one extra trailing line feed.
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         match std::mem::replace(&mut self.state, State::Command) {
-            State::Password => self.password_given(line),
+            State::Password => self.handle_password(line),
             State::Announced { content } => {
                 if line == b"RECV OK" && !content.is_empty() {
                     self.actions.push_back(Action::Write(content));
                 }
             }
-            _ => self.command_given(line),
+            _ => self.handle_command(line),
         }
     }
 
-    fn password_given(&mut self, line: &[u8]) {
+    fn handle_password(&mut self, line: &[u8]) {
         let given = line.strip_prefix(b"PASS ").unwrap_or_default();
-        let right = self.password.as_deref().unwrap_or_default().as_bytes();
-        match aws_lc_rs::constant_time::verify_slices_are_equal(given, right) {
+        let expected = self.password.as_deref().unwrap_or_default().as_bytes();
+        match aws_lc_rs::constant_time::verify_slices_are_equal(given, expected) {
             Ok(()) => self.write("PASS OK\n"),
             Err(_) => self.close(Closed::Denied),
         }
     }
 
-    fn command_given(&mut self, line: &[u8]) {
+    fn handle_command(&mut self, line: &[u8]) {
         match Command::parse(line) {
             Command::Send { name, size } => match file_name(name) {
                 None => self.write("SEND ERR (invalid file name)\n"),
-                Some(_) if size < 1 || size > self.limits.size => self.write("SEND ERR (file is too big)\n"),
+                Some(_) if size < 1 || size > self.limits.max_file_size => {
+                    self.write("SEND ERR (file is too big)\n")
+                }
                 Some(name) => {
                     self.state = State::Offering { name: name.clone(), size };
                     self.actions.push_back(Action::Offer { name, size });

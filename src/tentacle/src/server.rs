@@ -17,11 +17,11 @@ use crate::peer::{self, Peers};
 use crate::protocol;
 use crate::spool::{Intake, Limits, Spool, SpoolError};
 use crate::tls::NodeKey;
-use elpis_node_api::{Map, NodeId, Progress};
-use elpis_tls::{Shown, TlsError};
-use rejections::{Notices, TurnedAway};
-use replica_store::Holder;
-use replication::Copies;
+use elpis_node_api::{ClusterMap, NodeId, Progress};
+use elpis_tls::{CertResolver, TlsError};
+use rejections::{Rejection, RejectionReporter};
+use replica_store::ReplicaStore;
+use replication::Replicator;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -36,15 +36,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 /// Timeout for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between reads of the password file.
-const PASSWORD: Duration = Duration::from_secs(1);
+const PASSWORD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between cleanups of the spool's journal.
-const TIDY: Duration = Duration::from_millis(500);
+const JOURNAL_CLEANUP_INTERVAL: Duration = Duration::from_millis(500);
 /// Idle time after which a connection from another node is closed.
-const PEER_IDLE: Duration = Duration::from_secs(120);
+const PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of concurrent connections from other nodes.
-const PEER_CONNECTIONS: usize = 2_048;
+const MAX_PEER_CONNECTIONS: usize = 2_048;
 
 /// The server's view of the cluster, from the watch stream (`Link` in elpis-node-api).
 #[derive(Clone)]
@@ -52,13 +52,13 @@ pub struct Cluster {
     /// ID of this node.
     pub node: NodeId,
     /// Latest cluster map.
-    pub map: watch::Receiver<Arc<Map>>,
+    pub map: watch::Receiver<Arc<ClusterMap>>,
     /// Clock that returns cluster time in Unix milliseconds.
     pub now_ms: Arc<dyn Fn() -> i64 + Send + Sync>,
 }
 
 impl Cluster {
-    pub(crate) fn map(&self) -> Arc<Map> {
+    pub(crate) fn map(&self) -> Arc<ClusterMap> {
         self.map.borrow().clone()
     }
 }
@@ -77,7 +77,7 @@ pub struct AgentTls {
     /// Private key of `cert`.
     pub key: PathBuf,
     /// Location of the custom certificate, which is used if the operator has installed one.
-    pub given: Option<PathBuf>,
+    pub custom_cert: Option<PathBuf>,
     /// If set, agents must present a client certificate issued by this CA.
     pub ca: Option<PathBuf>,
 }
@@ -90,9 +90,9 @@ pub struct ServerConfig {
     /// Listen address for other nodes. `None` disables replication.
     pub spool_listen: Option<SocketAddr>,
     /// Socket of the local data server, to which sources on other nodes deliver through the spool port.
-    pub judge: Option<PathBuf>,
+    pub data_server_socket: Option<PathBuf>,
     /// Socket on which to listen for local sources that deliver to data servers on other nodes.
-    pub relay: Option<PathBuf>,
+    pub relay_socket: Option<PathBuf>,
     /// This node's private key (PEM), created by the node daemon.
     pub node_key: PathBuf,
     /// Spool directory.
@@ -108,9 +108,9 @@ pub struct ServerConfig {
     /// Whether those files may be overwritten.
     pub overwrite: bool,
     /// Limits of each session.
-    pub session: protocol::Limits,
+    pub session_limits: protocol::Limits,
     /// Maximum number of concurrent agent connections.
-    pub connections: usize,
+    pub max_connections: usize,
     /// Password that agents must send, if any.
     pub password: Option<String>,
     /// File to read the password from if `password` is not set. Changes take effect at run time. If the file
@@ -119,9 +119,9 @@ pub struct ServerConfig {
     /// TLS settings, if TLS is enabled.
     pub tls: Option<AgentTls>,
     /// Networks (address, prefix length) that may connect without TLS.
-    pub plain_from: Vec<(IpAddr, u8)>,
+    pub plaintext_networks: Vec<(IpAddr, u8)>,
     /// Receives a notice about each agent that cannot connect, with its address and the remedy.
-    pub turned_away: Option<mpsc::Sender<String>>,
+    pub rejection_notices: Option<mpsc::Sender<String>>,
     /// Receives the spool's metrics.
     pub progress: Progress,
 }
@@ -133,8 +133,8 @@ impl ServerConfig {
         ServerConfig {
             listen,
             spool_listen: None,
-            judge: None,
-            relay: None,
+            data_server_socket: None,
+            relay_socket: None,
             node_key,
             files: None,
             spool,
@@ -142,13 +142,13 @@ impl ServerConfig {
             filters: r".*\.conf:conf;.*\.md5:md5;.*\.zip:collections;.*\.lock:trans;.*\.rcmd:commands"
                 .to_owned(),
             overwrite: false,
-            session: protocol::Limits::default(),
-            connections: 1_000,
+            session_limits: protocol::Limits::default(),
+            max_connections: 1_000,
             password: None,
             password_file: None,
             tls: None,
-            plain_from: vec![([127, 0, 0, 0].into(), 8), (std::net::Ipv6Addr::LOCALHOST.into(), 128)],
-            turned_away: None,
+            plaintext_networks: vec![([127, 0, 0, 0].into(), 8), (std::net::Ipv6Addr::LOCALHOST.into(), 128)],
+            rejection_notices: None,
             progress: Progress::default(),
         }
     }
@@ -182,7 +182,7 @@ pub(crate) struct Shared {
     shard_of: ShardOf,
     cluster: Cluster,
     filters: Filters,
-    copies: Copies,
+    replicator: Replicator,
     /// The password that agents must currently send.
     password: watch::Receiver<Option<String>>,
 }
@@ -196,16 +196,16 @@ pub async fn run(
 ) -> Result<(), ServerError> {
     let filters = Filters::parse(&config.filters)?;
     if let Some(files) = &config.files {
-        filters.make_folders(files)?;
+        filters.create_dirs(files)?;
     }
     let spool = Spool::open(&config.spool, config.spool_limits.clone())?;
     let intake = Arc::new(Intake::open_at(spool, cluster.node, (cluster.now_ms)())?);
     let tasks = TaskTracker::new();
     let acceptor = match &config.tls {
         Some(tls) => {
-            let shown = Shown::open(&tls.cert, &tls.key, tls.given.clone())?;
-            tasks.spawn(shown.clone().follow(stop.clone()));
-            Some(TlsAcceptor::from(Arc::new(shown.server(tls.ca.as_deref(), &[])?)))
+            let resolver = CertResolver::open(&tls.cert, &tls.key, tls.custom_cert.clone())?;
+            tasks.spawn(resolver.clone().watch(stop.clone()));
+            Some(TlsAcceptor::from(Arc::new(resolver.server_config(tls.ca.as_deref(), &[])?)))
         }
         None => None,
     };
@@ -213,14 +213,18 @@ pub async fn run(
     let peers = match config.spool_listen {
         Some(address) => {
             let key = NodeKey::open(&config.node_key)?;
-            let acceptor = TlsAcceptor::from(key.acceptor(&cluster)?);
+            let acceptor = TlsAcceptor::from(key.server_config(&cluster)?);
             let listener = bind(address).await?;
             tracing::info!(%address, "listening on the spool port");
-            let judge = config.judge.clone();
-            let host = Host { intake: intake.clone(), copies: Holder::new(intake.clone()), judge };
-            tasks.spawn(serve_peers(listener, acceptor, Arc::new(host), tasks.clone(), stop.clone()));
+            let data_server_socket = config.data_server_socket.clone();
+            let context = PeerContext {
+                intake: intake.clone(),
+                replicas: ReplicaStore::new(intake.clone()),
+                data_server_socket,
+            };
+            tasks.spawn(serve_peers(listener, acceptor, Arc::new(context), tasks.clone(), stop.clone()));
             let peers = Arc::new(Peers::new(key));
-            if let Some(path) = &config.relay {
+            if let Some(path) = &config.relay_socket {
                 let listener =
                     relay::listen(path).map_err(|error| ServerError::Relay(path.clone(), error))?;
                 let (tasks, stop) = (tasks.clone(), stop.clone());
@@ -231,18 +235,19 @@ pub async fn run(
         None => None,
     };
     tracing::info!(address = %config.listen, tls = acceptor.is_some(), "Tentacle server listening");
-    let copies = Copies::new(cluster.clone(), intake.clone(), peers);
-    tasks.spawn(tidy(intake.clone(), stop.clone()));
+    let replicator = Replicator::new(cluster.clone(), intake.clone(), peers);
+    tasks.spawn(clean_up_journal(intake.clone(), stop.clone()));
     tasks.spawn(metrics::publish(intake.clone(), cluster.clone(), config.progress.clone(), stop.clone()));
-    let (password, now) = watch::channel(config.password.clone());
+    let (password, current_password) = watch::channel(config.password.clone());
     if let (None, Some(file)) = (&config.password, config.password_file.clone()) {
         password.send_replace(read_password(&file, None));
-        tasks.spawn(follow_password(file, password, stop.clone()));
+        tasks.spawn(watch_password_file(file, password, stop.clone()));
     }
-    let shared = Arc::new(Shared { config, shard_of, cluster, filters, copies, password: now });
+    let shared =
+        Arc::new(Shared { config, shard_of, cluster, filters, replicator, password: current_password });
     tasks.spawn({
         let (shared, stop) = (shared.clone(), stop.clone());
-        async move { shared.copies.keep(&stop).await }
+        async move { shared.replicator.run_reconciliation(&stop).await }
     });
     // Accept in a spawned task, so that each connection starts on the thread that accepted it and wakes no
     // other thread.
@@ -255,7 +260,7 @@ pub async fn run(
     tasks.close();
     tasks.wait().await;
     // Empty the journal, because the next process may be a version without journal support.
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || intake.tidy(true)).await {
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || intake.clean_up(true)).await {
         tracing::warn!(%error, "cannot empty the spool journal; it will be recovered at the next start");
     }
     Ok(())
@@ -268,65 +273,72 @@ async fn serve_agents(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let notices = Arc::new(Notices::new(shared.config.turned_away.clone()));
-    let slots = Arc::new(Semaphore::new(shared.config.connections));
+    let notices = Arc::new(RejectionReporter::new(shared.config.rejection_notices.clone()));
+    let permits = Arc::new(Semaphore::new(shared.config.max_connections));
     while let Some((stream, peer)) = accept(&listener, &stop).await {
-        let Ok(Some(slot)) = stop.run_until_cancelled(slots.clone().acquire_owned()).await.transpose() else {
+        let Ok(Some(permit)) = stop.run_until_cancelled(permits.clone().acquire_owned()).await.transpose()
+        else {
             break;
         };
         let (shared, acceptor, stop) = (shared.clone(), acceptor.clone(), stop.clone());
         let notices = notices.clone();
         tasks.spawn(async move {
-            if let Err(error) = agent(&shared, acceptor, stream, peer.ip(), &stop).await
-                && !notices.take(peer.ip(), &error)
+            if let Err(error) = serve_agent(&shared, acceptor, stream, peer.ip(), &stop).await
+                && !notices.report(peer.ip(), &error)
             {
                 tracing::info!(%peer, %error, "connection failed");
             }
-            drop(slot);
+            drop(permit);
         });
     }
 }
 
 /// Periodically removes journal segments to keep the journal small.
-async fn tidy(intake: Arc<Intake>, stop: CancellationToken) {
-    let mut said = String::new();
-    while stop.run_until_cancelled(tokio::time::sleep(TIDY)).await.is_some() {
+async fn clean_up_journal(intake: Arc<Intake>, stop: CancellationToken) {
+    let mut last_error = String::new();
+    while stop.run_until_cancelled(tokio::time::sleep(JOURNAL_CLEANUP_INTERVAL)).await.is_some() {
         let intake = intake.clone();
-        let done = tokio::task::spawn_blocking(move || intake.tidy(false)).await;
-        let trouble = done.map_or_else(
+        let result = tokio::task::spawn_blocking(move || intake.clean_up(false)).await;
+        let failure = result.map_or_else(
             |error| error.to_string(),
-            |done| done.map_or_else(|error| error.to_string(), |()| String::new()),
+            |result| result.map_or_else(|error| error.to_string(), |()| String::new()),
         );
-        if !trouble.is_empty() && trouble != said {
-            tracing::warn!(error = trouble, "cannot clean up the spool journal; it keeps growing");
+        if !failure.is_empty() && failure != last_error {
+            tracing::warn!(error = failure, "cannot clean up the spool journal; it keeps growing");
         }
-        said = trouble;
+        last_error = failure;
     }
 }
 
 /// Reads the password from `file`. Returns `current` if the file exists but cannot be read.
-fn read_password(file: &Path, stands: Option<String>) -> Option<String> {
+fn read_password(file: &Path, current: Option<String>) -> Option<String> {
     match std::fs::read_to_string(file) {
         Ok(text) => Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => {
             tracing::warn!(%error, file = %file.display(), "cannot read the agent password file");
-            stands
+            current
         }
     }
 }
 
-async fn follow_password(file: PathBuf, password: watch::Sender<Option<String>>, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(PASSWORD)).await.is_some() {
-        let (file, stands) = (file.clone(), password.borrow().clone());
-        let Ok(now) = tokio::task::spawn_blocking(move || read_password(&file, stands)).await else { return };
-        password.send_if_modified(|stands| {
-            let is_other = *stands != now;
-            if is_other {
-                tracing::info!(is_asked = now.is_some(), "agent password changed");
-                *stands = now;
+async fn watch_password_file(
+    file: PathBuf,
+    password: watch::Sender<Option<String>>,
+    stop: CancellationToken,
+) {
+    while stop.run_until_cancelled(tokio::time::sleep(PASSWORD_POLL_INTERVAL)).await.is_some() {
+        let (file, current) = (file.clone(), password.borrow().clone());
+        let Ok(latest) = tokio::task::spawn_blocking(move || read_password(&file, current)).await else {
+            return;
+        };
+        password.send_if_modified(|current| {
+            let has_changed = *current != latest;
+            if has_changed {
+                tracing::info!(is_asked = latest.is_some(), "agent password changed");
+                *current = latest;
             }
-            is_other
+            has_changed
         });
     }
 }
@@ -364,7 +376,7 @@ async fn accept_local(listener: &UnixListener, stop: &CancellationToken) -> Opti
 
 /// Serves one agent connection. Detects TLS by the first byte: a TLS handshake starts with 0x16, and no
 /// command does.
-async fn agent(
+async fn serve_agent(
     shared: &Shared,
     acceptor: Option<TlsAcceptor>,
     stream: TcpStream,
@@ -373,7 +385,7 @@ async fn agent(
 ) -> io::Result<()> {
     let _ = stream.set_nodelay(true);
     let mut first = [0];
-    match timeout(shared.config.session.idle, stream.peek(&mut first)).await {
+    match timeout(shared.config.session_limits.idle_timeout, stream.peek(&mut first)).await {
         Ok(Ok(0)) | Err(_) => return Ok(()),
         Ok(Err(error)) => return Err(error),
         Ok(Ok(_)) => {}
@@ -382,21 +394,23 @@ async fn agent(
         (true, Some(acceptor)) => {
             // Boxed, so that plaintext connections do not carry the several kilobytes of TLS state.
             Box::pin(async {
-                let shaken = timeout(HANDSHAKE, acceptor.accept(stream)).await;
-                let stream = shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+                let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await;
+                let stream = handshake.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
                 session::run(shared, stream, peer, stop).await
             })
             .await
         }
-        (true, None) => Err(TurnedAway::Tls.into()),
-        (false, _) if shared.config.plain_from.iter().any(|network| holds(*network, peer)) => {
+        (true, None) => Err(Rejection::TlsDisabled.into()),
+        (false, _)
+            if shared.config.plaintext_networks.iter().any(|network| network_contains(*network, peer)) =>
+        {
             session::run(shared, stream, peer, stop).await
         }
-        (false, _) => Err(TurnedAway::Plain.into()),
+        (false, _) => Err(Rejection::TlsRequired.into()),
     }
 }
 
-fn holds((network, bits): (IpAddr, u8), peer: IpAddr) -> bool {
+fn network_contains((network, bits): (IpAddr, u8), peer: IpAddr) -> bool {
     match (network, peer.to_canonical()) {
         (IpAddr::V4(network), IpAddr::V4(peer)) => {
             let mask = u32::MAX.checked_shl(32 - u32::from(bits.min(32))).unwrap_or(0);
@@ -411,47 +425,49 @@ fn holds((network, bits): (IpAddr, u8), peer: IpAddr) -> bool {
 }
 
 /// State for serving requests from other nodes.
-struct Host {
+struct PeerContext {
     intake: Arc<Intake>,
-    copies: Holder,
+    replicas: ReplicaStore,
     /// Socket of the local data server.
-    judge: Option<PathBuf>,
+    data_server_socket: Option<PathBuf>,
 }
 
 async fn serve_peers(
     listener: TcpListener,
     acceptor: TlsAcceptor,
-    host: Arc<Host>,
+    context: Arc<PeerContext>,
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let slots = Arc::new(Semaphore::new(PEER_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_PEER_CONNECTIONS));
     while let Some((stream, address)) = accept(&listener, &stop).await {
-        let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
-        let (acceptor, host, stop) = (acceptor.clone(), host.clone(), stop.clone());
+        let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
+        let (acceptor, context, stop) = (acceptor.clone(), context.clone(), stop.clone());
         tasks.spawn(async move {
-            let served = stop.run_until_cancelled(serve_peer(stream, acceptor, &host)).await;
+            let served = stop.run_until_cancelled(serve_peer(stream, acceptor, &context)).await;
             if let Some(Err(error)) = served {
                 tracing::debug!(%address, %error, "connection from another node closed");
             }
-            drop(slot);
+            drop(permit);
         });
     }
 }
 
-async fn serve_peer(stream: TcpStream, acceptor: TlsAcceptor, host: &Host) -> io::Result<()> {
+async fn serve_peer(stream: TcpStream, acceptor: TlsAcceptor, context: &PeerContext) -> io::Result<()> {
     let _ = stream.set_nodelay(true);
-    let mut stream = timeout(HANDSHAKE, acceptor.accept(stream)).await??;
+    let mut stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
     loop {
-        let (request, content) = timeout(PEER_IDLE, peer::read(&mut stream)).await??;
-        let intake = host.intake.clone();
+        let (request, content) = timeout(PEER_IDLE_TIMEOUT, peer::read(&mut stream)).await??;
+        let intake = context.intake.clone();
         let (reply, content) = match request {
-            peer::Request::Judge => return relay::to_judge(stream, host.judge.clone()).await,
-            peer::Request::Put(header) => (host.copies.put(header, content).await, Vec::new()),
-            peer::Request::PutAll(files) => (host.copies.put_all(files, &content).await, Vec::new()),
+            peer::Request::DataServer => {
+                return relay::to_data_server(stream, context.data_server_socket.clone()).await;
+            }
+            peer::Request::Put(header) => (context.replicas.put(header, content).await, Vec::new()),
+            peer::Request::PutAll(files) => (context.replicas.put_all(files, &content).await, Vec::new()),
             request => tokio::task::spawn_blocking(move || peer::serve(&intake, request)).await?,
         };
-        timeout(PEER_IDLE, peer::write(&mut stream, reply, &content)).await??;
+        timeout(PEER_IDLE_TIMEOUT, peer::write(&mut stream, reply, &content)).await??;
     }
 }
 

@@ -45,16 +45,16 @@ mod segment;
 mod tail;
 
 pub use bad::BadLosses;
-pub use dir_cache::Quiet;
+pub use dir_cache::DirCache;
 pub use entry::{Entry, EntryId, Header, Stored};
 pub use intake::{Accepted, Intake, Offer};
-pub use tail::{Came, Tail};
+pub use tail::{Tail, TailUpdate};
 
-pub(crate) use intake::LARGE;
+pub(crate) use intake::LARGE_FILE_BYTES;
 
-use disk::{make_folder, remove, sync_folder, touch, write};
-use entry::Place;
-use segment::{Fate, Segment};
+use disk::{create_dir, remove, sync_dir, touch, write};
+use entry::Location;
+use segment::{EntryStatus, Segment};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
@@ -64,29 +64,29 @@ use std::time::SystemTime;
 
 /// Format version of an entry's header.
 pub const VERSION: u32 = 1;
-const READINESS: &str = "readiness";
+const READINESS_FILE: &str = "readiness";
 const READINESS_VERSION: &str = "1";
 /// Prefix of the boot ID line in the readiness file. Older readers ignore this line.
-const READINESS_BOOT: &str = "boot ";
+const READINESS_BOOT_PREFIX: &str = "boot ";
 
 /// Size limits of a spool.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Maximum total content size of pending entries, in bytes. Files that would exceed it are rejected.
-    pub bytes: u64,
+    pub max_bytes: u64,
     /// Maximum number of pending entries.
-    pub entries: u64,
+    pub max_entries: u64,
     /// Maximum number of files in `bad`, not counting the reason files.
-    pub bad_files: usize,
+    pub max_bad_files: usize,
     /// Maximum total size of the files in `bad`, in bytes.
-    pub bad_bytes: u64,
+    pub max_bad_bytes: u64,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         // 10,000 agents send about 3 million files a day. A database outage of one hour must fit with a wide
         // margin.
-        Limits { bytes: 8 << 30, entries: 2_000_000, bad_files: 1_000, bad_bytes: 256 << 20 }
+        Limits { max_bytes: 8 << 30, max_entries: 2_000_000, max_bad_files: 1_000, max_bad_bytes: 256 << 20 }
     }
 }
 
@@ -112,7 +112,7 @@ pub enum SpoolError {
     Exists(String),
     /// An entry is corrupt.
     #[error("spool entry {path} is corrupt: {why}; move it out of the spool and have the sender resend it")]
-    Damaged {
+    Corrupt {
         /// Path of the entry.
         path: PathBuf,
         /// Description of the corruption.
@@ -135,7 +135,7 @@ impl SpoolError {
 
     /// Returns whether the entry no longer exists. This is benign: another thread or process moved or deleted
     /// it first.
-    pub fn is_gone(&self) -> bool {
+    pub fn is_not_found(&self) -> bool {
         matches!(self, SpoolError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 }
@@ -146,7 +146,7 @@ pub struct Spool {
     root: PathBuf,
     limits: Limits,
     /// The `work` directory, whose modification time signals new entries.
-    work: Arc<File>,
+    work_dir: Arc<File>,
 }
 
 impl Spool {
@@ -154,11 +154,11 @@ impl Spool {
     pub fn open(root: impl Into<PathBuf>, limits: Limits) -> Result<Spool, SpoolError> {
         let root = root.into();
         for folder in ["work", "done", "forward", "bad", "tmp"] {
-            make_folder(&root.join(folder))?;
+            create_dir(&root.join(folder))?;
         }
         let work = root.join("work");
         let work = Arc::new(File::open(&work).map_err(|e| SpoolError::io("open", &work, e))?);
-        Ok(Spool { root, limits, work })
+        Ok(Spool { root, limits, work_dir: work })
     }
 
     /// Returns the spool directory.
@@ -174,13 +174,13 @@ impl Spool {
     /// Returns a shard's pending entries in acceptance order. Reads the whole journal; use a [`Tail`] for
     /// incremental reads.
     pub fn entries(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
-        let records = self.records(|one, fate| one == shard && fate.is_none())?;
-        self.with_files(shard, records)
+        let records = self.journal_entries(|entry_shard, status| entry_shard == shard && status.is_none())?;
+        self.merge_with_files(shard, records)
     }
 
     /// Merges journal entries with the shard's entry files. An entry that is being moved to its own file may
     /// be in both lists and is returned once.
-    fn with_files(&self, shard: u16, mut entries: Vec<Entry>) -> Result<Vec<Entry>, SpoolError> {
+    fn merge_with_files(&self, shard: u16, mut entries: Vec<Entry>) -> Result<Vec<Entry>, SpoolError> {
         entries.extend(self.files(shard)?);
         entries.sort_by_key(|entry| entry.id);
         entries.dedup_by_key(|entry| entry.id);
@@ -189,7 +189,7 @@ impl Spool {
 
     /// Returns those of a shard's pending entries that have their own file.
     pub fn files(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
-        list(&self.shard_folder("work", shard), shard)
+        list(&self.shard_dir("work", shard), shard)
     }
 
     /// Returns an incremental reader of the journal.
@@ -198,16 +198,19 @@ impl Spool {
     }
 
     /// Returns the journal entries whose shard and status match the predicate.
-    fn records(&self, is_wanted: impl Fn(u16, Option<Fate>) -> bool) -> Result<Vec<Entry>, SpoolError> {
+    fn journal_entries(
+        &self,
+        predicate: impl Fn(u16, Option<EntryStatus>) -> bool,
+    ) -> Result<Vec<Entry>, SpoolError> {
         let mut found = Vec::new();
         for name in segment::names(&self.root)? {
             let segment = match Segment::open(&self.root, &name) {
-                Err(error) if error.is_gone() => continue,
+                Err(error) if error.is_not_found() => continue,
                 segment => segment?,
             };
-            let (mut at, fates) = (0, segment.fates()?);
-            segment.entries(&mut at, |_, entry| {
-                if is_wanted(entry.shard, fates.get(&(entry.shard, entry.id)).copied()) {
+            let (mut offset, statuses) = (0, segment.statuses()?);
+            segment.entries(&mut offset, |_, entry| {
+                if predicate(entry.shard, statuses.get(&(entry.shard, entry.id)).copied()) {
                     found.push(entry);
                 }
             })?;
@@ -218,14 +221,14 @@ impl Spool {
     /// Returns the shards that have had entries in this spool. Some may be empty by now.
     pub fn shards(&self) -> Result<Vec<u16>, SpoolError> {
         let mut shards = self.shards_in("work")?;
-        shards.extend(self.records(|_, _| true)?.iter().map(|entry| entry.shard));
+        shards.extend(self.journal_entries(|_, _| true)?.iter().map(|entry| entry.shard));
         shards.sort_unstable();
         shards.dedup();
         Ok(shards)
     }
 
     /// Returns the shards that have had entry files in `work`.
-    pub(crate) fn shards_of_files(&self) -> Result<Vec<u16>, SpoolError> {
+    pub(crate) fn shards_with_files(&self) -> Result<Vec<u16>, SpoolError> {
         self.shards_in("work")
     }
 
@@ -236,13 +239,13 @@ impl Spool {
 
     /// Returns a timestamp that changes when an entry is added to `work` for any shard. Directory timestamps
     /// are coarse, so a second change shortly after the first may leave it unchanged.
-    pub fn news(&self) -> Option<SystemTime> {
-        changed(&self.root.join("work"))
+    pub fn work_modified(&self) -> Option<SystemTime> {
+        modified_time(&self.root.join("work"))
     }
 
     /// Like [`work_modified`](Self::work_modified), for one shard.
-    pub fn news_of(&self, shard: u16) -> Option<SystemTime> {
-        changed(&self.shard_folder("work", shard))
+    pub fn shard_modified(&self, shard: u16) -> Option<SystemTime> {
+        modified_time(&self.shard_dir("work", shard))
     }
 
     /// Reads an entry's header and content, and verifies its checksum.
@@ -251,29 +254,29 @@ impl Spool {
     }
 
     /// Marks an entry as committed, so that the Tentacle server deletes it on both nodes.
-    pub fn done(&self, entry: &Entry) -> Result<(), SpoolError> {
-        self.done_all(std::slice::from_ref(entry))
+    pub fn mark_done(&self, entry: &Entry) -> Result<(), SpoolError> {
+        self.mark_all_done(std::slice::from_ref(entry))
     }
 
     /// Marks several entries as committed. Attempts all of them and returns the first error.
-    pub fn done_all(&self, entries: &[Entry]) -> Result<(), SpoolError> {
+    pub fn mark_all_done(&self, entries: &[Entry]) -> Result<(), SpoolError> {
         let (mut outcome, mut files) = (Ok(()), Vec::new());
-        for part in entries.chunk_by(|one, other| one.segment() == other.segment()) {
+        for part in entries.chunk_by(|first, other| first.segment() == other.segment()) {
             let Some(segment) = part.first().and_then(Entry::segment) else {
                 files.extend(part.iter().cloned());
                 continue;
             };
-            let noted: Vec<_> = part.iter().map(|entry| (entry.shard, entry.id)).collect();
-            outcome = outcome.and(segment.note(Fate::Done, &noted));
+            let ids: Vec<_> = part.iter().map(|entry| (entry.shard, entry.id)).collect();
+            outcome = outcome.and(segment.append_status(EntryStatus::Done, &ids));
             // The Tentacle server reads the status log one last time when it deletes a segment. From then on,
             // the segment's entries are files and must be moved.
-            if segment.is_gone() {
-                files.extend(noted.into_iter().map(|(shard, id)| self.entry(shard, id)));
+            if segment.is_deleted() {
+                files.extend(ids.into_iter().map(|(shard, id)| self.entry(shard, id)));
             }
         }
         for entry in files {
-            match self.hand_over(&entry, "done", entry.shard) {
-                Err(error) if error.is_gone() => {}
+            match self.move_entry(&entry, "done", entry.shard) {
+                Err(error) if error.is_not_found() => {}
                 moved => outcome = outcome.and(moved),
             }
         }
@@ -282,8 +285,8 @@ impl Spool {
 
     /// Returns the new location of a journal entry whose segment has been deleted, or `None` if the entry has
     /// not moved.
-    pub fn moved(&self, entry: &Entry) -> Option<Entry> {
-        entry.segment().is_some_and(|segment| segment.is_gone()).then(|| self.entry(entry.shard, entry.id))
+    pub fn relocated(&self, entry: &Entry) -> Option<Entry> {
+        entry.segment().is_some_and(|segment| segment.is_deleted()).then(|| self.entry(entry.shard, entry.id))
     }
 
     /// Passes an entry whose agent name maps to `shard` to the Tentacle server, which sends it to that
@@ -292,79 +295,79 @@ impl Spool {
         if self.read(entry)?.header.forwarded {
             return Err(SpoolError::ForwardedTwice(entry.id));
         }
-        let Some(segment) = entry.segment() else { return self.hand_over(entry, "forward", shard) };
+        let Some(segment) = entry.segment() else { return self.move_entry(entry, "forward", shard) };
         let target = self.file("forward", shard, entry.id);
         self.write_file(target.path(), &entry.bytes()?, true)?;
-        segment.note(Fate::Forwarded, &[(entry.shard, entry.id)])
+        segment.append_status(EntryStatus::Forwarded, &[(entry.shard, entry.id)])
     }
 
     /// Returns the shards whose entries have been fetched from every live node, each with its ownership
     /// epoch. If the readiness file is missing or unreadable, no shard is ready.
     pub fn readiness(&self) -> HashMap<u16, u64> {
-        let text = fs::read_to_string(self.root.join(READINESS)).unwrap_or_default();
+        let text = fs::read_to_string(self.root.join(READINESS_FILE)).unwrap_or_default();
         let mut lines = text.lines();
         if lines.next() != Some(READINESS_VERSION) {
             return HashMap::new();
         }
         // After a reboot, entries may be corrupt from a power failure until the Tentacle server has recovered
         // the journal.
-        let boot = text.lines().find_map(|line| line.strip_prefix(READINESS_BOOT));
-        if boot.is_some_and(|boot| boot != journal::this_boot()) {
+        let boot = text.lines().find_map(|line| line.strip_prefix(READINESS_BOOT_PREFIX));
+        if boot.is_some_and(|boot| boot != journal::boot_id()) {
             return HashMap::new();
         }
-        let mark = |line: &str| {
+        let parse_line = |line: &str| {
             let (shard, epoch) = line.split_once(' ')?;
             Some((u16::from_str_radix(shard, 16).ok()?, epoch.parse().ok()?))
         };
-        lines.filter_map(mark).collect()
+        lines.filter_map(parse_line).collect()
     }
 
     /// Publishes the only shards and epochs that the data server may process. Called by the Tentacle server.
     /// All shards share one file, because writing a file per shard would slow down a takeover of 2,000
     /// shards.
-    pub fn set_readiness(&self, marks: &HashMap<u16, u64>) -> Result<(), SpoolError> {
-        let mut text = format!("{READINESS_VERSION}\n{READINESS_BOOT}{}\n", journal::this_boot());
-        for (shard, epoch) in marks {
+    pub fn set_readiness(&self, epochs: &HashMap<u16, u64>) -> Result<(), SpoolError> {
+        let mut text = format!("{READINESS_VERSION}\n{READINESS_BOOT_PREFIX}{}\n", journal::boot_id());
+        for (shard, epoch) in epochs {
             text.push_str(&format!("{} {epoch}\n", hex(*shard)));
         }
         // Not synced: after a crash, the other nodes should be queried again anyway.
-        let (target, temp) = (self.root.join(READINESS), self.root.join("tmp").join(READINESS));
+        let (target, temp) = (self.root.join(READINESS_FILE), self.root.join("tmp").join(READINESS_FILE));
         fs::write(&temp, text).map_err(|e| SpoolError::io("write", &temp, e))?;
         fs::rename(&temp, &target).map_err(|e| SpoolError::io("rename", &target, e))
     }
 
     /// Returns the entries that the data server has committed, for the Tentacle server to delete.
-    pub fn handed_done(&self) -> Result<Vec<Entry>, SpoolError> {
-        let mut done = self.records(|_, fate| fate == Some(Fate::Done))?;
-        done.extend(self.new_done(&mut Quiet::default())?);
+    pub fn done_entries(&self) -> Result<Vec<Entry>, SpoolError> {
+        let mut done = self.journal_entries(|_, status| status == Some(EntryStatus::Done))?;
+        done.extend(self.scan_done(&mut DirCache::default())?);
         Ok(done)
     }
 
     /// Returns the committed entries that have their own file. Meant for polling: skips directories that were
     /// empty and have not changed.
-    pub fn new_done(&self, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
-        self.all_in("done", quiet)
+    pub fn scan_done(&self, dir_cache: &mut DirCache) -> Result<Vec<Entry>, SpoolError> {
+        self.scan_entries("done", dir_cache)
     }
 
     /// Returns the entries that the Tentacle server must forward. The `shard` of each is the destination
     /// shard.
-    pub fn handed_forward(&self) -> Result<Vec<Entry>, SpoolError> {
-        self.new_forward(&mut Quiet::default())
+    pub fn forward_entries(&self) -> Result<Vec<Entry>, SpoolError> {
+        self.scan_forward(&mut DirCache::default())
     }
 
     /// Like [`scan_done`](Self::scan_done), for entries to forward. These always have their own file.
-    pub fn new_forward(&self, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
-        self.all_in("forward", quiet)
+    pub fn scan_forward(&self, dir_cache: &mut DirCache) -> Result<Vec<Entry>, SpoolError> {
+        self.scan_entries("forward", dir_cache)
     }
 
     /// Returns whether the entry has been committed on this node and its replica has yet to be deleted.
     pub fn is_done(&self, shard: u16, id: EntryId) -> bool {
         self.file("done", shard, id).path().exists()
-            || self.handed_done().is_ok_and(|done| done.iter().any(|entry| entry.id == id))
+            || self.done_entries().is_ok_and(|done| done.iter().any(|entry| entry.id == id))
     }
 
     /// Returns whether the entry is pending on this node.
-    pub fn has(&self, shard: u16, id: EntryId) -> bool {
+    pub fn is_pending(&self, shard: u16, id: EntryId) -> bool {
         self.entry(shard, id).path().exists()
             || self.entries(shard).is_ok_and(|entries| entries.iter().any(|entry| entry.id == id))
     }
@@ -375,22 +378,22 @@ impl Spool {
     }
 
     fn file(&self, folder: &str, shard: u16, id: EntryId) -> Entry {
-        Entry { id, shard, place: Place::File(self.shard_folder(folder, shard).join(id.file_name())) }
+        Entry { id, shard, location: Location::File(self.shard_dir(folder, shard).join(id.file_name())) }
     }
 
     /// Durably writes an entry with the given header to its own file. Idempotent.
     pub fn put(&self, header: &Header, content: &[u8]) -> Result<Entry, SpoolError> {
         let entry = self.entry(header.shard, header.id());
         self.write_file(entry.path(), &entry::encode(header, content)?, true)?;
-        self.tell();
+        self.notify_data_server();
         Ok(entry)
     }
 
     /// Signals to the data server that there are new entries.
-    fn tell(&self) {
+    fn notify_data_server(&self) {
         // The timestamp is updated after the entries are written, so a scan in between is repeated. If the
         // update fails, the entries are still stored and a later scan finds them.
-        if let Err(error) = touch(&self.work) {
+        if let Err(error) = touch(&self.work_dir) {
             tracing::warn!(%error, "cannot notify the data server of new files");
         }
     }
@@ -398,17 +401,17 @@ impl Spool {
     /// Deletes an entry, whether it is in the journal or has its own file. A missing entry is not an error.
     pub fn delete(&self, entry: &Entry) -> Result<(), SpoolError> {
         match entry.segment() {
-            Some(segment) => segment.note(Fate::Deleted, &[(entry.shard, entry.id)]),
+            Some(segment) => segment.append_status(EntryStatus::Deleted, &[(entry.shard, entry.id)]),
             None => remove(entry.path()),
         }
     }
 
-    fn hand_over(&self, entry: &Entry, folder: &str, shard: u16) -> Result<(), SpoolError> {
+    fn move_entry(&self, entry: &Entry, folder: &str, shard: u16) -> Result<(), SpoolError> {
         let target = self.file(folder, shard, entry.id);
         // Not synced: if the rename is lost, the entry is processed again and deduplicated by its report key.
         let moved = match fs::rename(entry.path(), target.path()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                make_folder(&self.shard_folder(folder, shard))?;
+                create_dir(&self.shard_dir(folder, shard))?;
                 fs::rename(entry.path(), target.path())
             }
             moved => moved,
@@ -416,7 +419,7 @@ impl Spool {
         moved.map_err(|e| SpoolError::io("move", entry.path(), e))
     }
 
-    fn shard_folder(&self, folder: &str, shard: u16) -> PathBuf {
+    fn shard_dir(&self, folder: &str, shard: u16) -> PathBuf {
         self.root.join(folder).join(hex(shard))
     }
 
@@ -431,13 +434,13 @@ impl Spool {
         Ok(shards)
     }
 
-    fn all_in(&self, folder: &str, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
+    fn scan_entries(&self, folder: &str, dir_cache: &mut DirCache) -> Result<Vec<Entry>, SpoolError> {
         let mut all = Vec::new();
         for shard in self.shards_in(folder)? {
-            let path = self.shard_folder(folder, shard);
-            let Some(look) = quiet.look(shard, changed(&path)) else { continue };
+            let path = self.shard_dir(folder, shard);
+            let Some(scan) = dir_cache.begin_scan(shard, modified_time(&path)) else { continue };
             let entries = list(&path, shard)?;
-            quiet.looked(&look, entries.is_empty());
+            dir_cache.finish_scan(&scan, entries.is_empty());
             all.extend(entries);
         }
         Ok(all)
@@ -446,33 +449,34 @@ impl Spool {
     /// Writes a temporary file and renames it to `target`. If `synced` is set, the file is on disk when this
     /// returns.
     fn write_file(&self, target: &Path, bytes: &[u8], synced: bool) -> Result<(), SpoolError> {
-        let (temp, folder) = (self.temp(target), target.parent().unwrap_or(&self.root));
+        let (temp, folder) = (self.temp_path(target), target.parent().unwrap_or(&self.root));
         let renamed = |()| fs::rename(&temp, target).map_err(|e| SpoolError::io("rename", target, e));
-        let written = write(&temp, bytes, synced).and_then(renamed).or_else(|error| match error.is_gone() {
-            // This is the first file in its directory.
-            true => make_folder(folder).and_then(|()| renamed(())),
-            false => Err(error),
-        });
+        let written =
+            write(&temp, bytes, synced).and_then(renamed).or_else(|error| match error.is_not_found() {
+                // This is the first file in its directory.
+                true => create_dir(folder).and_then(|()| renamed(())),
+                false => Err(error),
+            });
         if written.is_err() {
             let _ = fs::remove_file(&temp);
         }
-        written.and_then(|()| if synced { sync_folder(folder) } else { Ok(()) })
+        written.and_then(|()| if synced { sync_dir(folder) } else { Ok(()) })
     }
 
     /// Returns a unique path in `tmp`.
-    fn temp(&self, target: &Path) -> PathBuf {
+    fn temp_path(&self, target: &Path) -> PathBuf {
         let name = target.file_name().and_then(|name| name.to_str()).unwrap_or("file");
         // Both processes write here (entries and bad files). The PID makes names unique across processes, and
         // the counter across threads.
-        let number = TEMP.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        let number = TEMP_COUNTER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let short: String = name.chars().rev().take(40).collect();
         self.root.join("tmp").join(format!("{}-{number}-{short}", std::process::id()))
     }
 }
 
-static TEMP: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+static TEMP_COUNTER: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
 
-fn changed(folder: &Path) -> Option<SystemTime> {
+fn modified_time(folder: &Path) -> Option<SystemTime> {
     folder.metadata().ok()?.modified().ok()
 }
 
@@ -490,7 +494,7 @@ fn list(folder: &Path, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         .flatten()
         .filter_map(|file| {
             let id = EntryId::from_file_name(file.file_name().to_str()?)?;
-            Some(Entry { id, shard, place: Place::File(file.path()) })
+            Some(Entry { id, shard, location: Location::File(file.path()) })
         })
         .collect();
     entries.sort_unstable_by_key(|entry| entry.id);

@@ -1,7 +1,7 @@
 //! TLS configurations: between nodes (with pinned keys) and for the Tentacle client.
 
 use crate::server::Cluster;
-use elpis_tls::{TlsError, Verifier, carrying, client, crypto, file_error};
+use elpis_tls::{TlsError, Verifier, certificate_for_key, client, crypto_provider, file_error};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::{ClientConfig, Error, ServerConfig};
 use std::path::Path;
@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 /// Returns the TLS configuration for the Tentacle client. As in Pandora FMS, the server is verified only if a
 /// CA is given.
-pub(crate) fn sender(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
+pub(crate) fn tentacle_client_config(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     match ca {
-        Some(ca) => client::known_by(ca),
-        None => client::that(Verifier::any()),
+        Some(ca) => client::with_ca_file(ca),
+        None => client::with_verifier(Verifier::accept_any()),
     }
 }
 
@@ -28,18 +28,18 @@ impl NodeKey {
     pub(crate) fn open(path: &Path) -> Result<NodeKey, TlsError> {
         let pem = std::fs::read_to_string(path).map_err(|e| file_error(path, &e))?;
         let pair = rcgen::KeyPair::from_pem(&pem).map_err(|e| file_error(path, &e))?;
-        let certificate = carrying(&pair).map_err(|e| file_error(path, &e))?;
+        let certificate = certificate_for_key(&pair).map_err(|e| file_error(path, &e))?;
         Ok(NodeKey { certificate, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialize_der())) })
     }
 
     /// Returns a client configuration that accepts only the node with the key pin `spki`.
-    pub(crate) fn towards(&self, spki: &str) -> Result<Arc<ClientConfig>, TlsError> {
-        let wanted = spki.to_owned();
-        let verifier = Verifier::by_key(move |pin| match pin == wanted {
+    pub(crate) fn client_config(&self, spki: &str) -> Result<Arc<ClientConfig>, TlsError> {
+        let expected_pin = spki.to_owned();
+        let verifier = Verifier::by_pin(move |pin| match pin == expected_pin {
             true => Ok(()),
             false => Err(Error::General("the peer's key does not match the node's pinned key".into())),
         });
-        let config = ClientConfig::builder_with_provider(crypto())
+        let config = ClientConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
             .with_custom_certificate_verifier(verifier)
@@ -48,16 +48,16 @@ impl NodeKey {
     }
 
     /// Returns a server configuration that accepts only nodes in the cluster map.
-    pub(crate) fn acceptor(&self, cluster: &Cluster) -> Result<Arc<ServerConfig>, TlsError> {
+    pub(crate) fn server_config(&self, cluster: &Cluster) -> Result<Arc<ServerConfig>, TlsError> {
         let cluster = cluster.clone();
         let members =
-            Verifier::by_key(move |pin| match cluster.map().nodes.values().any(|node| node.spki == pin) {
+            Verifier::by_pin(move |pin| match cluster.map().nodes.values().any(|node| node.spki == pin) {
                 true => Ok(()),
                 false => {
                     Err(Error::General("the peer's key does not belong to any node of this cluster".into()))
                 }
             });
-        let config = ServerConfig::builder_with_provider(crypto())
+        let config = ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(members)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())?;

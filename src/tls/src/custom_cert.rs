@@ -12,72 +12,72 @@ use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
 
 /// File name of the custom certificate in the certificate directory.
-pub const FILE: &str = "given.pem";
+pub const FILE_NAME: &str = "given.pem";
 /// File name, in the same directory, of the password that agents must send.
-pub const AGENTS_PASSWORD: &str = "agents.password";
+pub const AGENT_PASSWORD_FILE: &str = "agents.password";
 /// Permissions of the files in that directory: the console writes them, and the Tentacle server's group reads
 /// them.
-pub const GIVEN: u32 = 0o640;
+pub const FILE_MODE: u32 = 0o640;
 /// Maximum size of the PEM file, in bytes.
-pub const LONGEST: usize = 64 << 10;
+pub const MAX_PEM_BYTES: usize = 64 << 10;
 /// Maximum number of certificates in a chain.
-const CHAIN: usize = 10;
+const MAX_CHAIN_LEN: usize = 10;
 const DAY_S: i64 = 24 * 3600;
 /// Remaining validity below which an expiry warning is shown, in seconds.
-const SOON_S: i64 = 21 * DAY_S;
+const EXPIRY_WARNING_S: i64 = 21 * DAY_S;
 
 /// Details of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct CertInfo {
     /// SHA-256 fingerprint, formatted as browsers show it.
     pub sha256: String,
     /// Host names and IP addresses for which the certificate is valid.
     pub names: Vec<String>,
     /// Start of validity, in Unix seconds.
-    pub begins: i64,
+    pub not_before: i64,
     /// End of validity, in Unix seconds.
-    pub ends: i64,
+    pub not_after: i64,
     /// Whether the issuer is the same as the subject.
     pub self_signed: bool,
 }
 
-impl Facts {
+impl CertInfo {
     /// Extracts the details of a DER certificate.
     ///
     /// # Errors
     /// If the certificate cannot be parsed.
-    pub fn of(certificate: &[u8]) -> Result<Facts, String> {
+    pub fn from_der(certificate: &[u8]) -> Result<CertInfo, String> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
             .map_err(|error| format!("cannot parse the certificate: {error}"))?;
         let names = parsed.subject_alternative_name().ok().flatten();
         let names =
             names.map_or(Vec::new(), |names| names.value.general_names.iter().filter_map(name).collect());
-        Ok(Facts {
+        Ok(CertInfo {
             sha256: fingerprint(certificate),
             names,
-            begins: parsed.validity().not_before.timestamp(),
-            ends: parsed.validity().not_after.timestamp(),
+            not_before: parsed.validity().not_before.timestamp(),
+            not_after: parsed.validity().not_after.timestamp(),
             self_signed: parsed.subject() == parsed.issuer(),
         })
     }
 }
 
-impl Facts {
+impl CertInfo {
     /// Returns a warning if the certificate has expired or expires soon.
     #[must_use]
-    pub fn ends_soon(&self, now_s: i64) -> Option<String> {
-        let left = self.ends.saturating_sub(now_s);
-        let how = match left {
+    pub fn expiry_warning(&self, now_s: i64) -> Option<String> {
+        let left = self.not_after.saturating_sub(now_s);
+        let expiry = match left {
             ..=0 => "has expired".to_owned(),
             _ => format!("expires in {} days", left / DAY_S),
         };
         let text = || {
             format!(
-                "the certificate for browsers and agents {how}: install a new one (Cluster > \
+                "the certificate for browsers and agents {expiry}: install a new one (Cluster > \
                  Certificate)"
             )
         };
-        (left < SOON_S).then(text)
+        (left < EXPIRY_WARNING_S).then(text)
     }
 }
 
@@ -95,23 +95,23 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
 
 /// A certificate chain and its matching private key.
 #[derive(Clone, Debug)]
-pub struct Pair {
+pub struct CertBundle {
     /// The chain and the key for rustls.
     pub key: Arc<CertifiedKey>,
     /// Details of the leaf certificate.
-    pub facts: Facts,
+    pub info: CertInfo,
     /// The certificates without the key, as PEM.
     pub chain: String,
 }
 
 /// Re-encodes the parsed certificates as PEM, which drops everything else in the input, especially the
 /// private key.
-fn written(chain: &[CertificateDer<'_>]) -> String {
+fn encode_chain(chain: &[CertificateDer<'_>]) -> String {
     chain.iter().map(|one| pem::encode(&pem::Pem::new("CERTIFICATE", one.to_vec()))).collect()
 }
 
 /// Checks that each certificate's issuer is the subject of the next one. Only names are compared.
-fn follows(chain: &[CertificateDer<'_>]) -> Result<(), String> {
+fn check_chain_order(chain: &[CertificateDer<'_>]) -> Result<(), String> {
     let read = |one: &CertificateDer<'_>| {
         let (_, parsed) = x509_parser::parse_x509_certificate(one)
             .map_err(|error| format!("cannot parse a certificate: {error}"))?;
@@ -133,9 +133,9 @@ fn follows(chain: &[CertificateDer<'_>]) -> Result<(), String> {
 ///
 /// # Errors
 /// If the chain or the key is invalid, or they do not match. The message says how to fix it.
-pub fn parse(pem: &[u8]) -> Result<Pair, String> {
-    if pem.len() > LONGEST {
-        return Err(format!("the certificate and key can be at most {LONGEST} bytes"));
+pub fn parse(pem: &[u8]) -> Result<CertBundle, String> {
+    if pem.len() > MAX_PEM_BYTES {
+        return Err(format!("the certificate and key can be at most {MAX_PEM_BYTES} bytes"));
     }
     if count(pem, b"ENCRYPTED") > 0 {
         return Err("the private key is encrypted; remove its password first: openssl pkey -in KEY -out \
@@ -146,10 +146,10 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
         CertificateDer::pem_slice_iter(pem)
             .collect::<Result<_, _>>()
             .map_err(|error| format!("cannot parse a certificate: {error}"))?;
-    let begun = count(pem, b"-----BEGIN CERTIFICATE-----");
-    if begun != chain.len() {
+    let begin_markers = count(pem, b"-----BEGIN CERTIFICATE-----");
+    if begin_markers != chain.len() {
         return Err(format!(
-            "only {} of {begun} certificates can be parsed: each -----BEGIN…----- and -----END…----- \
+            "only {} of {begin_markers} certificates can be parsed: each -----BEGIN…----- and -----END…----- \
              marker must be on its own line",
             chain.len()
         ));
@@ -157,10 +157,13 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
     let Some(first) = chain.first() else {
         return Err("no certificate found: the line -----BEGIN CERTIFICATE----- is missing".to_owned());
     };
-    if chain.len() > CHAIN {
-        return Err(format!("found {} certificates, but a chain can have at most {CHAIN}", chain.len()));
+    if chain.len() > MAX_CHAIN_LEN {
+        return Err(format!(
+            "found {} certificates, but a chain can have at most {MAX_CHAIN_LEN}",
+            chain.len()
+        ));
     }
-    let facts = Facts::of(first)?;
+    let info = CertInfo::from_der(first)?;
     let keys: Vec<PrivateKeyDer<'static>> = PrivateKeyDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
         .map_err(|error| format!("cannot parse the private key: {error}"))?;
@@ -175,16 +178,20 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
     };
     let provider = default_provider();
     match CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider) {
-        Ok(_) if facts.names.is_empty() => {
+        Ok(_) if info.names.is_empty() => {
             Err("the certificate has no host names or IP addresses (subject alternative names)".to_owned())
         }
-        Ok(both) => follows(&chain).map(|()| Pair { key: Arc::new(both), facts, chain: written(&chain) }),
+        Ok(certified) => check_chain_order(&chain).map(|()| CertBundle {
+            key: Arc::new(certified),
+            info,
+            chain: encode_chain(&chain),
+        }),
         Err(rustls::Error::InconsistentKeys(_)) => {
-            let other = chain
+            let matches_other_cert = chain
                 .iter()
                 .skip(1)
                 .any(|one| CertifiedKey::from_der(vec![one.clone()], key.clone_key(), &provider).is_ok());
-            Err(match other {
+            Err(match matches_other_cert {
                 true => "the server certificate must come first, followed by its issuers",
                 false => "the private key does not match the certificate",
             }
@@ -202,15 +209,15 @@ fn count(text: &[u8], part: &[u8]) -> usize {
 ///
 /// # Errors
 /// The same as for [`parse`], or if the certificate has expired or is not valid yet.
-pub fn check(pem: &[u8], now_s: i64) -> Result<Facts, String> {
-    let Pair { facts, .. } = parse(pem)?;
-    if facts.ends <= now_s {
+pub fn check(pem: &[u8], now_s: i64) -> Result<CertInfo, String> {
+    let CertBundle { info, .. } = parse(pem)?;
+    if info.not_after <= now_s {
         return Err("the certificate has expired: obtain a new one".to_owned());
     }
-    if facts.begins > now_s {
+    if info.not_before > now_s {
         return Err("the certificate is not valid yet: check this machine's clock, or wait".to_owned());
     }
-    Ok(facts)
+    Ok(info)
 }
 
 /// Reads the file without validating it. Reads at most one byte more than the maximum size, so that [`parse`]
@@ -220,7 +227,7 @@ pub fn check(pem: &[u8], now_s: i64) -> Result<Facts, String> {
 /// If the file cannot be read.
 pub fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(LONGEST as u64 + 1).read_to_end(&mut bytes)?;
+    std::fs::File::open(path)?.take(MAX_PEM_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -230,13 +237,13 @@ mod tests {
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
     use rstest::rstest;
 
-    struct Made {
+    struct TestCert {
         certificate: String,
         key: String,
         authority: String,
     }
 
-    fn made(end: i32) -> Made {
+    fn generate_cert(end: i32) -> TestCert {
         let (authority_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
         let mut authority = CertificateParams::new(Vec::new()).unwrap();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -247,58 +254,58 @@ mod tests {
         parameters.distinguished_name.push(rcgen::DnType::CommonName, "north");
         (parameters.not_before, parameters.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(end, 1, 1));
         let certificate = parameters.signed_by(&key, &issuer).unwrap();
-        Made { certificate: certificate.pem(), key: key.serialize_pem(), authority: signed.pem() }
+        TestCert { certificate: certificate.pem(), key: key.serialize_pem(), authority: signed.pem() }
     }
 
     const NOW: i64 = 1_790_000_000;
 
     #[test]
-    fn a_chain_with_its_key_is_taken_whatever_comes_first() {
-        let Made { certificate, key, authority } = made(2040);
+    fn accepts_chain_and_key_in_either_order() {
+        let TestCert { certificate, key, authority } = generate_cert(2040);
         for text in [format!("{certificate}{authority}{key}"), format!("{key}{certificate}{authority}")] {
-            let facts = check(text.as_bytes(), NOW).unwrap();
+            let info = check(text.as_bytes(), NOW).unwrap();
             let chain = parse(text.as_bytes()).unwrap().chain;
             let read: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).map(Result::unwrap).collect();
             assert!(read.len() == 2 && !chain.contains("KEY"), "{chain}");
-            assert_eq!(facts.names, ["elpis.example.org", "10.0.0.1"]);
-            assert_eq!((facts.begins, facts.ends), (1_577_836_800, 2_208_988_800));
-            assert!(!facts.self_signed);
-            assert_eq!(facts.ends_soon(NOW), None);
-            for (before, says) in
+            assert_eq!(info.names, ["elpis.example.org", "10.0.0.1"]);
+            assert_eq!((info.not_before, info.not_after), (1_577_836_800, 2_208_988_800));
+            assert!(!info.self_signed);
+            assert_eq!(info.expiry_warning(NOW), None);
+            for (before, expected) in
                 [(20 * DAY_S + 5, "expires in 20 days"), (60, "in 0 days"), (-1, "has expired")]
             {
-                assert!(facts.ends_soon(facts.ends - before).unwrap().contains(says), "{before}");
+                assert!(info.expiry_warning(info.not_after - before).unwrap().contains(expected), "{before}");
             }
         }
     }
 
     #[test]
-    fn a_key_is_never_among_the_certificates() {
-        let Made { certificate, key, authority } = made(2040);
-        let odd = certificate.trim_end().to_owned();
-        for between in ["\u{feff}", "\u{200b}\n", "x\n", "\r", " # mine\n"] {
-            let text = format!("{odd}{between}{key}{authority}");
+    fn chain_never_contains_the_private_key() {
+        let TestCert { certificate, key, authority } = generate_cert(2040);
+        let unterminated = certificate.trim_end().to_owned();
+        for separator in ["\u{feff}", "\u{200b}\n", "x\n", "\r", " # mine\n"] {
+            let text = format!("{unterminated}{separator}{key}{authority}");
             if let Ok(pair) = parse(text.as_bytes()) {
-                assert!(!pair.chain.contains("KEY"), "{between:?}: {}", pair.chain);
+                assert!(!pair.chain.contains("KEY"), "{separator:?}: {}", pair.chain);
             }
         }
     }
 
     #[rstest]
-    #[case::nothing(|_: &Made| String::new(), "no certificate")]
-    #[case::no_key(|m: &Made| m.certificate.clone(), "no private key")]
-    #[case::others_key(|m: &Made| format!("{}{}", m.certificate, made(2040).key), "does not match")]
-    #[case::order(|m: &Made| format!("{}{}{}", m.authority, m.certificate, m.key), "must come first")]
-    #[case::stranger(|m: &Made| format!("{}{}{}", m.certificate, made(2040).certificate, m.key), "is not the issuer")]
-    #[case::glued(|m: &Made| format!("{}{}{}", m.certificate.trim_end(), m.authority, m.key), "only 1 of 2 certificates")]
-    #[case::two_keys(|m: &Made| format!("{}{}{}", m.certificate, m.key, m.key), "2 keys")]
-    #[case::locked(|m: &Made| format!("{}-----BEGIN ENCRYPTED PRIVATE KEY-----", m.certificate), "password")]
-    #[case::old(|_: &Made| { let m = made(2021); format!("{}{}", m.certificate, m.key) }, "expired")]
-    #[case::long(|m: &Made| m.certificate.repeat(200), "at most")]
-    #[case::many(|m: &Made| m.certificate.repeat(11), "at most 10")]
-    #[case::torn(|m: &Made| m.certificate.replace("MII", "!!!"), "cannot parse")]
-    fn what_is_wrong_is_said(#[case] text: fn(&Made) -> String, #[case] says: &str) {
-        let error = check(text(&made(2040)).as_bytes(), NOW).unwrap_err();
-        assert!(error.contains(says), "{error}");
+    #[case::nothing(|_: &TestCert| String::new(), "no certificate")]
+    #[case::no_key(|m: &TestCert| m.certificate.clone(), "no private key")]
+    #[case::others_key(|m: &TestCert| format!("{}{}", m.certificate, generate_cert(2040).key), "does not match")]
+    #[case::order(|m: &TestCert| format!("{}{}{}", m.authority, m.certificate, m.key), "must come first")]
+    #[case::stranger(|m: &TestCert| format!("{}{}{}", m.certificate, generate_cert(2040).certificate, m.key), "is not the issuer")]
+    #[case::glued(|m: &TestCert| format!("{}{}{}", m.certificate.trim_end(), m.authority, m.key), "only 1 of 2 certificates")]
+    #[case::two_keys(|m: &TestCert| format!("{}{}{}", m.certificate, m.key, m.key), "2 keys")]
+    #[case::locked(|m: &TestCert| format!("{}-----BEGIN ENCRYPTED PRIVATE KEY-----", m.certificate), "password")]
+    #[case::old(|_: &TestCert| { let m = generate_cert(2021); format!("{}{}", m.certificate, m.key) }, "expired")]
+    #[case::long(|m: &TestCert| m.certificate.repeat(200), "at most")]
+    #[case::many(|m: &TestCert| m.certificate.repeat(11), "at most 10")]
+    #[case::torn(|m: &TestCert| m.certificate.replace("MII", "!!!"), "cannot parse")]
+    fn rejects_invalid_pem_with_reason(#[case] text: fn(&TestCert) -> String, #[case] expected: &str) {
+        let error = check(text(&generate_cert(2040)).as_bytes(), NOW).unwrap_err();
+        assert!(error.contains(expected), "{error}");
     }
 }

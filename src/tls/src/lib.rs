@@ -13,9 +13,9 @@ mod resolver;
 mod trust;
 mod verify;
 
-pub use resolver::{Shown, make, seen};
+pub use resolver::{CertResolver, ensure_self_signed, read_cert_info};
 pub use trust::Trust;
-pub use verify::{Verifier, carrying, spki_pin};
+pub use verify::{Verifier, certificate_for_key, spki_pin};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::crypto::{CryptoProvider, aws_lc_rs as provider};
@@ -48,7 +48,7 @@ pub fn file_error(path: &Path, why: &dyn std::fmt::Display) -> TlsError {
 
 /// Returns the cryptography provider that all TLS connections use.
 #[must_use]
-pub fn crypto() -> Arc<CryptoProvider> {
+pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(provider::default_provider())
 }
 
@@ -56,7 +56,7 @@ pub fn crypto() -> Arc<CryptoProvider> {
 ///
 /// # Errors
 /// If the file cannot be read or parsed.
-pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|error| file_error(path, &error))
 }
 

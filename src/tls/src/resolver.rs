@@ -1,9 +1,9 @@
 //! Selection of the certificate that a TLS port presents: the operator's custom certificate, or the machine's
 //! default one.
 
-use crate::custom_cert::{self, Facts, GIVEN, Pair};
-use crate::{TlsError, crypto, file_error};
-use elpis_node_api::atomic_file::{remove, write_whole};
+use crate::custom_cert::{self, CertBundle, CertInfo, FILE_MODE};
+use crate::{TlsError, crypto_provider, file_error};
+use elpis_node_api::atomic_file::{remove, write_atomic};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
@@ -17,14 +17,14 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Interval at which the custom certificate file is checked for changes.
-const LOOK: Duration = Duration::from_secs(2);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Generates a self-signed certificate and key (PEM, mode 0600) if either is missing. It is valid for the
 /// node's name, loopback and the listen address.
 ///
 /// # Errors
 /// If they cannot be generated or written.
-pub fn make(certificate: &Path, key: &Path, node: &str, listen: IpAddr) -> IoResult<()> {
+pub fn ensure_self_signed(certificate: &Path, key: &Path, node: &str, listen: IpAddr) -> IoResult<()> {
     if certificate.is_file() && key.is_file() {
         return Ok(());
     }
@@ -32,107 +32,122 @@ pub fn make(certificate: &Path, key: &Path, node: &str, listen: IpAddr) -> IoRes
     let is_name = node.len() <= 63 && node.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     names.extend(Some(node.to_owned()).filter(|name| is_name && !name.is_empty()));
     names.extend(Some(listen.to_string()).filter(|ip| !listen.is_unspecified() && !names.contains(ip)));
-    let made = rcgen::generate_simple_self_signed(names).map_err(Error::other)?;
+    let generated = rcgen::generate_simple_self_signed(names).map_err(Error::other)?;
     // Write the key first, so that a certificate never exists without its key.
-    write_whole(key, made.signing_key.serialize_pem().as_bytes(), 0o600)?;
-    write_whole(certificate, made.cert.pem().as_bytes(), 0o600)
+    write_atomic(key, generated.signing_key.serialize_pem().as_bytes(), 0o600)?;
+    write_atomic(certificate, generated.cert.pem().as_bytes(), 0o600)
 }
 
 /// Returns the details of the certificate that a port with these files would present, for use by other
 /// processes. Returns `None` if there is no certificate yet.
 #[must_use]
-pub fn seen(certificate: &Path, given: &Path) -> Option<Facts> {
-    let given = custom_cert::read(given).ok().and_then(|pem| custom_cert::parse(&pem).ok());
-    match given {
-        Some(pair) => Some(pair.facts),
-        None => Facts::of(crate::certificates(certificate).ok()?.first()?).ok(),
+pub fn read_cert_info(certificate: &Path, custom: &Path) -> Option<CertInfo> {
+    let custom = custom_cert::read(custom).ok().and_then(|pem| custom_cert::parse(&pem).ok());
+    match custom {
+        Some(bundle) => Some(bundle.info),
+        None => CertInfo::from_der(crate::read_certificates(certificate).ok()?.first()?).ok(),
     }
 }
 
 /// Inode, modification time and size, which identify one version of a file.
-type Mark = (u64, i64, i64, u64);
+type FileStamp = (u64, i64, i64, u64);
 
-struct Now {
-    mark: Option<Mark>,
-    pair: Pair,
+struct ActiveCert {
+    stamp: Option<FileStamp>,
+    bundle: CertBundle,
     /// Whether the custom certificate is in use.
-    given: bool,
+    is_custom: bool,
     /// The reason why the custom certificate file is not in use.
-    trouble: Option<String>,
+    last_error: Option<String>,
     /// Whether the error is in the file's content, rather than in accessing the file.
-    broken: bool,
+    is_invalid: bool,
 }
 
 /// Resolves the server certificate, and reloads the custom certificate file while the port is open.
-pub struct Shown {
-    own: Pair,
-    given: Option<PathBuf>,
-    now: RwLock<Now>,
+pub struct CertResolver {
+    default_cert: CertBundle,
+    custom: Option<PathBuf>,
+    active: RwLock<ActiveCert>,
     /// Serializes reloads and changes, so that a slow reload cannot overwrite the result of a newer one.
-    looking: Mutex<()>,
+    reload_lock: Mutex<()>,
 }
 
-impl fmt::Debug for Shown {
+impl fmt::Debug for CertResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CertResolver").field("custom", &self.given).finish_non_exhaustive()
+        f.debug_struct("CertResolver").field("custom", &self.custom).finish_non_exhaustive()
     }
 }
 
-impl Shown {
+impl CertResolver {
     /// Loads the machine's default `certificate` and `key` (PEM). `custom` is the path of the custom
     /// certificate file, which need not exist.
     ///
     /// # Errors
     /// If the default certificate or key cannot be used.
-    pub fn open(certificate: &Path, key: &Path, given: Option<PathBuf>) -> Result<Arc<Shown>, TlsError> {
+    pub fn open(
+        certificate: &Path,
+        key: &Path,
+        custom: Option<PathBuf>,
+    ) -> Result<Arc<CertResolver>, TlsError> {
         let mut pem = custom_cert::read(certificate).map_err(|error| file_error(certificate, &error))?;
         pem.push(b'\n');
         pem.extend(custom_cert::read(key).map_err(|error| file_error(key, &error))?);
-        let own = custom_cert::parse(&pem).map_err(|why| file_error(certificate, &why))?;
-        let now = Now { mark: None, pair: own.clone(), given: false, trouble: None, broken: false };
-        let shown = Arc::new(Shown { own, given, now: RwLock::new(now), looking: Mutex::default() });
-        shown.look();
-        Ok(shown)
+        let default_cert = custom_cert::parse(&pem).map_err(|why| file_error(certificate, &why))?;
+        let active = ActiveCert {
+            stamp: None,
+            bundle: default_cert.clone(),
+            is_custom: false,
+            last_error: None,
+            is_invalid: false,
+        };
+        let resolver = Arc::new(CertResolver {
+            default_cert,
+            custom,
+            active: RwLock::new(active),
+            reload_lock: Mutex::default(),
+        });
+        resolver.reload();
+        Ok(resolver)
     }
 
     /// Reloads the custom certificate file if it has changed. While it is unreadable or invalid, the previous
     /// certificate stays in use.
-    pub fn look(&self) {
-        let Some(path) = &self.given else { return };
-        let _one = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
-        let mark = match std::fs::metadata(path) {
+    pub fn reload(&self) {
+        let Some(path) = &self.custom else { return };
+        let _guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let stamp = match std::fs::metadata(path) {
             Ok(file) => Some((file.ino(), file.mtime(), file.mtime_nsec(), file.len())),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return self.fails(path, &error.to_string(), None),
+            Err(error) => return self.record_failure(path, &error.to_string(), None),
         };
-        if self.now().mark == mark {
+        if self.active().stamp == stamp {
             // The file is unchanged. Clear a temporary access error, but keep an error in its content.
-            let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
-            now.trouble = now.trouble.take().filter(|_| now.broken);
+            let mut active = self.active.write().unwrap_or_else(PoisonError::into_inner);
+            active.last_error = active.last_error.take().filter(|_| active.is_invalid);
             return;
         }
-        let (pair, given) = match mark.map(|_| custom_cert::read(path)) {
-            None => (self.own.clone(), false),
+        let (bundle, custom) = match stamp.map(|_| custom_cert::read(path)) {
+            None => (self.default_cert.clone(), false),
             // Pass no stamp, so that the next reload retries.
-            Some(Err(error)) => return self.fails(path, &error.to_string(), None),
+            Some(Err(error)) => return self.record_failure(path, &error.to_string(), None),
             Some(Ok(pem)) => match custom_cert::parse(&pem) {
-                Ok(pair) => (pair, true),
-                Err(why) => return self.fails(path, &why, mark),
+                Ok(bundle) => (bundle, true),
+                Err(why) => return self.record_failure(path, &why, stamp),
             },
         };
-        tracing::info!(sha256 = pair.facts.sha256, given, "loaded the certificate");
-        *self.now.write().unwrap_or_else(PoisonError::into_inner) =
-            Now { mark, pair, given, trouble: None, broken: false };
+        tracing::info!(sha256 = bundle.info.sha256, custom, "loaded the certificate");
+        *self.active.write().unwrap_or_else(PoisonError::into_inner) =
+            ActiveCert { stamp, bundle, is_custom: custom, last_error: None, is_invalid: false };
     }
 
     /// Records a failed reload. `stamp` identifies an invalid file that need not be read again.
-    fn fails(&self, path: &Path, why: &str, mark: Option<Mark>) {
-        let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
-        now.broken = mark.is_some();
-        now.mark = mark.or(now.mark);
-        if now.trouble.as_deref() != Some(why) {
+    fn record_failure(&self, path: &Path, why: &str, stamp: Option<FileStamp>) {
+        let mut active = self.active.write().unwrap_or_else(PoisonError::into_inner);
+        active.is_invalid = stamp.is_some();
+        active.stamp = stamp.or(active.stamp);
+        if active.last_error.as_deref() != Some(why) {
             tracing::warn!(path = %path.display(), why, "cannot use the custom certificate; keeping the previous one");
-            now.trouble = Some(why.to_owned());
+            active.last_error = Some(why.to_owned());
         }
     }
 
@@ -140,12 +155,12 @@ impl Shown {
     ///
     /// # Errors
     /// If the file cannot be written, or the port does not support a custom certificate.
-    pub fn give(&self, pem: &[u8]) -> IoResult<()> {
+    pub fn install(&self, pem: &[u8]) -> IoResult<()> {
         self.change(|path| {
             if let Some(folder) = path.parent() {
                 std::fs::create_dir_all(folder)?;
             }
-            write_whole(path, pem, GIVEN)
+            write_atomic(path, pem, FILE_MODE)
         })
     }
 
@@ -153,31 +168,31 @@ impl Shown {
     ///
     /// # Errors
     /// If the file cannot be removed, or the port does not support a custom certificate.
-    pub fn take_back(&self) -> IoResult<()> {
+    pub fn reset(&self) -> IoResult<()> {
         self.change(|path| if path.exists() { remove(path) } else { Ok(()) })
     }
 
     fn change(&self, work: impl FnOnce(&Path) -> IoResult<()>) -> IoResult<()> {
-        let Some(path) = &self.given else {
+        let Some(path) = &self.custom else {
             return Err(Error::other("this port does not support a custom certificate"));
         };
-        let one = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
         work(path)?;
-        drop(one);
-        self.look();
+        drop(guard);
+        self.reload();
         Ok(())
     }
 
-    fn now(&self) -> RwLockReadGuard<'_, Now> {
-        self.now.read().unwrap_or_else(PoisonError::into_inner)
+    fn active(&self) -> RwLockReadGuard<'_, ActiveCert> {
+        self.active.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reloads the custom certificate periodically until `stop` is cancelled.
-    pub async fn follow(self: Arc<Shown>, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
-            let shown = self.clone();
+    pub async fn watch(self: Arc<CertResolver>, stop: CancellationToken) {
+        while stop.run_until_cancelled(tokio::time::sleep(RELOAD_INTERVAL)).await.is_some() {
+            let resolver = self.clone();
             // A reload does blocking file I/O.
-            if tokio::task::spawn_blocking(move || shown.look()).await.is_err() {
+            if tokio::task::spawn_blocking(move || resolver.reload()).await.is_err() {
                 return;
             }
         }
@@ -185,21 +200,21 @@ impl Shown {
 
     /// Returns the details of the current certificate, and whether it is the custom one.
     #[must_use]
-    pub fn facts(&self) -> (Facts, bool) {
-        let now = self.now();
-        (now.pair.facts.clone(), now.given)
+    pub fn info(&self) -> (CertInfo, bool) {
+        let active = self.active();
+        (active.bundle.info.clone(), active.is_custom)
     }
 
     /// Returns the reason why the custom certificate file is not in use, if there is one.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
-        self.now().trouble.clone()
+    pub fn last_error(&self) -> Option<String> {
+        self.active().last_error.clone()
     }
 
     /// Returns the current certificate chain as PEM.
     #[must_use]
     pub fn pem(&self) -> String {
-        self.now().pair.chain.clone()
+        self.active().bundle.chain.clone()
     }
 
     /// Returns a server configuration for TLS 1.2 and 1.3. If `clients` is a PEM file of authorities, clients
@@ -207,20 +222,22 @@ impl Shown {
     ///
     /// # Errors
     /// If the authorities cannot be read, or rustls rejects the configuration.
-    pub fn server(
-        self: &Arc<Shown>,
+    pub fn server_config(
+        self: &Arc<CertResolver>,
         clients: Option<&Path>,
         alpn: &[&[u8]],
     ) -> Result<ServerConfig, TlsError> {
-        let builder = ServerConfig::builder_with_provider(crypto()).with_safe_default_protocol_versions()?;
+        let builder =
+            ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions()?;
         let builder = match clients {
             None => builder.with_no_client_auth(),
             Some(path) => {
                 let mut roots = RootCertStore::empty();
-                for certificate in crate::certificates(path)? {
+                for certificate in crate::read_certificates(path)? {
                     roots.add(certificate)?;
                 }
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto());
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
                 builder.with_client_cert_verifier(verifier.build().map_err(|error| file_error(path, &error))?)
             }
         };
@@ -230,8 +247,8 @@ impl Shown {
     }
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.now().pair.key.clone())
+        Some(self.active().bundle.key.clone())
     }
 }

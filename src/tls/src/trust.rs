@@ -1,7 +1,7 @@
 //! Verification of server certificates against the system's and the cluster's certificate authorities.
 
-use crate::client::AUTHORITIES;
-use crate::{certificates, crypto};
+use crate::client::SYSTEM_CA_BUNDLE;
+use crate::{crypto_provider, read_certificates};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -25,8 +25,8 @@ impl Trust {
     pub(crate) fn new(private_pem: &str) -> Result<Trust, String> {
         let mut roots = RootCertStore::empty();
         // SSL_CERT_FILE is OpenSSL's variable for replacing the system's authorities.
-        let system = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| AUTHORITIES.into());
-        match certificates(Path::new(&system)) {
+        let system = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| SYSTEM_CA_BUNDLE.into());
+        match read_certificates(Path::new(&system)) {
             Ok(system) => drop(roots.add_parsable_certificates(system)),
             // Plain HTTP and private authorities still work.
             Err(error) => tracing::warn!(%error, "the system's certificate authorities are not available"),
@@ -37,11 +37,12 @@ impl Trust {
         for certificate in &private {
             roots.add(certificate.clone()).map_err(|error| invalid(&error))?;
         }
-        Ok(Trust { roots, private, algorithms: crypto().signature_verification_algorithms })
+        Ok(Trust { roots, private, algorithms: crypto_provider().signature_verification_algorithms })
     }
 
     pub(crate) fn client_config(self: &Arc<Trust>) -> Result<ClientConfig, String> {
-        let builder = ClientConfig::builder_with_provider(crypto()).with_safe_default_protocol_versions();
+        let builder =
+            ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?;
         Ok(builder.dangerous().with_custom_certificate_verifier(self.clone()).with_no_client_auth())
     }

@@ -10,36 +10,36 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
 /// A check of whether a certificate belongs to the expected peer.
-type Decision = dyn Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync;
+type CertCheck = dyn Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync;
 
 /// A certificate verifier for clients and servers. The peer must always prove possession of the certificate's
 /// key. The issuer, names and validity period are not checked.
 pub struct Verifier {
-    decide: Box<Decision>,
+    check: Box<CertCheck>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
     /// Creates a verifier that accepts peers whose certificate passes `check`.
-    pub fn by(
-        decide: impl Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync + 'static,
+    pub fn new(
+        check: impl Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync + 'static,
     ) -> Arc<Verifier> {
-        let algorithms = crate::crypto().signature_verification_algorithms;
-        Arc::new(Verifier { decide: Box::new(decide), algorithms })
+        let algorithms = crate::crypto_provider().signature_verification_algorithms;
+        Arc::new(Verifier { check: Box::new(check), algorithms })
     }
 
     /// Creates a verifier that accepts any certificate.
     #[must_use]
-    pub fn any() -> Arc<Verifier> {
-        Verifier::by(|_| Ok(()))
+    pub fn accept_any() -> Arc<Verifier> {
+        Verifier::new(|_| Ok(()))
     }
 
     /// Creates a verifier that accepts peers whose key pin ([`spki_pin`]) passes `check`.
-    pub fn by_key(decide: impl Fn(&str) -> Result<(), Error> + Send + Sync + 'static) -> Arc<Verifier> {
-        Verifier::by(move |certificate| {
+    pub fn by_pin(check: impl Fn(&str) -> Result<(), Error> + Send + Sync + 'static) -> Arc<Verifier> {
+        Verifier::new(move |certificate| {
             let pin = spki_pin(certificate)
                 .ok_or(Error::InvalidCertificate(rustls::CertificateError::BadEncoding))?;
-            decide(&pin)
+            check(&pin)
         })
     }
 }
@@ -84,7 +84,7 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        (self.decide)(certificate).map(|()| ServerCertVerified::assertion())
+        (self.check)(certificate).map(|()| ServerCertVerified::assertion())
     }
     signatures!();
 }
@@ -99,7 +99,7 @@ impl ClientCertVerifier for Verifier {
         _: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        (self.decide)(certificate).map(|()| ClientCertVerified::assertion())
+        (self.check)(certificate).map(|()| ClientCertVerified::assertion())
     }
     signatures!();
 }
@@ -117,7 +117,7 @@ pub fn spki_pin(certificate: &[u8]) -> Option<String> {
 ///
 /// # Errors
 /// If the certificate cannot be signed.
-pub fn carrying(pair: &rcgen::KeyPair) -> Result<CertificateDer<'static>, rcgen::Error> {
+pub fn certificate_for_key(pair: &rcgen::KeyPair) -> Result<CertificateDer<'static>, rcgen::Error> {
     let mut parameters = rcgen::CertificateParams::new(vec!["elpis".to_owned()])?;
     parameters.not_after = rcgen::date_time_ymd(4096, 1, 1);
     Ok(parameters.self_signed(pair)?.der().clone())

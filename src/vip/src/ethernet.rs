@@ -12,89 +12,94 @@ use std::os::fd::AsRawFd;
 /// The EtherType of ARP.
 const ETHERTYPE: u16 = 0x0806;
 /// Maximum number of packets read at a time, in case of a broadcast storm.
-const BATCH: usize = 4_096;
+const MAX_PACKETS_PER_READ: usize = 4_096;
 
 /// An interface whose subnet contains a virtual IP.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Interface {
     pub(crate) index: u32,
     mac: Mac,
     link: LinkAddr,
 }
 
 /// Finds the interface whose subnet contains this address.
-pub(crate) fn place(address: Ipv4Addr) -> Result<Place> {
-    let all: Vec<_> = getifaddrs()?.filter(|one| !one.flags.contains(InterfaceFlags::IFF_LOOPBACK)).collect();
+pub(crate) fn find_interface(address: Ipv4Addr) -> Result<Interface> {
+    let all: Vec<_> =
+        getifaddrs()?.filter(|entry| !entry.flags.contains(InterfaceFlags::IFF_LOOPBACK)).collect();
     let ipv4 = |part: &Option<nix::sys::socket::SockaddrStorage>| {
         part.as_ref().and_then(|part| part.as_sockaddr_in()).map(|part| part.ip())
     };
-    let holds = all.iter().find(|one| match (ipv4(&one.address), ipv4(&one.netmask)) {
+    let matching = all.iter().find(|entry| match (ipv4(&entry.address), ipv4(&entry.netmask)) {
         // A /32 address, such as a virtual IP, does not define a subnet.
-        (Some(own), Some(mask)) if mask != Ipv4Addr::BROADCAST => own & mask == address & mask,
+        (Some(own_address), Some(mask)) if mask != Ipv4Addr::BROADCAST => {
+            own_address & mask == address & mask
+        }
         _ => false,
     });
-    let none = || Error::other("no interface of this machine is in the address's subnet");
-    let name = &holds.ok_or_else(none)?.interface_name;
-    let of_it = all.iter().filter(|one| one.interface_name == *name);
-    let link = of_it.filter_map(|one| one.address.as_ref()?.as_link_addr().copied()).next();
-    let no_ethernet = || Error::other(format!("{name} is not an Ethernet interface"));
-    let link = link.ok_or_else(no_ethernet)?;
-    let mac = link.addr().ok_or_else(no_ethernet)?;
+    let not_found = || Error::other("no interface of this machine is in the address's subnet");
+    let name = &matching.ok_or_else(not_found)?.interface_name;
+    let entries = all.iter().filter(|entry| entry.interface_name == *name);
+    let link = entries.filter_map(|entry| entry.address.as_ref()?.as_link_addr().copied()).next();
+    let not_ethernet = || Error::other(format!("{name} is not an Ethernet interface"));
+    let link = link.ok_or_else(not_ethernet)?;
+    let mac = link.addr().ok_or_else(not_ethernet)?;
     let index = u32::try_from(link.ifindex()).map_err(Error::other)?;
-    Ok(Place { index, mac, link })
+    Ok(Interface { index, mac, link })
 }
 
 /// A raw socket for ARP on all interfaces.
-pub(crate) struct Wire {
+pub(crate) struct ArpSocket {
     socket: Socket,
 }
 
-impl Wire {
-    pub(crate) fn open() -> Result<Wire> {
+impl ArpSocket {
+    pub(crate) fn open() -> Result<ArpSocket> {
         // The protocol is given in network byte order.
         let protocol = Protocol::from(i32::from(ETHERTYPE.to_be()));
         let socket = Socket::new(Domain::PACKET, Type::RAW, Some(protocol))?;
         socket.set_nonblocking(true)?;
-        Ok(Wire { socket })
+        Ok(ArpSocket { socket })
     }
 
     /// Reads the pending ARP packets and returns the claims of other machines.
-    pub(crate) fn heard(&self) -> Vec<(Ipv4Addr, Mac)> {
-        let own: Vec<Mac> = match getifaddrs() {
-            Ok(all) => all.filter_map(|one| one.address?.as_link_addr()?.addr()).collect(),
+    pub(crate) fn received_claims(&self) -> Vec<(Ipv4Addr, Mac)> {
+        let own_macs: Vec<Mac> = match getifaddrs() {
+            Ok(all) => all.filter_map(|entry| entry.address?.as_link_addr()?.addr()).collect(),
             Err(_) => return Vec::new(),
         };
-        let mut heard = Vec::new();
+        let mut received_claims = Vec::new();
         let mut frame = [0; 64];
-        for _ in 0..BATCH {
+        for _ in 0..MAX_PACKETS_PER_READ {
             let length = match recv(self.socket.as_raw_fd(), &mut frame, MsgFlags::empty()) {
                 Ok(length) => length,
                 Err(nix::Error::EAGAIN) => break,
                 // An interface went down, which is not fatal.
                 Err(_) => continue,
             };
-            heard.extend(frame.get(..length).and_then(arp::claim).filter(|(_, mac)| !own.contains(mac)));
+            received_claims.extend(
+                frame.get(..length).and_then(arp::parse_claim).filter(|(_, mac)| !own_macs.contains(mac)),
+            );
         }
-        heard
+        received_claims
     }
 
     /// Sends an ARP probe for the address.
-    pub(crate) fn ask(&self, address: Ipv4Addr) -> Result<()> {
-        let place = place(address)?;
-        self.send(&place, &arp::question(place.mac, address))
+    pub(crate) fn probe(&self, address: Ipv4Addr) -> Result<()> {
+        let interface = find_interface(address)?;
+        self.send(&interface, &arp::probe(interface.mac, address))
     }
 
     /// Sends gratuitous ARP for the address.
     pub(crate) fn announce(&self, address: Ipv4Addr) -> Result<()> {
-        let place = place(address)?;
-        for frame in arp::announcements(place.mac, address) {
-            self.send(&place, &frame)?;
+        let interface = find_interface(address)?;
+        for frame in arp::announcements(interface.mac, address) {
+            self.send(&interface, &frame)?;
         }
         Ok(())
     }
 
-    fn send(&self, place: &Place, frame: &[u8]) -> Result<()> {
-        sendto(self.socket.as_raw_fd(), frame, &place.link, MsgFlags::empty())?;
+    fn send(&self, interface: &Interface, frame: &[u8]) -> Result<()> {
+        sendto(self.socket.as_raw_fd(), frame, &interface.link, MsgFlags::empty())?;
         Ok(())
     }
 }

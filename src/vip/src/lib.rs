@@ -18,10 +18,10 @@ mod ethernet;
 mod manager;
 mod netlink;
 
-use elpis_node_api::{Link, LinkError, Role};
-use ethernet::Wire;
-use manager::{Act, Keeper};
-use netlink::Kernel;
+use elpis_node_api::{NodeApiError, NodeClient, Role};
+use ethernet::ArpSocket;
+use manager::{Action, VipManager};
+use netlink::Netlink;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -30,15 +30,15 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// Polling intervals: while an address is held or desired, and while idle.
-const BUSY: Duration = Duration::from_millis(50);
-const CALM: Duration = Duration::from_secs(2);
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An error that stops the VIP manager.
 #[derive(Debug, thiserror::Error)]
-pub enum AddressError {
+pub enum VipError {
     /// The connection to the node daemon failed or was superseded.
     #[error(transparent)]
-    Link(#[from] LinkError),
+    Link(#[from] NodeApiError),
     /// The netlink or ARP socket cannot be opened.
     #[error(
         "cannot open {0}: {1}; the VIP manager (address-keeper) needs the capabilities CAP_NET_ADMIN and \
@@ -52,67 +52,74 @@ pub enum AddressError {
 ///
 /// # Errors
 /// If the process lacks the capabilities to manage addresses, or another process supersedes it.
-pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), AddressError> {
-    let Some(link) = stop.run_until_cancelled(Link::connect(socket, Role::AddressKeeper)).await else {
+pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), VipError> {
+    let Some(link) = stop.run_until_cancelled(NodeClient::connect(socket, Role::AddressKeeper)).await else {
         return Ok(());
     };
     let link = link?;
-    let kernel = Kernel::open()?;
-    let wire = Wire::open().map_err(|error| AddressError::Open("an ARP socket", error))?;
-    let mut keeper = Keeper::default();
+    let netlink = Netlink::open()?;
+    let arp_socket = ArpSocket::open().map_err(|error| VipError::Open("an ARP socket", error))?;
+    let mut manager = VipManager::default();
     let progress = link.progress();
-    progress.expect_bumps(Duration::from_secs(5));
+    progress.set_stall_timeout(Duration::from_secs(5));
     let (begin, mut maps) = (Instant::now(), link.map());
     let me = link.welcome().node;
     tracing::info!("VIP manager is ready");
     let superseded = loop {
         progress.bump();
         let map = maps.borrow_and_update().clone();
-        let leased = link.gate().session_if_valid().is_some();
-        let wanted: BTreeSet<Ipv4Addr> = match leased {
-            true => map.addresses(me).filter_map(|text| text.parse().ok()).collect(),
+        let has_lease = link.lease_guard().session_if_valid().is_some();
+        let desired: BTreeSet<Ipv4Addr> = match has_lease {
+            true => map.virtual_ips(me).filter_map(|text| text.parse().ok()).collect(),
             false => BTreeSet::new(),
         };
         let now_ms = i64::try_from(begin.elapsed().as_millis()).unwrap_or(i64::MAX);
         // Discard claims that arrived before probing began: they are not replies.
-        let heard = match (keeper.rests(), wanted.is_empty()) {
+        let claims = match (manager.is_idle(), desired.is_empty()) {
             (true, true) => Vec::new(),
             (true, false) => {
-                wire.heard();
+                arp_socket.received_claims();
                 Vec::new()
             }
-            (false, _) => wire.heard(),
+            (false, _) => arp_socket.received_claims(),
         };
-        let acts = keeper.step(now_ms, &wanted, &heard);
-        carry_out(acts, &mut keeper, &kernel, &wire, &link).await;
-        progress.set_unfit(keeper.trouble());
-        let pause = if keeper.rests() { CALM } else { BUSY };
+        let actions = manager.step(now_ms, &desired, &claims);
+        execute(actions, &mut manager, &netlink, &arp_socket, &link).await;
+        progress.set_health_error(manager.health_error());
+        let interval = if manager.is_idle() { IDLE_POLL_INTERVAL } else { ACTIVE_POLL_INTERVAL };
         tokio::select! {
             () = stop.cancelled() => break false,
             () = link.superseded() => break true,
             _ = maps.changed() => {}
-            () = sleep(pause) => {}
+            () = sleep(interval) => {}
         }
     };
-    let acts = keeper.step(i64::MAX, &BTreeSet::new(), &[]);
-    carry_out(acts, &mut keeper, &kernel, &wire, &link).await;
+    let actions = manager.step(i64::MAX, &BTreeSet::new(), &[]);
+    execute(actions, &mut manager, &netlink, &arp_socket, &link).await;
     match superseded {
         true => {
-            Err(LinkError::Superseded("another process registered as this node's VIP manager".into()).into())
+            Err(NodeApiError::Superseded("another process registered as this node's VIP manager".into())
+                .into())
         }
         false => Ok(()),
     }
 }
 
 /// Executes the actions. The manager retries a failed probe or assignment, and each error is reported once.
-async fn carry_out(acts: Vec<Act>, keeper: &mut Keeper, kernel: &Kernel, wire: &Wire, link: &Link) {
-    for act in acts {
-        let done = match &act {
-            Act::Ask(address) => wire.ask(*address),
-            Act::Announce(address) => wire.announce(*address),
-            Act::Hold(address) => kernel.hold(*address).await,
-            Act::LetGo(address) => kernel.let_go(*address).await,
-            Act::Say(text) => {
+async fn execute(
+    actions: Vec<Action>,
+    manager: &mut VipManager,
+    netlink: &Netlink,
+    arp_socket: &ArpSocket,
+    link: &NodeClient,
+) {
+    for action in actions {
+        let result = match &action {
+            Action::Probe(address) => arp_socket.probe(*address),
+            Action::Announce(address) => arp_socket.announce(*address),
+            Action::Assign(address) => netlink.assign(*address).await,
+            Action::Release(address) => netlink.release(*address).await,
+            Action::Warn(text) => {
                 tracing::warn!("{text}");
                 if let Err(error) = link.report_event("address", text).await {
                     tracing::debug!(%error, "cannot report the event to the node daemon");
@@ -120,15 +127,15 @@ async fn carry_out(acts: Vec<Act>, keeper: &mut Keeper, kernel: &Kernel, wire: &
                 Ok(())
             }
         };
-        match (done, &act) {
-            (Ok(()), Act::Hold(address)) => keeper.held(*address),
-            (Err(error), Act::Ask(address) | Act::Hold(address)) => {
-                if let Some(text) = keeper.failed(*address, &error.to_string()) {
+        match (result, &action) {
+            (Ok(()), Action::Assign(address)) => manager.confirm_assigned(*address),
+            (Err(error), Action::Probe(address) | Action::Assign(address)) => {
+                if let Some(text) = manager.record_failure(*address, &error.to_string()) {
                     tracing::warn!("{text}");
                     let _ = link.report_event("address", &text).await;
                 }
             }
-            (Err(error), _) => tracing::debug!(%error, ?act, "the action failed"),
+            (Err(error), _) => tracing::debug!(%error, ?action, "the action failed"),
             (Ok(()), _) => {}
         }
     }

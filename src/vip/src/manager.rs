@@ -7,80 +7,72 @@ use std::net::Ipv4Addr;
 
 /// Times of the ARP probes before an address is assigned, in milliseconds. The address is free if there is no
 /// reply within `PROBE_WINDOW_MS`.
-const ASK_MS: [i64; 2] = [0, 60];
-const QUIET_MS: i64 = 120;
+const PROBE_TIMES_MS: [i64; 2] = [0, 60];
+const PROBE_WINDOW_MS: i64 = 120;
 /// Interval between rounds of probes while another machine replies, in milliseconds.
-const AGAIN_MS: i64 = 250;
+const REPROBE_INTERVAL_MS: i64 = 250;
 /// Time after which a conflict is reported to the operator, in milliseconds. It is longer than a dead
 /// holder's kernel keeps replying.
-const FOREIGN_MS: i64 = 5_000;
+const CONFLICT_WARNING_MS: i64 = 5_000;
 /// Interval at which an assigned address is refreshed, in milliseconds. Otherwise the kernel removes it after
 /// [`crate::netlink::LIFETIME_S`].
-const PROLONG_MS: i64 = 500;
+const REFRESH_INTERVAL_MS: i64 = 500;
 /// Times of the announcements after an address is assigned, in milliseconds. They then repeat every 30 s, to
 /// repair ARP caches that a previous holder has overwritten.
-const ANNOUNCE_MS: [i64; 13] =
+const ANNOUNCE_TIMES_MS: [i64; 13] =
     [0, 50, 200, 500, 1_000, 2_000, 3_000, 4_000, 5_000, 6_000, 7_000, 8_000, 10_000];
-const ANNOUNCE_LATER_MS: i64 = 30_000;
+const ANNOUNCE_INTERVAL_MS: i64 = 30_000;
 /// Minimum interval between defenses against another machine's claim, in milliseconds. Two machines that
 /// replied immediately would never stop.
-const DEFEND_MS: i64 = 2_000;
+const DEFEND_INTERVAL_MS: i64 = 2_000;
 /// Delay before a failed action is retried, in milliseconds.
-const FAILED_MS: i64 = 1_000;
+const RETRY_DELAY_MS: i64 = 1_000;
 
 /// An action for the caller to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     /// Send an ARP probe for the address.
-    Ask(Ipv4Addr),
+    Probe(Ipv4Addr),
     /// Add the address to the interface, or refresh its lifetime. Confirm success with
     /// [`VipManager::confirm_assigned`].
-    Hold(Ipv4Addr),
+    Assign(Ipv4Addr),
     /// Send gratuitous ARP for the address.
     Announce(Ipv4Addr),
-    LetGo(Ipv4Addr),
+    Release(Ipv4Addr),
     /// Report a warning to the operator.
-    Say(String),
+    Warn(String),
 }
 
 #[derive(Clone, Debug)]
-enum Stand {
+enum AddressState {
     /// The address is being probed. It is assigned only if no machine replies.
-    Asks {
-        since: i64,
-        asked: usize,
-        answers: Option<Mac>,
-        first: i64,
-        said: bool,
-    },
+    Probing { since: i64, probes_sent: usize, responder: Option<Mac>, first_probe_at: i64, warned: bool },
     /// The assignment was requested from the kernel and is not confirmed yet.
-    Takes,
-    Holds {
+    Assigning,
+    Assigned {
         since: i64,
-        prolonged: i64,
+        refreshed_at: i64,
         announced: usize,
-        last: i64,
-        rival: Option<i64>,
+        announced_at: i64,
+        conflict_warned_at: Option<i64>,
     },
     /// Probing or assigning failed.
-    Failed {
-        since: i64,
-    },
+    Failed { since: i64 },
 }
 
 /// The state of this node's virtual IPs.
 #[derive(Debug, Default)]
-pub(crate) struct Keeper {
+pub(crate) struct VipManager {
     now: i64,
-    stands: BTreeMap<Ipv4Addr, Stand>,
+    states: BTreeMap<Ipv4Addr, AddressState>,
     /// The last error of each address, kept until the address is assigned.
     failures: BTreeMap<Ipv4Addr, String>,
 }
 
-impl Keeper {
+impl VipManager {
     /// Returns whether no address is held or desired.
-    pub(crate) fn rests(&self) -> bool {
-        self.stands.is_empty()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.states.is_empty()
     }
 
     /// Advances to `now` and returns the actions to execute. `desired` are the addresses that this node must
@@ -88,36 +80,42 @@ impl Keeper {
     pub(crate) fn step(
         &mut self,
         now: i64,
-        wanted: &BTreeSet<Ipv4Addr>,
-        heard: &[(Ipv4Addr, Mac)],
-    ) -> Vec<Act> {
+        desired: &BTreeSet<Ipv4Addr>,
+        claims: &[(Ipv4Addr, Mac)],
+    ) -> Vec<Action> {
         self.now = now;
-        let mut acts = Vec::new();
-        self.stands.retain(|address, stand| {
-            let stays = wanted.contains(address);
+        let mut actions = Vec::new();
+        self.states.retain(|address, state| {
+            let keep = desired.contains(address);
             // Release even after a failure, because the kernel may still hold the address.
-            if !stays && !matches!(stand, Stand::Asks { .. }) {
-                acts.push(Act::LetGo(*address));
+            if !keep && !matches!(state, AddressState::Probing { .. }) {
+                actions.push(Action::Release(*address));
             }
-            stays
+            keep
         });
-        self.failures.retain(|address, _| wanted.contains(address));
-        for address in wanted {
-            let stand = self.stands.entry(*address).or_insert(asks(now, now, false));
-            let claimed = heard.iter().find(|(of, _)| of == address).map(|(_, mac)| *mac);
-            stand.step(now, *address, claimed, &mut acts);
+        self.failures.retain(|address, _| desired.contains(address));
+        for address in desired {
+            let state = self.states.entry(*address).or_insert(start_probing(now, now, false));
+            let claimed = claims.iter().find(|(of, _)| of == address).map(|(_, mac)| *mac);
+            state.step(now, *address, claimed, &mut actions);
         }
-        acts
+        actions
     }
 
     /// Records that the kernel has assigned or refreshed the address.
-    pub(crate) fn held(&mut self, address: Ipv4Addr) {
+    pub(crate) fn confirm_assigned(&mut self, address: Ipv4Addr) {
         let now = self.now;
         self.failures.remove(&address);
-        match self.stands.get_mut(&address) {
-            Some(Stand::Holds { prolonged, .. }) => *prolonged = now,
-            Some(stand) => {
-                *stand = Stand::Holds { since: now, prolonged: now, announced: 0, last: now, rival: None };
+        match self.states.get_mut(&address) {
+            Some(AddressState::Assigned { refreshed_at, .. }) => *refreshed_at = now,
+            Some(state) => {
+                *state = AddressState::Assigned {
+                    since: now,
+                    refreshed_at: now,
+                    announced: 0,
+                    announced_at: now,
+                    conflict_warned_at: None,
+                };
             }
             None => {}
         }
@@ -125,9 +123,9 @@ impl Keeper {
 
     /// Records that the address could not be probed or assigned. Returns a message for the operator, unless
     /// the error is a repeat.
-    pub(crate) fn failed(&mut self, address: Ipv4Addr, why: &str) -> Option<String> {
+    pub(crate) fn record_failure(&mut self, address: Ipv4Addr, why: &str) -> Option<String> {
         let now = self.now;
-        *self.stands.get_mut(&address)? = Stand::Failed { since: now };
+        *self.states.get_mut(&address)? = AddressState::Failed { since: now };
         let before = self.failures.insert(address, why.to_owned());
         (before.as_deref() != Some(why))
             .then(|| format!("cannot assign virtual IP {address} to this node: {why}"))
@@ -135,83 +133,83 @@ impl Keeper {
 
     /// Returns the first local error that keeps this node from holding an address, or an empty string if
     /// there is none.
-    pub(crate) fn trouble(&self) -> String {
+    pub(crate) fn health_error(&self) -> String {
         let first = self.failures.first_key_value();
         first.map_or_else(String::new, |(address, why)| format!("{address}: {why}"))
     }
 }
 
-fn asks(now: i64, first: i64, said: bool) -> Stand {
-    Stand::Asks { since: now, asked: 0, answers: None, first, said }
+fn start_probing(now: i64, first_probe_at: i64, warned: bool) -> AddressState {
+    AddressState::Probing { since: now, probes_sent: 0, responder: None, first_probe_at, warned }
 }
 
-impl Stand {
-    fn step(&mut self, now: i64, address: Ipv4Addr, claimed: Option<Mac>, acts: &mut Vec<Act>) {
+impl AddressState {
+    fn step(&mut self, now: i64, address: Ipv4Addr, claimed: Option<Mac>, actions: &mut Vec<Action>) {
         match self {
-            Stand::Asks { since, asked, answers, first, said } => {
-                *answers = claimed.or(*answers);
-                let passed = now - *since;
-                if let Some(mac) = *answers {
-                    if now - *first >= FOREIGN_MS && !*said {
-                        *said = true;
-                        acts.push(Act::Say(format!(
+            AddressState::Probing { since, probes_sent, responder, first_probe_at, warned } => {
+                *responder = claimed.or(*responder);
+                let elapsed = now - *since;
+                if let Some(mac) = *responder {
+                    if now - *first_probe_at >= CONFLICT_WARNING_MS && !*warned {
+                        *warned = true;
+                        actions.push(Action::Warn(format!(
                             "virtual IP {address} is in use by a machine outside this cluster ({}); it \
                              will not be assigned until that machine releases it",
-                            text(mac)
+                            format_mac(mac)
                         )));
                     }
-                    if passed >= AGAIN_MS {
-                        *self = asks(now, *first, *said);
-                        self.step(now, address, None, acts);
+                    if elapsed >= REPROBE_INTERVAL_MS {
+                        *self = start_probing(now, *first_probe_at, *warned);
+                        self.step(now, address, None, actions);
                     }
                     return;
                 }
-                if ASK_MS.get(*asked).is_some_and(|after| passed >= *after) {
-                    *asked += 1;
-                    acts.push(Act::Ask(address));
+                if PROBE_TIMES_MS.get(*probes_sent).is_some_and(|after| elapsed >= *after) {
+                    *probes_sent += 1;
+                    actions.push(Action::Probe(address));
                 }
-                if passed >= QUIET_MS && *asked == ASK_MS.len() {
-                    *self = Stand::Takes;
-                    acts.push(Act::Hold(address));
+                if elapsed >= PROBE_WINDOW_MS && *probes_sent == PROBE_TIMES_MS.len() {
+                    *self = AddressState::Assigning;
+                    actions.push(Action::Assign(address));
                 }
             }
-            Stand::Takes => acts.push(Act::Hold(address)),
-            Stand::Holds { since, prolonged, announced, last, rival } => {
-                if now - *prolonged >= PROLONG_MS {
-                    acts.push(Act::Hold(address));
+            AddressState::Assigning => actions.push(Action::Assign(address)),
+            AddressState::Assigned { since, refreshed_at, announced, announced_at, conflict_warned_at } => {
+                if now - *refreshed_at >= REFRESH_INTERVAL_MS {
+                    actions.push(Action::Assign(address));
                 }
-                let due = match ANNOUNCE_MS.get(*announced) {
+                let due = match ANNOUNCE_TIMES_MS.get(*announced) {
                     Some(after) => now - *since >= *after,
-                    None => now - *last >= ANNOUNCE_LATER_MS,
+                    None => now - *announced_at >= ANNOUNCE_INTERVAL_MS,
                 };
-                let defends = claimed.is_some() && now - *last >= DEFEND_MS;
+                let defends = claimed.is_some() && now - *announced_at >= DEFEND_INTERVAL_MS;
                 if due || defends {
-                    (*announced, *last) = (*announced + 1, now);
-                    acts.push(Act::Announce(address));
+                    (*announced, *announced_at) = (*announced + 1, now);
+                    actions.push(Action::Announce(address));
                 }
                 if let Some(mac) = claimed
-                    && rival.is_none_or(|told| now - told >= ANNOUNCE_LATER_MS)
+                    && conflict_warned_at.is_none_or(|warned_at| now - warned_at >= ANNOUNCE_INTERVAL_MS)
                 {
-                    *rival = Some(now);
-                    acts.push(Act::Say(format!(
+                    *conflict_warned_at = Some(now);
+                    actions.push(Action::Warn(format!(
                         "virtual IP {address} is assigned to this node, but another machine ({}) also \
                          claims it",
-                        text(mac)
+                        format_mac(mac)
                     )));
                 }
             }
-            Stand::Failed { since } => {
-                if now - *since >= FAILED_MS {
+            AddressState::Failed { since } => {
+                if now - *since >= RETRY_DELAY_MS {
                     // Probe again, because another machine may have taken the address by now.
-                    *self = asks(now, now, false);
-                    self.step(now, address, None, acts);
+                    *self = start_probing(now, now, false);
+                    self.step(now, address, None, actions);
                 }
             }
         }
     }
 }
 
-fn text(mac: Mac) -> String {
+fn format_mac(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
@@ -224,80 +222,97 @@ mod tests {
 
     /// Steps from `from` to `to` in 10 ms increments and returns the actions with their times. Every
     /// assignment succeeds.
-    fn go(keeper: &mut Keeper, from: i64, to: i64, wanted: bool, claimed: bool) -> Vec<(i64, Act)> {
-        let wanted: BTreeSet<Ipv4Addr> = wanted.then_some(ADDRESS).into_iter().collect();
-        let heard: Vec<(Ipv4Addr, Mac)> = claimed.then_some((ADDRESS, OTHER)).into_iter().collect();
+    fn simulate(
+        manager: &mut VipManager,
+        from: i64,
+        to: i64,
+        desired: bool,
+        claimed: bool,
+    ) -> Vec<(i64, Action)> {
+        let desired: BTreeSet<Ipv4Addr> = desired.then_some(ADDRESS).into_iter().collect();
+        let claims: Vec<(Ipv4Addr, Mac)> = claimed.then_some((ADDRESS, OTHER)).into_iter().collect();
         let mut all = Vec::new();
         for now in (from..to).step_by(10) {
-            for act in keeper.step(now, &wanted, &heard) {
-                if act == Act::Hold(ADDRESS) {
-                    keeper.held(ADDRESS);
+            for action in manager.step(now, &desired, &claims) {
+                if action == Action::Assign(ADDRESS) {
+                    manager.confirm_assigned(ADDRESS);
                 }
-                all.push((now, act));
+                all.push((now, action));
             }
         }
         all
     }
 
-    fn times(acts: &[(i64, Act)], wanted: &Act) -> Vec<i64> {
-        acts.iter().filter(|(_, act)| act == wanted).map(|(at, _)| *at).collect()
+    fn times(actions: &[(i64, Action)], expected: &Action) -> Vec<i64> {
+        actions.iter().filter(|(_, action)| action == expected).map(|(at, _)| *at).collect()
     }
 
     #[test]
-    fn asked_for_held_prolonged_announced_and_let_go() {
-        let mut keeper = Keeper::default();
-        assert!(keeper.rests());
-        let acts = go(&mut keeper, 0, 2_000, true, false);
-        assert_eq!(times(&acts, &Act::Ask(ADDRESS)), [0, 60]);
-        assert_eq!(times(&acts, &Act::Hold(ADDRESS)), [120, 620, 1120, 1620]);
-        assert_eq!(times(&acts, &Act::Announce(ADDRESS)), [130, 170, 320, 620, 1120]);
-        let later = go(&mut keeper, 2_000, 75_000, true, false);
-        assert_eq!(times(&later, &Act::Announce(ADDRESS)).len(), 10, "announcements then repeat every 30 s");
-        assert_eq!(go(&mut keeper, 75_000, 75_010, false, false), [(75_000, Act::LetGo(ADDRESS))]);
-        assert!(keeper.rests());
+    fn probes_assigns_refreshes_announces_and_releases() {
+        let mut manager = VipManager::default();
+        assert!(manager.is_idle());
+        let actions = simulate(&mut manager, 0, 2_000, true, false);
+        assert_eq!(times(&actions, &Action::Probe(ADDRESS)), [0, 60]);
+        assert_eq!(times(&actions, &Action::Assign(ADDRESS)), [120, 620, 1120, 1620]);
+        assert_eq!(times(&actions, &Action::Announce(ADDRESS)), [130, 170, 320, 620, 1120]);
+        let later = simulate(&mut manager, 2_000, 75_000, true, false);
+        assert_eq!(
+            times(&later, &Action::Announce(ADDRESS)).len(),
+            10,
+            "announcements then repeat every 30 s"
+        );
+        assert_eq!(
+            simulate(&mut manager, 75_000, 75_010, false, false),
+            [(75_000, Action::Release(ADDRESS))]
+        );
+        assert!(manager.is_idle());
     }
 
     #[test]
-    fn nothing_is_taken_while_somebody_answers() {
-        let mut keeper = Keeper::default();
-        let acts = go(&mut keeper, 0, 2_000, true, true);
-        assert!(times(&acts, &Act::Hold(ADDRESS)).is_empty(), "{acts:?}");
-        assert!(acts.iter().all(|(_, act)| *act == Act::Ask(ADDRESS)), "{acts:?}");
+    fn does_not_assign_while_another_machine_replies() {
+        let mut manager = VipManager::default();
+        let actions = simulate(&mut manager, 0, 2_000, true, true);
+        assert!(times(&actions, &Action::Assign(ADDRESS)).is_empty(), "{actions:?}");
+        assert!(actions.iter().all(|(_, action)| *action == Action::Probe(ADDRESS)), "{actions:?}");
         // The previous holder's kernel has released the address.
-        let acts = go(&mut keeper, 2_000, 3_000, true, false);
-        let taken = times(&acts, &Act::Hold(ADDRESS))[0];
-        assert!(taken <= 2_000 + AGAIN_MS + QUIET_MS + 10, "{taken}");
+        let actions = simulate(&mut manager, 2_000, 3_000, true, false);
+        let assigned_at = times(&actions, &Action::Assign(ADDRESS))[0];
+        assert!(assigned_at <= 2_000 + REPROBE_INTERVAL_MS + PROBE_WINDOW_MS + 10, "{assigned_at}");
         // A foreign machine never releases it, which is reported once.
-        let mut keeper = Keeper::default();
-        let acts = go(&mut keeper, 0, 60_000, true, true);
-        let said = acts.iter().filter(|(_, act)| matches!(act, Act::Say(_))).count();
-        assert_eq!((said, times(&acts, &Act::Hold(ADDRESS)).len()), (1, 0));
+        let mut manager = VipManager::default();
+        let actions = simulate(&mut manager, 0, 60_000, true, true);
+        let warnings = actions.iter().filter(|(_, action)| matches!(action, Action::Warn(_))).count();
+        assert_eq!((warnings, times(&actions, &Action::Assign(ADDRESS)).len()), (1, 0));
     }
 
     #[test]
-    fn a_rival_is_answered_and_told_of_now_and_then() {
-        let mut keeper = Keeper::default();
-        go(&mut keeper, 0, 20_000, true, false);
-        let acts = go(&mut keeper, 20_000, 25_000, true, true);
-        assert_eq!(times(&acts, &Act::Announce(ADDRESS)).len(), 3);
-        assert_eq!(acts.iter().filter(|(_, act)| matches!(act, Act::Say(_))).count(), 1);
+    fn defends_against_conflict_and_limits_warnings() {
+        let mut manager = VipManager::default();
+        simulate(&mut manager, 0, 20_000, true, false);
+        let actions = simulate(&mut manager, 20_000, 25_000, true, true);
+        assert_eq!(times(&actions, &Action::Announce(ADDRESS)).len(), 3);
+        assert_eq!(actions.iter().filter(|(_, action)| matches!(action, Action::Warn(_))).count(), 1);
     }
 
     #[test]
-    fn what_fails_is_said_once_and_asked_for_again() {
-        let mut keeper = Keeper::default();
-        let wanted = [ADDRESS].into();
-        keeper.step(0, &wanted, &[]);
-        assert!(keeper.failed(ADDRESS, "no network").is_some_and(|text| text.contains("no network")));
-        assert_eq!(keeper.trouble(), "10.0.0.50: no network");
-        assert!(keeper.step(500, &wanted, &[]).is_empty());
-        assert_eq!(keeper.step(1_000, &wanted, &[]), [Act::Ask(ADDRESS)]);
-        assert_eq!(keeper.failed(ADDRESS, "no network"), None);
-        let acts = go(&mut keeper, 2_000, 2_200, true, false);
-        assert_eq!(times(&acts, &Act::Hold(ADDRESS)), [2_120], "{acts:?}");
-        assert_eq!(keeper.trouble(), "");
+    fn reports_failure_once_and_probes_again() {
+        let mut manager = VipManager::default();
+        let desired = [ADDRESS].into();
+        manager.step(0, &desired, &[]);
+        assert!(
+            manager
+                .record_failure(ADDRESS, "no network")
+                .is_some_and(|message| message.contains("no network"))
+        );
+        assert_eq!(manager.health_error(), "10.0.0.50: no network");
+        assert!(manager.step(500, &desired, &[]).is_empty());
+        assert_eq!(manager.step(1_000, &desired, &[]), [Action::Probe(ADDRESS)]);
+        assert_eq!(manager.record_failure(ADDRESS, "no network"), None);
+        let actions = simulate(&mut manager, 2_000, 2_200, true, false);
+        assert_eq!(times(&actions, &Action::Assign(ADDRESS)), [2_120], "{actions:?}");
+        assert_eq!(manager.health_error(), "");
         // An address whose refresh failed may still be assigned, so it is released anyway.
-        keeper.failed(ADDRESS, "no answer");
-        assert_eq!(keeper.step(2_300, &BTreeSet::new(), &[]), [Act::LetGo(ADDRESS)]);
+        manager.record_failure(ADDRESS, "no answer");
+        assert_eq!(manager.step(2_300, &BTreeSet::new(), &[]), [Action::Release(ADDRESS)]);
     }
 }

@@ -1,7 +1,7 @@
 //! The worker's database connection, which follows the cluster map from one primary to the next.
 
-use crate::health::Trouble;
-use elpis_node_api::Link;
+use crate::health::WorkerHealth;
+use elpis_node_api::NodeClient;
 use elpis_store::{Endpoint, Secret, Store, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,36 +10,38 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Delay before reconnecting after a failure.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Database {
     store: watch::Receiver<Option<Store>>,
-    _follows: AbortOnDropHandle<()>,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Database {
-    pub(crate) fn follow(link: Link, trouble: Arc<Trouble>, connections: u32) -> Database {
-        let (to, store) = watch::channel(None);
+    pub(crate) fn follow(link: NodeClient, health: Arc<WorkerHealth>, connections: u32) -> Database {
+        let (store_tx, store) = watch::channel(None);
         let work = async move {
             let mut maps = link.map();
             loop {
                 let map = maps.borrow_and_update().clone();
-                let named = map.database.as_ref().filter(|database| database.ready);
-                let done = match named {
-                    Some(database) => reach(&link, &to, &endpoint(database), connections).await,
+                let primary = map.database.as_ref().filter(|database| database.ready);
+                let result = match primary {
+                    Some(database) => {
+                        connect_or_switch(&link, &store_tx, &endpoint(database), connections).await
+                    }
                     None => Ok(()),
                 };
-                let failed = done.is_err();
-                trouble.set("database", done.err().map(|error| error.to_string()));
+                let failed = result.is_err();
+                health.set("database", result.err().map(|error| error.to_string()));
                 tokio::select! {
                     changed = maps.changed() => if changed.is_err() { return },
-                    () = sleep(AGAIN), if failed => {}
+                    () = sleep(RETRY_INTERVAL), if failed => {}
                 }
             }
         };
         // Boxed, because the database future is large and lives as long as the process.
-        Database { store, _follows: AbortOnDropHandle::new(tokio::spawn(Box::pin(work))) }
+        Database { store, _task: AbortOnDropHandle::new(tokio::spawn(Box::pin(work))) }
     }
 
     /// Returns a receiver for the store, which is `None` until the first connection. After that, it is always
@@ -49,21 +51,21 @@ impl Database {
     }
 }
 
-async fn reach(
-    link: &Link,
-    to: &watch::Sender<Option<Store>>,
+async fn connect_or_switch(
+    link: &NodeClient,
+    store_tx: &watch::Sender<Option<Store>>,
     endpoint: &Endpoint,
     connections: u32,
 ) -> Result<(), StoreError> {
-    let store = to.borrow().clone();
+    let store = store_tx.borrow().clone();
     match store {
         // A switch that failed halfway has already set the new epoch.
         Some(store) if store.epoch() >= endpoint.epoch => store.ping().await,
         Some(store) => store.switch(endpoint).await,
         None => {
-            let gate = link.gate();
-            let gate: elpis_store::Gate = Arc::new(move || gate.session_if_valid());
-            to.send_replace(Some(Store::connect(endpoint, connections, gate).await?));
+            let gate = link.lease_guard();
+            let gate: elpis_store::LeaseCheck = Arc::new(move || gate.session_if_valid());
+            store_tx.send_replace(Some(Store::connect(endpoint, connections, gate).await?));
             Ok(())
         }
     }

@@ -6,32 +6,32 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 #[derive(Debug)]
-pub(crate) struct Trouble {
+pub(crate) struct WorkerHealth {
     progress: Progress,
-    held: Mutex<BTreeMap<&'static str, String>>,
+    errors: Mutex<BTreeMap<&'static str, String>>,
 }
 
-impl Trouble {
-    pub(crate) fn new(progress: Progress) -> Trouble {
-        Trouble { progress, held: Mutex::default() }
+impl WorkerHealth {
+    pub(crate) fn new(progress: Progress) -> WorkerHealth {
+        WorkerHealth { progress, errors: Mutex::default() }
     }
 
     /// Sets the current error of a component, or clears it with `None`.
     pub(crate) fn set(&self, part: &'static str, why: Option<String>) {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.get(part) == why.as_ref() {
+        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        if errors.get(part) == why.as_ref() {
             return;
         }
         match why {
             Some(why) => {
                 tracing::warn!(part, %why, "cannot run jobs on this node");
-                held.insert(part, why);
+                errors.insert(part, why);
             }
             None => {
                 tracing::info!(part, "jobs can run on this node again");
-                held.remove(part);
+                errors.remove(part);
             }
         }
-        self.progress.set_unfit(held.values().next().cloned().unwrap_or_default());
+        self.progress.set_health_error(errors.values().next().cloned().unwrap_or_default());
     }
 }

@@ -1,7 +1,7 @@
 //! The [`Job`] trait and its supporting types.
 
 use crate::Schedule;
-use elpis_node_api::Link;
+use elpis_node_api::NodeClient;
 use elpis_store::{Store, Writer};
 use futures_util::future::BoxFuture;
 use std::error::Error;
@@ -25,12 +25,12 @@ pub trait Job: Send + Sync + 'static {
     fn schedule(&self) -> Schedule;
 
     /// Returns the resources that a run needs.
-    fn needs(&self) -> Needs;
+    fn requirements(&self) -> Requirements;
 
     /// Performs one run. The future may be dropped at any `await`, when the run times out or the job moves to
     /// another node, and the run then starts again from the beginning. Implementations must therefore work in
     /// idempotent steps and use `tokio::task::spawn_blocking` for blocking work.
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome>;
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult>;
 
     /// Runs on every worker for its whole lifetime, regardless of the job's assignment, the lease and the
     /// database.
@@ -42,29 +42,29 @@ pub trait Job: Send + Sync + 'static {
 /// Context for [`Job::on_every_node`].
 #[derive(Debug)]
 pub struct NodeContext {
-    pub(crate) link: Link,
+    pub(crate) link: NodeClient,
     /// The database; `None` until the first connection.
     pub(crate) store: tokio::sync::watch::Receiver<Option<Store>>,
 }
 
 /// Result of a run: a summary for operators, or the error.
-pub type Outcome = Result<String, Trouble>;
+pub type JobResult = Result<String, JobError>;
 
 /// Any error that makes a run fail.
-pub(crate) type Trouble = Box<dyn Error + Send + Sync>;
+pub(crate) type JobError = Box<dyn Error + Send + Sync>;
 
 /// Resources that a run needs in addition to the database, without which no run starts.
 #[derive(Clone, Copy, Debug)]
-pub struct Needs {
+pub struct Requirements {
     /// Number of concurrent database connections.
     pub connections: u32,
     /// Time after which a run is cancelled and counts as failed.
-    pub limit: Duration,
+    pub timeout: Duration,
 }
 
 /// Context of one run.
 #[derive(Clone)]
-pub struct Run {
+pub struct RunContext {
     /// The cluster's database.
     pub store: Store,
     /// The job's identity and epoch in its fence row. Every write carries it, so the fence rejects writes
@@ -73,11 +73,11 @@ pub struct Run {
     /// Cluster time at the start of the run, in Unix seconds.
     pub now: i64,
     /// Whether an operator requested this run.
-    pub asked: bool,
-    pub(crate) link: Link,
+    pub requested: bool,
+    pub(crate) link: NodeClient,
 }
 
-impl Run {
+impl RunContext {
     /// Returns the current cluster time in Unix milliseconds.
     pub fn now_ms(&self) -> i64 {
         self.link.cluster_now_ms()
@@ -100,7 +100,7 @@ impl Run {
     }
 }
 
-impl std::fmt::Debug for Run {
+impl std::fmt::Debug for RunContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RunContext")
             .field("writer", &self.writer)

@@ -20,14 +20,14 @@ pub mod jobs;
 mod runner;
 mod schedule;
 
-pub use job::{Job, Needs, NodeContext, Outcome, Run};
+pub use job::{Job, JobResult, NodeContext, Requirements, RunContext};
 pub use schedule::Schedule;
 
 use database::Database;
-use elpis_node_api::{Link, LinkError, Role};
+use elpis_node_api::{NodeApiError, NodeClient, Role};
 use elpis_store::Writer;
-use health::Trouble;
-use runner::{Held, Holder};
+use health::WorkerHealth;
+use runner::{JobHandle, JobRunner};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -37,57 +37,61 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// Interval between checks of whether the lease is valid.
-const LOOK: Duration = Duration::from_millis(100);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The main loop counts as hung if it makes no progress for this long.
-const STALL: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs those of `jobs` that the cluster assigns to this node, until `stop` is cancelled.
 ///
 /// # Errors
 /// If the node daemon does not respond, or another process registers as this node's worker.
-pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken) -> Result<(), LinkError> {
-    let Some(link) = stop.run_until_cancelled(Link::connect(socket, Role::Worker)).await else {
+pub async fn run(
+    socket: &Path,
+    jobs: Vec<Arc<dyn Job>>,
+    stop: CancellationToken,
+) -> Result<(), NodeApiError> {
+    let Some(link) = stop.run_until_cancelled(NodeClient::connect(socket, Role::Worker)).await else {
         return Ok(());
     };
     let link = link?;
     let progress = link.progress();
-    progress.expect_bumps(STALL);
-    let trouble = Arc::new(Trouble::new(progress.clone()));
+    progress.set_stall_timeout(STALL_TIMEOUT);
+    let health = Arc::new(WorkerHealth::new(progress.clone()));
     // Each job needs one extra connection to record its runs.
-    let connections = jobs.iter().map(|job| job.needs().connections + 1).sum();
-    let database = Database::follow(link.clone(), trouble.clone(), connections);
+    let connections = jobs.iter().map(|job| job.requirements().connections + 1).sum();
+    let database = Database::follow(link.clone(), health.clone(), connections);
     let mut node_tasks = JoinSet::new();
     for job in &jobs {
         let (job, context) = (job.clone(), NodeContext { link: link.clone(), store: database.store() });
         node_tasks.spawn(async move { job.on_every_node(context).await });
     }
-    let mut held: BTreeMap<String, Held> = BTreeMap::new();
+    let mut running: BTreeMap<String, JobHandle> = BTreeMap::new();
     let mut maps = link.map();
     let superseded = loop {
         progress.bump();
         let map = maps.borrow_and_update().clone();
-        let wanted: BTreeMap<&str, u64> = match link.gate().session_if_valid() {
-            Some(_) => map.work(link.welcome().node).collect(),
+        let assigned: BTreeMap<&str, u64> = match link.lease_guard().session_if_valid() {
+            Some(_) => map.worker_jobs(link.welcome().node).collect(),
             None => BTreeMap::new(),
         };
         // A cancelled job may take a moment to stop. It is not restarted until it has.
         let epoch_of =
-            |name: &str| wanted.get(jobs.iter().find(|job| job.name() == name)?.assignment()).copied();
-        held.retain(|name, one| one.goes_on(epoch_of(name)));
-        let unknown = wanted.keys().find(|name| jobs.iter().all(|job| job.name() != **name));
+            |name: &str| assigned.get(jobs.iter().find(|job| job.name() == name)?.assignment()).copied();
+        running.retain(|name, handle| handle.reconcile(epoch_of(name)));
+        let unknown = assigned.keys().find(|name| jobs.iter().all(|job| job.name() != **name));
         let text =
             |name: &&str| format!("this version of Elpis does not support the job {name}; update this node");
-        trouble.set("jobs", unknown.map(text));
+        health.set("jobs", unknown.map(text));
         for job in &jobs {
-            if let (Some(epoch), false) = (wanted.get(job.assignment()), held.contains_key(job.name())) {
-                let holder = Holder {
+            if let (Some(epoch), false) = (assigned.get(job.assignment()), running.contains_key(job.name())) {
+                let runner = JobRunner {
                     job: job.clone(),
-                    writer: Writer::of_job(job.name(), *epoch),
+                    writer: Writer::for_job(job.name(), *epoch),
                     link: link.clone(),
                     store: database.store(),
-                    trouble: trouble.clone(),
+                    health: health.clone(),
                 };
-                held.insert(job.name().to_owned(), holder.begin());
+                running.insert(job.name().to_owned(), runner.spawn());
             }
         }
         tokio::select! {
@@ -98,14 +102,14 @@ pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken
                 std::panic::resume_unwind(panic);
             },
             _ = maps.changed() => {}
-            () = sleep(LOOK) => {}
+            () = sleep(LEASE_POLL_INTERVAL) => {}
         }
     };
-    for one in held.into_values() {
-        one.end().await;
+    for handle in running.into_values() {
+        handle.stop().await;
     }
     match superseded {
-        true => Err(LinkError::Superseded("another process registered as this node's worker".into())),
+        true => Err(NodeApiError::Superseded("another process registered as this node's worker".into())),
         false => Ok(()),
     }
 }

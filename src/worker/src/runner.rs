@@ -1,10 +1,10 @@
 //! Runs a job that is assigned to this node: waits until it is due, runs it and records the result, until
 //! cancelled.
 
-use crate::health::Trouble;
-use crate::schedule::{Next, next};
-use crate::{Job, Run};
-use elpis_node_api::Link;
+use crate::health::WorkerHealth;
+use crate::schedule::{NextStep, next_step};
+use crate::{Job, RunContext};
+use elpis_node_api::NodeClient;
 use elpis_store::{CommitError, Store, Writer};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,59 +15,59 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 /// Interval between checks for a due or manually requested run.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before retrying a database operation.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Handle to the task of a [`JobRunner`].
-pub(crate) struct Held {
+pub(crate) struct JobHandle {
     epoch: u64,
-    end: CancellationToken,
+    stop: CancellationToken,
     task: JoinHandle<()>,
 }
 
-impl Held {
+impl JobHandle {
     /// Cancels the task unless `assigned_epoch` is the epoch that it was started in. Returns `false` once the
     /// task has finished.
-    pub(crate) fn goes_on(&self, wanted: Option<u64>) -> bool {
-        if wanted != Some(self.epoch) {
-            self.end.cancel();
+    pub(crate) fn reconcile(&self, assigned_epoch: Option<u64>) -> bool {
+        if assigned_epoch != Some(self.epoch) {
+            self.stop.cancel();
         }
         !self.task.is_finished()
     }
 
     /// Cancels the task and waits for it to finish.
-    pub(crate) async fn end(self) {
-        self.end.cancel();
+    pub(crate) async fn stop(self) {
+        self.stop.cancel();
         if let Err(error) = self.task.await {
             tracing::error!(%error, "job runner failed");
         }
     }
 }
 
-pub(crate) struct Holder {
+pub(crate) struct JobRunner {
     pub(crate) job: Arc<dyn Job>,
     /// The fenced writer, whose session is the job's epoch.
     pub(crate) writer: Writer,
-    pub(crate) link: Link,
+    pub(crate) link: NodeClient,
     pub(crate) store: watch::Receiver<Option<Store>>,
-    pub(crate) trouble: Arc<Trouble>,
+    pub(crate) health: Arc<WorkerHealth>,
 }
 
-impl Holder {
-    pub(crate) fn begin(self) -> Held {
-        let (epoch, end) = (self.writer.session, CancellationToken::new());
-        let told = end.clone();
+impl JobRunner {
+    pub(crate) fn spawn(self) -> JobHandle {
+        let (epoch, stop) = (self.writer.session, CancellationToken::new());
+        let cancel = stop.clone();
         let work = async move {
             let (name, runs) = (self.job.name(), TaskTracker::new());
             tracing::info!(job = name, epoch, "job assigned to this node");
             // Boxed, because the database future is large.
-            told.run_until_cancelled(Box::pin(self.work(&runs))).await;
-            ended(&runs).await;
-            self.trouble.set(name, None);
+            cancel.run_until_cancelled(Box::pin(self.run_on_schedule(&runs))).await;
+            wait_for_runs(&runs).await;
+            self.health.set(name, None);
             tracing::info!(job = name, epoch, "job stopped on this node");
         };
-        Held { epoch, end, task: tokio::spawn(work) }
+        JobHandle { epoch, stop, task: tokio::spawn(work) }
     }
 
     fn now(&self) -> i64 {
@@ -75,7 +75,7 @@ impl Holder {
     }
 
     /// Runs the job on its schedule. Cancel-safe: the future may be dropped at any time.
-    async fn work(&self, runs: &TaskTracker) {
+    async fn run_on_schedule(&self, runs: &TaskTracker) {
         let mut stores = self.store.clone();
         // The sender is only dropped when the worker shuts down.
         let Ok(Some(store)) = stores.wait_for(Option::is_some).await.map(|store| store.clone()) else {
@@ -83,42 +83,45 @@ impl Holder {
         };
         let since = self.now();
         let node = &self.link.welcome().name;
-        self.surely(|| store.take_job(&self.writer, self.job.description(), node)).await;
+        self.with_retries(|| store.acquire_job(&self.writer, self.job.description(), node)).await;
         let mut planned = 0;
         loop {
-            let row = self.surely(async || store.job(&self.writer).await.map_err(CommitError::NotDone)).await;
-            match next(self.now(), since, &self.job.schedule(), &row) {
-                Next::Run => self.run(&store, row.asked != 0, runs).await,
-                Next::WaitUntil(due) => {
+            let row = self
+                .with_retries(async || store.job(&self.writer).await.map_err(CommitError::NotCommitted))
+                .await;
+            match next_step(self.now(), since, &self.job.schedule(), &row) {
+                NextStep::Run => self.run_once(&store, row.requested_at != 0, runs).await,
+                NextStep::WaitUntil(due) => {
                     if planned != due {
-                        self.surely(|| store.plan_job(&self.writer, due)).await;
+                        self.with_retries(|| store.schedule_job(&self.writer, due)).await;
                         planned = due;
                     }
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }
         }
     }
 
     /// Performs one run and records its start and result.
-    async fn run(&self, store: &Store, asked: bool, runs: &TaskTracker) {
+    async fn run_once(&self, store: &Store, requested: bool, runs: &TaskTracker) {
         let now = self.now();
-        self.surely(|| store.begin_job(&self.writer, now)).await;
-        let began = Instant::now();
+        self.with_retries(|| store.begin_job(&self.writer, now)).await;
+        let started = Instant::now();
         let (writer, link) = (self.writer.clone(), self.link.clone());
-        let result = self.carry_out(Run { store: store.clone(), writer, now, asked, link }, runs).await;
-        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let result =
+            self.execute(RunContext { store: store.clone(), writer, now, requested, link }, runs).await;
+        let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (job, epoch) = (self.job.name(), self.writer.session);
         match &result {
             Ok(done) => tracing::info!(job, epoch, took_ms, %done, "job finished"),
             Err(why) => tracing::warn!(job, epoch, took_ms, %why, "job failed and will be retried"),
         }
-        self.surely(|| store.end_job(&self.writer, took_ms, &result)).await;
+        self.with_retries(|| store.end_job(&self.writer, took_ms, &result)).await;
     }
 
     /// Executes the job in its own task, so that a panic or timeout affects nothing else.
-    async fn carry_out(&self, run: Run, runs: &TaskTracker) -> Result<String, String> {
-        let (job, limit) = (self.job.clone(), self.job.needs().limit);
+    async fn execute(&self, run: RunContext, runs: &TaskTracker) -> Result<String, String> {
+        let (job, limit) = (self.job.clone(), self.job.requirements().timeout);
         let task = runs.spawn(async move { job.run(run).await.map_err(|error| error.to_string()) });
         match timeout(limit, AbortOnDropHandle::new(task)).await {
             Ok(Ok(result)) => result,
@@ -126,35 +129,35 @@ impl Holder {
                 Err("the job panicked, which is a bug in Elpis; see the worker's log for details".to_owned())
             }
             Err(_) => {
-                ended(runs).await;
+                wait_for_runs(runs).await;
                 Err(format!("the job timed out after {} s", limit.as_secs_f32()))
             }
         }
     }
 
     /// Retries a database operation until it succeeds. The operation must be idempotent.
-    async fn surely<T, F>(&self, work: impl Fn() -> F) -> T
+    async fn with_retries<T, F>(&self, operation: impl Fn() -> F) -> T
     where
         F: Future<Output = Result<T, CommitError>>,
     {
         loop {
-            match Box::pin(work()).await {
-                Ok(done) => {
-                    self.trouble.set(self.job.name(), None);
-                    return done;
+            match Box::pin(operation()).await {
+                Ok(value) => {
+                    self.health.set(self.job.name(), None);
+                    return value;
                 }
                 // The job has moved to another node or the lease has expired. This task will be cancelled as
                 // soon as the map or the lease reflects that.
                 Err(CommitError::Fenced | CommitError::NoLease) => {}
-                Err(error) => self.trouble.set(self.job.name(), Some(error.to_string())),
+                Err(error) => self.health.set(self.job.name(), Some(error.to_string())),
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 }
 
 /// Waits until a cancelled run has terminated, so that it cannot overlap with the next one.
-async fn ended(runs: &TaskTracker) {
+async fn wait_for_runs(runs: &TaskTracker) {
     runs.close();
     runs.wait().await;
     runs.reopen();

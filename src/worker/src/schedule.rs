@@ -3,56 +3,58 @@
 use elpis_store::{JobRow, JobState};
 
 /// Minimum delay after a takeover, in seconds, because the previous node may still be stopping the job.
-const LET_GO_S: i64 = 2;
+const MIN_TAKEOVER_DELAY_S: i64 = 2;
 
 /// A job's schedule.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
     /// Seconds from the start of one run to the start of the next.
-    pub every_s: i64,
+    pub interval_s: i64,
     /// Seconds from the end of a failed run to the retry.
-    pub again_s: i64,
+    pub retry_delay_s: i64,
     /// Seconds to wait after a takeover, unless an operator requests a run.
-    pub settle_s: i64,
+    pub takeover_delay_s: i64,
 }
 
 /// The next step for a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum NextStep {
     Run,
     WaitUntil(i64),
 }
 
 /// Returns whether to run the job now or wait. `assigned_at` is when this node got the job, and `last` is the
 /// job's row, with its last run and any manual request.
-pub(crate) fn next(now: i64, since: i64, schedule: &Schedule, last: &JobRow) -> Next {
+pub(crate) fn next_step(now: i64, assigned_at: i64, schedule: &Schedule, last: &JobRow) -> NextStep {
     // Both values are truncated to whole seconds, so the run may have ended up to a second later.
-    let ended = last.started + i64::try_from(last.took_ms / 1000).unwrap_or(0) + 1;
+    let ended = last.started + i64::try_from(last.duration_ms / 1000).unwrap_or(0) + 1;
     let due = match last.state {
-        _ if last.asked != 0 => since + LET_GO_S,
+        _ if last.requested_at != 0 => assigned_at + MIN_TAKEOVER_DELAY_S,
         // The last start was recorded with a wrong clock, so the job would never become due.
-        _ if last.started > now + schedule.every_s => since + schedule.settle_s.max(LET_GO_S),
+        _ if last.started > now + schedule.interval_s => {
+            assigned_at + schedule.takeover_delay_s.max(MIN_TAKEOVER_DELAY_S)
+        }
         state => {
             let due = match state {
-                JobState::New => since,
-                JobState::Done => last.started + schedule.every_s,
-                JobState::Failed | JobState::Running => ended + schedule.again_s,
+                JobState::New => assigned_at,
+                JobState::Done => last.started + schedule.interval_s,
+                JobState::Failed | JobState::Running => ended + schedule.retry_delay_s,
             };
-            due.max(since + schedule.settle_s.max(LET_GO_S))
+            due.max(assigned_at + schedule.takeover_delay_s.max(MIN_TAKEOVER_DELAY_S))
         }
     };
-    if now >= due { Next::Run } else { Next::WaitUntil(due) }
+    if now >= due { NextStep::Run } else { NextStep::WaitUntil(due) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Next::{Run, WaitUntil};
+    use super::NextStep::{Run, WaitUntil};
     use super::*;
     use JobState::{Done, Failed, New, Running};
 
     #[test]
-    fn a_job_runs_when_it_is_due_or_asked_for() {
-        let schedule = Schedule { every_s: 3600, again_s: 60, settle_s: 30 };
+    fn job_runs_when_due_or_requested() {
+        let schedule = Schedule { interval_s: 3600, retry_delay_s: 60, takeover_delay_s: 30 };
         // (case, now, assigned at, state, started, duration in seconds, requested at, expected step)
         let cases = [
             ("new, just assigned", 1000, 1000, New, 0, 0, 0, WaitUntil(1030)),
@@ -70,9 +72,10 @@ mod tests {
             ("started with a clock that was a year ahead", 9000, 1000, Done, 31_545_000, 1, 0, Run),
             ("started with a clock that was slightly ahead", 9000, 1000, Done, 9002, 1, 0, WaitUntil(12_602)),
         ];
-        for (what, now, since, state, started, took_s, asked, expected) in cases {
-            let last = JobRow { state, started, took_ms: took_s * 1000, asked, ..JobRow::default() };
-            assert_eq!(next(now, since, &schedule, &last), expected, "{what}");
+        for (case, now, assigned_at, state, started, took_s, requested_at, expected) in cases {
+            let last =
+                JobRow { state, started, duration_ms: took_s * 1000, requested_at, ..JobRow::default() };
+            assert_eq!(next_step(now, assigned_at, &schedule, &last), expected, "{case}");
         }
     }
 }

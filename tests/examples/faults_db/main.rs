@@ -15,9 +15,9 @@ mod writers;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use faults::{Fault, Seen};
+use faults::{Fault, FaultOutcome};
 use std::path::PathBuf;
-use world::World;
+use world::DatabaseCluster;
 
 #[derive(Parser, Debug)]
 #[command(
@@ -62,21 +62,21 @@ async fn main() -> Result<()> {
     if let Some(mib) = options.backup {
         return backup::run(&options.program, mib, options.dir).await;
     }
-    let mut world = World::up(&options.program, 3, options.dir)?;
-    world.checks(options.checks).await?;
-    world.write(3).await?;
+    let mut world = DatabaseCluster::up(&options.program, 3, options.dir)?;
+    world.add_checks(options.checks).await?;
+    world.start_writers(3).await?;
     println!(
         "{:<14} {:>5} {:>28} {:>28}",
         "fault", "runs", "writable p50/p95/max ms", "recovered p50/p95/max ms"
     );
-    let mut bad = 0;
+    let mut failures = 0;
     for fault in Fault::all() {
         if !options.only.is_empty() && !options.only.contains(&fault.name()) {
             continue;
         }
-        let often = matches!(fault, Fault::Kill | Fault::Stop(_) | Fault::Host | Fault::Agent);
-        let mut seen = Vec::new();
-        for run in 0..if often { options.often } else { options.rarely } {
+        let is_frequent = matches!(fault, Fault::Kill | Fault::Stop(_) | Fault::Host | Fault::Agent);
+        let mut outcomes = Vec::new();
+        for run in 0..if is_frequent { options.often } else { options.rarely } {
             let fault = match fault {
                 Fault::Stop(_) if options.often > 1 => Fault::Stop(30),
                 Fault::MasterToo(_) => Fault::MasterToo(run as u64 * 60),
@@ -84,42 +84,44 @@ async fn main() -> Result<()> {
                 other => other,
             };
             match faults::run(&world, fault).await {
-                Ok(one) => seen.push(one),
+                Ok(outcome) => outcomes.push(outcome),
                 Err(error) => {
-                    bad += 1;
+                    failures += 1;
                     println!("  {fault:?}: {error:#}");
-                    world.healed().await.context("the cluster did not recover; aborting")?;
+                    world.wait_until_healthy().await.context("the cluster did not recover; aborting")?;
                 }
             }
         }
         println!(
             "{:<14} {:>5} {:>28} {:>28}",
             fault.name(),
-            seen.len(),
-            spread(&seen, |one| one.written_ms),
-            spread(&seen, |one| Some(one.healed_ms))
+            outcomes.len(),
+            format_percentiles(&outcomes, |outcome| outcome.written_ms),
+            format_percentiles(&outcomes, |outcome| Some(outcome.healed_ms))
         );
     }
-    world.judge().await?;
-    let ledger = world.json(&["ledger", "check"])?;
+    world.verify().await?;
+    let run_history = world.json(&["ledger", "check"])?;
     println!(
-        "acknowledged rows {}; recorded twice {} of {}; failed runs {bad}",
+        "acknowledged rows {}; recorded twice {} of {}; failed runs {failures}",
         world.writers.count(),
-        ledger["recorded_twice"],
-        ledger["recorded"]
+        run_history["recorded_twice"],
+        run_history["recorded"]
     );
-    if bad > 0 || ledger["recorded_twice"] != 0 {
+    if failures > 0 || run_history["recorded_twice"] != 0 {
         std::process::exit(1);
     }
     Ok(())
 }
 
-fn spread(seen: &[Seen], of: impl Fn(&Seen) -> Option<u128>) -> String {
-    let mut all: Vec<u128> = seen.iter().filter_map(of).collect();
-    all.sort_unstable();
-    if all.is_empty() {
+fn format_percentiles(outcomes: &[FaultOutcome], metric: impl Fn(&FaultOutcome) -> Option<u128>) -> String {
+    let mut values: Vec<u128> = outcomes.iter().filter_map(metric).collect();
+    values.sort_unstable();
+    if values.is_empty() {
         return "-".to_owned();
     }
-    let at = |part: usize| all[(all.len() * part).div_ceil(100).saturating_sub(1).min(all.len() - 1)];
+    let at = |percent: usize| {
+        values[(values.len() * percent).div_ceil(100).saturating_sub(1).min(values.len() - 1)]
+    };
     format!("{} / {} / {}", at(50), at(95), at(100))
 }

@@ -1,7 +1,7 @@
 //! Adds a node to a running cluster, and measures the time from the command to the node's first stored
 //! result.
 
-use crate::dev::{Dev, LOOK};
+use crate::dev::{DevCluster, POLL_INTERVAL};
 use crate::kills::Checks;
 use crate::report::Report;
 use anyhow::{Result, ensure};
@@ -9,23 +9,23 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(crate) async fn run(program: &Path, count: u32, report: &mut Report) -> Result<()> {
-    let dev = Dev::up(program, 2, false)?;
+    let dev = DevCluster::up(program, 2, false)?;
     let checks = Checks::add(&dev, count, 0).await?;
-    let begin = Instant::now();
+    let start = Instant::now();
     dev.grow(3)?;
     let first = loop {
         if let Some(run) =
-            checks.tail.last()?.values().filter(|run| &*run.node == "n3").min_by_key(|run| run.seen)
+            checks.tail.last()?.values().filter(|run| &*run.node == "n3").min_by_key(|run| run.seen_at)
         {
-            break run.seen.duration_since(begin).as_secs_f64();
+            break run.seen_at.duration_since(start).as_secs_f64();
         }
-        ensure!(begin.elapsed() < LIMIT, "the third node stored no result within {} s", LIMIT.as_secs());
-        sleep(LOOK).await;
+        ensure!(start.elapsed() < TIMEOUT, "the third node stored no result within {} s", TIMEOUT.as_secs());
+        sleep(POLL_INTERVAL).await;
     };
-    report.row(
+    report.add_row(
         "third node: time from the command to its first stored result",
         "30 s",
         format!("{first:.1} s"),

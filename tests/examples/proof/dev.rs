@@ -2,7 +2,7 @@
 //! drop.
 
 use anyhow::{Context, Result, bail, ensure};
-use elpis_node_api::{LinkError, Method};
+use elpis_node_api::{Method, NodeApiError};
 use serde_json::Value;
 use sqlx::mysql::{MySqlConnectOptions, MySqlPool, MySqlPoolOptions};
 use std::collections::HashMap;
@@ -13,26 +13,26 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 /// Interval between status polls.
-pub(crate) const LOOK: Duration = Duration::from_millis(50);
-const QUESTION: Duration = Duration::from_millis(500);
-const CONNECT: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to retry while the API reports that it is not ready.
-const READY: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub(crate) struct Dev {
+pub(crate) struct DevCluster {
     program: PathBuf,
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     /// Whether the nodes run the built-in database.
     managed: bool,
 }
 
-impl Dev {
+impl DevCluster {
     /// Starts a cluster of `nodes` nodes, with the built-in database if `managed` is set, or else with an
     /// external one.
-    pub(crate) fn up(program: &Path, nodes: u32, managed: bool) -> Result<Dev> {
-        let folder = tempfile::Builder::new().prefix("elpis-proof").tempdir()?;
-        let dev = Dev { program: program.to_owned(), folder, managed };
+    pub(crate) fn up(program: &Path, nodes: u32, managed: bool) -> Result<DevCluster> {
+        let temp_dir = tempfile::Builder::new().prefix("elpis-proof").tempdir()?;
+        let dev = DevCluster { program: program.to_owned(), temp_dir, managed };
         dev.grow(nodes)?;
         Ok(dev)
     }
@@ -51,24 +51,24 @@ impl Dev {
     }
 
     pub(crate) fn dir(&self) -> &Path {
-        self.folder.path()
+        self.temp_dir.path()
     }
 
     /// Runs an `elpis` command and returns its standard output.
     pub(crate) fn run(&self, arguments: &[&str]) -> Result<String> {
-        let done = Command::new(&self.program)
+        let output = Command::new(&self.program)
             .args(arguments)
             .arg("--dir")
             .arg(self.dir())
             .stdin(Stdio::null())
             .output()
             .with_context(|| format!("cannot start {}", self.program.display()))?;
-        let text = String::from_utf8_lossy(&done.stdout).into_owned();
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
         ensure!(
-            done.status.success(),
+            output.status.success(),
             "elpis {} failed: {text}{}",
             arguments.join(" "),
-            String::from_utf8_lossy(&done.stderr)
+            String::from_utf8_lossy(&output.stderr)
         );
         Ok(text)
     }
@@ -94,35 +94,35 @@ impl Dev {
     /// Returns the command line and PID of every process whose command line contains the cluster's directory.
     pub(crate) fn processes(&self) -> Result<Vec<(String, i32)>> {
         let mut found = Vec::new();
-        let folder = self.dir().to_string_lossy().into_owned();
+        let dir = self.dir().to_string_lossy().into_owned();
         for entry in std::fs::read_dir("/proc")? {
             let Ok(entry) = entry else { continue };
             let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else { continue };
-            let Ok(line) = std::fs::read(entry.path().join("cmdline")) else { continue };
-            let line = String::from_utf8_lossy(&line).replace('\0', " ");
-            if line.contains(&folder) {
-                found.push((line, pid));
+            let Ok(cmdline) = std::fs::read(entry.path().join("cmdline")) else { continue };
+            let cmdline = String::from_utf8_lossy(&cmdline).replace('\0', " ");
+            if cmdline.contains(&dir) {
+                found.push((cmdline, pid));
             }
         }
         Ok(found)
     }
 
     /// Returns the cluster status from the first node that responds, skipping the node named `skip_node`.
-    pub(crate) async fn status(&self, but: &str) -> Result<Value> {
-        for node in self.nodes_by_folder()? {
-            if node == but {
+    pub(crate) async fn status(&self, skip_node: &str) -> Result<Value> {
+        for node in self.node_dir_names()? {
+            if node == skip_node {
                 continue;
             }
             let socket = self.dir().join(&node).join("run/node.sock");
-            let asked = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
-            if let Ok(Ok(status)) = timeout(QUESTION, asked).await {
+            let request = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
+            if let Ok(Ok(status)) = timeout(STATUS_TIMEOUT, request).await {
                 return Ok(status);
             }
         }
         bail!("no node responded to the status request")
     }
 
-    fn nodes_by_folder(&self) -> Result<Vec<String>> {
+    fn node_dir_names(&self) -> Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(self.dir())? {
             let name = entry?.file_name().to_string_lossy().into_owned();
@@ -135,26 +135,26 @@ impl Dev {
     }
 
     /// Polls the status until it satisfies `predicate`, and returns the time elapsed since `since`.
-    pub(crate) async fn until(
+    pub(crate) async fn wait_until(
         &self,
-        what: &str,
-        but: &str,
+        description: &str,
+        skip_node: &str,
         since: Instant,
         limit: Duration,
-        good: impl Fn(&Value) -> bool,
+        predicate: impl Fn(&Value) -> bool,
     ) -> Result<Duration> {
         let mut last = Value::Null;
         while since.elapsed() < limit {
-            if let Ok(status) = self.status(but).await {
-                if good(&status) {
+            if let Ok(status) = self.status(skip_node).await {
+                if predicate(&status) {
                     return Ok(since.elapsed());
                 }
                 last = status;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         bail!(
-            "timed out after {} s waiting until {what}; last status: {last}; logs: {}",
+            "timed out after {} s waiting until {description}; last status: {last}; logs: {}",
             limit.as_secs(),
             self.dir().display()
         )
@@ -163,16 +163,16 @@ impl Dev {
     /// Adds checks through the API of node n1.
     pub(crate) async fn add_checks(&self, checks: &[Value]) -> Result<()> {
         let socket = self.dir().join("n1/run/api.sock");
-        for part in checks.chunks(2_500) {
-            let body = serde_json::json!({ "checks": part });
-            let begin = Instant::now();
+        for chunk in checks.chunks(2_500) {
+            let body = serde_json::json!({ "checks": chunk });
+            let start = Instant::now();
             loop {
                 let path = "/api/v1/checks/bulk";
                 match elpis_node_api::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
-                    Err(LinkError::Refused { status: 503, .. }) if begin.elapsed() < READY => {
-                        sleep(LOOK).await;
+                    Err(NodeApiError::Refused { status: 503, .. }) if start.elapsed() < READY_TIMEOUT => {
+                        sleep(POLL_INTERVAL).await;
                     }
-                    done => break done.map(drop)?,
+                    result => break result.map(drop)?,
                 }
             }
         }
@@ -181,46 +181,48 @@ impl Dev {
 
     /// Opens a connection pool to the cluster's database.
     pub(crate) async fn database(&self) -> Result<MySqlPool> {
-        let databases = self.databases()?;
+        let databases = self.database_endpoints()?;
         databases.first().context("the cluster has no database endpoint")?.connect().await
     }
 
     /// Returns all database endpoints: the external database, or the database proxy of each node.
-    pub(crate) fn databases(&self) -> Result<Vec<Way>> {
+    pub(crate) fn database_endpoints(&self) -> Result<Vec<DatabaseEndpoint>> {
         let env = self.env()?;
-        let of = |name: &str| env.get(name).with_context(|| format!("`elpis dev env` does not set {name}"));
-        let password = std::fs::read_to_string(of("ELPIS_DATABASE_PASSWORD_FILE")?)?;
-        let options = MySqlConnectOptions::from_str(of("ELPIS_DATABASE_URL")?)?
-            .username(of("ELPIS_DATABASE_USER")?)
+        let var = |name: &str| env.get(name).with_context(|| format!("`elpis dev env` does not set {name}"));
+        let password = std::fs::read_to_string(var("ELPIS_DATABASE_PASSWORD_FILE")?)?;
+        let options = MySqlConnectOptions::from_str(var("ELPIS_DATABASE_URL")?)?
+            .username(var("ELPIS_DATABASE_USER")?)
             .password(password.trim_end());
         if !self.managed {
-            return Ok(vec![Way(options)]);
+            return Ok(vec![DatabaseEndpoint(options)]);
         }
-        let gate = |node: String| Way(options.clone().socket(self.dir().join(node).join("run/gate/db.sock")));
-        Ok(self.nodes_by_folder()?.into_iter().map(gate).collect())
+        let proxy_endpoint = |node: String| {
+            DatabaseEndpoint(options.clone().socket(self.dir().join(node).join("run/gate/db.sock")))
+        };
+        Ok(self.node_dir_names()?.into_iter().map(proxy_endpoint).collect())
     }
 }
 
 /// Connection options for one database endpoint.
 #[derive(Clone, Debug)]
-pub(crate) struct Way(MySqlConnectOptions);
+pub(crate) struct DatabaseEndpoint(MySqlConnectOptions);
 
-impl Way {
+impl DatabaseEndpoint {
     pub(crate) async fn connect(&self) -> Result<MySqlPool> {
-        let pool = MySqlPoolOptions::new().max_connections(3).acquire_timeout(CONNECT);
+        let pool = MySqlPoolOptions::new().max_connections(3).acquire_timeout(CONNECT_TIMEOUT);
         Ok(pool.connect_with(self.0.clone()).await?)
     }
 }
 
 /// Returns whether the built-in database has a primary and two semi-synchronous replicas.
-pub(crate) fn database_well(status: &Value) -> bool {
+pub(crate) fn is_database_healthy(status: &Value) -> bool {
     let database = &status["database"];
     database["mode"] == "sync"
         && database["failing_over"] == false
         && database["ack_set"].as_array().is_some_and(|set| set.len() == 2)
 }
 
-impl Drop for Dev {
+impl Drop for DevCluster {
     fn drop(&mut self) {
         if let Err(error) = self.run(&["dev", "down"]) {
             eprintln!("cannot stop the cluster in {}: {error:#}", self.dir().display());
@@ -229,18 +231,19 @@ impl Drop for Dev {
 }
 
 /// Returns whether every shard is owned by a node with a valid lease.
-pub(crate) fn all_owned(status: &Value) -> bool {
+pub(crate) fn all_shards_owned(status: &Value) -> bool {
     let shards = &status["shards"];
     !status["master"].is_null() && shards["total"].as_u64().is_some() && shards["owned"] == shards["total"]
 }
 
 /// Returns a node's entry in the cluster status.
-pub(crate) fn line<'a>(status: &'a Value, node: &str) -> Option<&'a Value> {
-    status["nodes"].as_array()?.iter().find(|line| line["name"] == node)
+pub(crate) fn node_status<'a>(status: &'a Value, node: &str) -> Option<&'a Value> {
+    status["nodes"].as_array()?.iter().find(|node_status| node_status["name"] == node)
 }
 
 /// Returns whether the node is up and holds a lease.
 pub(crate) fn is_up(status: &Value, node: &str) -> bool {
-    line(status, node)
-        .is_some_and(|line| line["state"] == "up" && line["lease_ms_left"].as_i64().is_some_and(|ms| ms > 0))
+    node_status(status, node).is_some_and(|entry| {
+        entry["state"] == "up" && entry["lease_ms_left"].as_i64().is_some_and(|ms| ms > 0)
+    })
 }

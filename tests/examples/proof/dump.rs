@@ -80,21 +80,21 @@ pub(crate) async fn dump(pool: &MySqlPool) -> Result<Dump> {
 }
 
 /// Compares two dumps. For each table that differs, lists the first rows that are in only one of them.
-pub(crate) fn differences(a: &Dump, b: &Dump) -> Vec<String> {
+pub(crate) fn differences(expected: &Dump, actual: &Dump) -> Vec<String> {
     let mut found = Vec::new();
-    for (table, rows) in a {
-        let other = b.get(table).map(Vec::as_slice).unwrap_or_default();
+    for (table, rows) in expected {
+        let other = actual.get(table).map(Vec::as_slice).unwrap_or_default();
         if rows == other {
             continue;
         }
-        let lost: Vec<&String> = rows
+        let missing: Vec<&String> = rows
             .iter()
             .filter(|row| other.binary_search(row).is_err() && !other.contains(row))
             .take(3)
             .collect();
-        let new: Vec<&String> = other.iter().filter(|row| !rows.contains(row)).take(3).collect();
+        let unexpected: Vec<&String> = other.iter().filter(|row| !rows.contains(row)).take(3).collect();
         found.push(format!(
-            "{table}: expected {} rows, found {}; missing {lost:?}; unexpected {new:?}",
+            "{table}: expected {} rows, found {}; missing {missing:?}; unexpected {unexpected:?}",
             rows.len(),
             other.len()
         ));

@@ -1,10 +1,10 @@
 //! Sends reports to all nodes while one of them is permanently lost. No accepted report may be lost, and the
 //! stored rows must match those of a fault-free run.
 
-use crate::dev::{Dev, LOOK};
+use crate::dev::{DevCluster, POLL_INTERVAL};
 use crate::dump::{Dump, differences, dump};
 use crate::report::Report;
-use crate::sender::{Load, Sent, send_all};
+use crate::sender::{SendStats, Workload, send_all};
 use crate::tail::unix_ms;
 use anyhow::{Context, Result, bail, ensure};
 use sqlx::mysql::MySqlPool;
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 const AGENTS: u32 = 500;
 /// Maximum time to process all accepted reports.
-const WORK: Duration = Duration::from_secs(120);
+const PROCESSING_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) async fn run(
     program: &Path,
@@ -26,71 +26,75 @@ pub(crate) async fn run(
     seed: u64,
     report: &mut Report,
 ) -> Result<()> {
-    let each = (files / AGENTS).max(1);
-    let agents = files.div_ceil(each);
+    let reports_per_agent = (files / AGENTS).max(1);
+    let agents = files.div_ceil(reports_per_agent);
     // Timestamps are in the past, with the last one a minute ago, so that no module becomes unknown during
     // the run.
-    let from = unix_ms() / 1000 / 60 * 60 - 60 * i64::from(each);
-    let load = Load { agents, each, from };
-    let begin = Instant::now();
-    let (undisturbed, sent, _) = round(program, load, None).await.context("the baseline round failed")?;
+    let from = unix_ms() / 1000 / 60 * 60 - 60 * i64::from(reports_per_agent);
+    let load = Workload { agents, reports_per_agent, from };
+    let start = Instant::now();
+    let (baseline, sent, _) = run_round(program, load, None).await.context("the baseline round failed")?;
     println!(
         "baseline: {} reports, slowest {:?}, {:.1} s",
         sent.accepted,
-        sent.longest,
-        begin.elapsed().as_secs_f32()
+        sent.max_latency,
+        start.elapsed().as_secs_f32()
     );
-    let (mut lost, mut other, mut again, mut accepted) = (0usize, 0u32, 0u32, 0u64);
+    let (mut lost, mut differing_rounds, mut retries, mut accepted) = (0usize, 0u32, 0u32, 0u64);
     let mut random = seed;
     for number in 1..=rounds {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let node = 1 + (random >> 33) % 3;
-        let after = u32::try_from((random >> 40) % u64::from(load.files())).unwrap_or(0);
-        let begin = Instant::now();
-        let (dump, sent, missing) = round(program, load, Some((node, after)))
+        let after = u32::try_from((random >> 40) % u64::from(load.report_count())).unwrap_or(0);
+        let start = Instant::now();
+        let (dump, sent, missing) = run_round(program, load, Some((node, after)))
             .await
             .with_context(|| format!("round {number}: n{node} lost after {after} reports"))?;
-        let differ = differences(&undisturbed, &dump);
+        let diffs = differences(&baseline, &dump);
         println!(
             "round {number}: n{node} lost after {after} reports; {} accepted, {} retries, slowest \
              {:.1} s, {missing} missing, {} tables differ; {:.1} s",
             sent.accepted,
-            sent.again,
-            sent.longest.as_secs_f32(),
-            differ.len(),
-            begin.elapsed().as_secs_f32()
+            sent.retries,
+            sent.max_latency.as_secs_f32(),
+            diffs.len(),
+            start.elapsed().as_secs_f32()
         );
-        for text in &differ {
+        for text in &diffs {
             println!("      {text}");
         }
         lost += missing;
-        other += u32::from(!differ.is_empty());
-        again += sent.again;
+        differing_rounds += u32::from(!diffs.is_empty());
+        retries += sent.retries;
         accepted += u64::from(sent.accepted);
     }
-    report.row(
+    report.add_row(
         format!(
             "{} reports to all nodes, one node permanently lost at a random time, {rounds} rounds: \
          accepted reports lost",
-            load.files()
+            load.report_count()
         ),
         "0",
-        format!("{lost} of {accepted} ({again} retries on another node)"),
+        format!("{lost} of {accepted} ({retries} retries on another node)"),
         lost == 0,
     );
-    report.row(
+    report.add_row(
         "same run: rounds whose rows differ from the baseline",
         "0",
-        format!("{other} of {rounds}; {} s in total", begin.elapsed().as_secs()),
-        other == 0,
+        format!("{differing_rounds} of {rounds}; {} s in total", start.elapsed().as_secs()),
+        differing_rounds == 0,
     );
     Ok(())
 }
 
 /// Sends all reports to a new cluster. Returns the stored rows, the senders' statistics and the number of
 /// accepted reports that were not recorded.
-async fn round(program: &Path, load: Load, gone: Option<(u64, u32)>) -> Result<(Dump, Sent, usize)> {
-    let dev = Dev::up(program, 3, false)?;
+async fn run_round(
+    program: &Path,
+    load: Workload,
+    fault: Option<(u64, u32)>,
+) -> Result<(Dump, SendStats, usize)> {
+    let dev = DevCluster::up(program, 3, false)?;
     let pool = dev.database().await?;
     let env = dev.env()?;
     let servers: Vec<SocketAddr> = (1..=3)
@@ -102,39 +106,40 @@ async fn round(program: &Path, load: Load, gone: Option<(u64, u32)>) -> Result<(
         })
         .collect::<Result<_>>()?;
     let progress = Arc::new(AtomicU32::new(0));
-    let counted = Arc::clone(&progress);
-    let sending = tokio::task::spawn_blocking(move || send_all(load, &servers, &counted));
-    if let Some((node, after)) = gone {
+    let shared_progress = Arc::clone(&progress);
+    let sending = tokio::task::spawn_blocking(move || send_all(load, &servers, &shared_progress));
+    if let Some((node, after)) = fault {
         while progress.load(Ordering::Relaxed) < after && !sending.is_finished() {
             sleep(Duration::from_millis(5)).await;
         }
         let name = format!("n{node}");
         dev.run(&["dev", "kill", &name])?;
-        let folder = dev.dir().join(&name);
+        let node_dir = dev.dir().join(&name);
         // The loss is permanent, so the node's spool on disk is lost as well.
-        std::fs::remove_dir_all(folder.join("spool"))
+        std::fs::remove_dir_all(node_dir.join("spool"))
             .context("cannot remove the spool of the killed node")?;
     }
     let sent = sending.await??;
     ensure!(
-        sent.accepted == load.files(),
+        sent.accepted == load.report_count(),
         "only {} of {} reports were accepted",
         sent.accepted,
-        load.files()
+        load.report_count()
     );
-    let missing = worked_off(&pool, load.files()).await?;
+    let missing = wait_until_processed(&pool, load.report_count()).await?;
     let rows = dump(&pool).await?;
     pool.close().await;
     Ok((rows, sent, missing))
 }
 
 /// Waits until every report is recorded, and returns how many are still missing when the wait ends.
-pub(crate) async fn worked_off(pool: &MySqlPool, files: u32) -> Result<usize> {
-    let begin = Instant::now();
+pub(crate) async fn wait_until_processed(pool: &MySqlPool, files: u32) -> Result<usize> {
+    let start = Instant::now();
     let (mut last, mut since) = (0, Instant::now());
     loop {
-        const RECORDED: &str = "SELECT COUNT(*) FROM treport_done WHERE LEFT(report_key, 8)<>'built-in'";
-        let (count,): (i64,) = sqlx::query_as(RECORDED).fetch_one(pool).await?;
+        const COUNT_RECORDED: &str =
+            "SELECT COUNT(*) FROM treport_done WHERE LEFT(report_key, 8)<>'built-in'";
+        let (count,): (i64,) = sqlx::query_as(COUNT_RECORDED).fetch_one(pool).await?;
         if count >= i64::from(files) {
             // A surplus would mean that a report was recorded under two keys.
             ensure!(count == i64::from(files), "{count} reports were recorded, but only {files} were sent");
@@ -143,12 +148,12 @@ pub(crate) async fn worked_off(pool: &MySqlPool, files: u32) -> Result<usize> {
         if count != last {
             (last, since) = (count, Instant::now());
         }
-        if since.elapsed() > Duration::from_secs(30) || begin.elapsed() > WORK {
+        if since.elapsed() > Duration::from_secs(30) || start.elapsed() > PROCESSING_TIMEOUT {
             return Ok(usize::try_from(i64::from(files) - count)?);
         }
         if count < 0 {
             bail!("COUNT(*) is negative");
         }
-        sleep(LOOK * 4).await;
+        sleep(POLL_INTERVAL * 4).await;
     }
 }

@@ -1,9 +1,9 @@
 //! Kills and pauses nodes while checks run. Measures the time until every shard has an owner again and until
 //! every orphaned module has stored its next result, then checks the run history.
 
-use crate::dev::{Dev, LOOK, all_owned, database_well, is_up, line};
-use crate::report::{Report, percentile, spread};
-use crate::stall_monitor::Stalls;
+use crate::dev::{DevCluster, POLL_INTERVAL, all_shards_owned, is_database_healthy, is_up, node_status};
+use crate::report::{Report, format_percentiles, percentile};
+use crate::stall_monitor::StallMonitor;
 use crate::tail::{Run, Tail, unix_ms};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -11,17 +11,17 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time for the old primary to become a verified replica again.
-pub(crate) const HEALED: Duration = Duration::from_secs(90);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a node is paused, which is longer than any lease.
-const HANG: Duration = Duration::from_secs(4);
+const PAUSE_DURATION: Duration = Duration::from_secs(4);
 pub(crate) const INTERVAL_S: u32 = 10;
 const EXTRA_INTERVAL_S: u32 = 5;
 /// First results that are later than this many seconds are printed, to help find the cause.
-const LATE_S: f64 = 5.0;
+const LATE_THRESHOLD_S: f64 = 5.0;
 /// Maximum wait for the first result of every check.
-const SETTLE: Duration = Duration::from_secs(90);
+const FIRST_RESULT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The checks of a cluster, and the tail that follows their results.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(crate) struct Checks {
 
 impl Checks {
     /// Adds TCP checks, each on its own agent, and waits until each one has a result.
-    pub(crate) async fn add(dev: &Dev, count: u32, extra: u32) -> Result<Checks> {
+    pub(crate) async fn add(dev: &DevCluster, count: u32, extra: u32) -> Result<Checks> {
         let env = dev.env()?;
         let sink = env
             .get("ELPIS_SINK")
@@ -51,31 +51,31 @@ impl Checks {
         };
         let mut checks: Vec<Value> = (0..count).map(|number| check(1, number, INTERVAL_S)).collect();
         checks.extend((0..extra).map(|number| check(2, number, EXTRA_INTERVAL_S)));
-        let tail = Tail::of(dev).await?;
+        let tail = Tail::start(dev).await?;
         let from = unix_ms() / 1000;
         dev.add_checks(&checks).await?;
         let pool = dev.database().await?;
-        const INTERVALS: &str = "SELECT id_agent_module, CAST(module_interval AS SIGNED) FROM tagent_module \
+        const SELECT_INTERVALS: &str = "SELECT id_agent_module, CAST(module_interval AS SIGNED) FROM tagent_module \
             WHERE id_module = 2";
         let intervals: BTreeMap<u32, i64> =
-            sqlx::query_as(INTERVALS).fetch_all(&pool).await?.into_iter().collect();
+            sqlx::query_as(SELECT_INTERVALS).fetch_all(&pool).await?.into_iter().collect();
         ensure!(
             intervals.len() == checks.len(),
             "only {} of {} checks were added",
             intervals.len(),
             checks.len()
         );
-        let begin = Instant::now();
+        let start = Instant::now();
         while tail.last()?.len() < checks.len() {
             ensure!(
-                begin.elapsed() < SETTLE,
+                start.elapsed() < FIRST_RESULT_TIMEOUT,
                 "only {} of {} checks have run",
                 tail.last()?.len(),
                 checks.len()
             );
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
-        println!("{} checks have run after {:.1} s", checks.len(), begin.elapsed().as_secs_f32());
+        println!("{} checks have run after {:.1} s", checks.len(), start.elapsed().as_secs_f32());
         Ok(Checks { tail, intervals, from })
     }
 
@@ -86,7 +86,7 @@ impl Checks {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum How {
+enum Fault {
     Master,
     Other,
     Hung,
@@ -96,107 +96,112 @@ enum How {
 
 /// Measurements of one round, in seconds.
 #[derive(Debug)]
-struct Round {
-    owned: f64,
+struct RoundResult {
+    reassigned_s: f64,
     /// For each orphaned module, the delay from the kill or its due time, whichever is later, to its first
     /// stored result.
-    first: Vec<f64>,
+    first_result_delays_s: Vec<f64>,
 }
 
 pub(crate) async fn run(
-    dev: &Dev,
+    dev: &DevCluster,
     checks: &Checks,
     kills: u32,
     executions: u64,
     report: &mut Report,
 ) -> Result<()> {
-    let stalls = Stalls::watch();
-    let begin = Instant::now();
-    let (mut owned, mut first) = (Vec::new(), Vec::new());
+    let stalls = StallMonitor::start();
+    let start = Instant::now();
+    let (mut reassign_times, mut delays) = (Vec::new(), Vec::new());
     for number in 1u32.. {
         if number > kills && checks.tail.len() as u64 >= executions {
             break;
         }
-        let how = match dev.managed() {
-            true => How::Primary,
-            false => [How::Master, How::Other, How::Hung][number as usize % 3],
+        let fault = match dev.managed() {
+            true => Fault::Primary,
+            false => [Fault::Master, Fault::Other, Fault::Hung][number as usize % 3],
         };
-        let (node, was_master) = victim(dev, how, number).await?;
-        let round = round(dev, checks, &node, how)
+        let (node, was_master) = choose_victim(dev, fault, number).await?;
+        let round = run_round(dev, checks, &node, fault)
             .await
-            .with_context(|| format!("round {number}: {node} {how:?}"))?;
+            .with_context(|| format!("round {number}: {node} {fault:?}"))?;
         println!(
-            "{number:4} {node} {how:?}{}: shards reassigned in {:.2} s, first results of {} orphaned \
+            "{number:4} {node} {fault:?}{}: shards reassigned in {:.2} s, first results of {} orphaned \
              modules p95 {:.2} max {:.2} s, {} executions",
             if was_master { " (master)" } else { "" },
-            round.owned,
-            round.first.len(),
-            percentile(&round.first, 95.0),
-            percentile(&round.first, 100.0),
+            round.reassigned_s,
+            round.first_result_delays_s.len(),
+            percentile(&round.first_result_delays_s, 95.0),
+            percentile(&round.first_result_delays_s, 100.0),
             checks.tail.len(),
         );
-        owned.push(round.owned);
-        first.extend(round.first);
+        reassign_times.push(round.reassigned_s);
+        delays.extend(round.first_result_delays_s);
     }
-    let took = begin.elapsed().as_secs();
-    let rounds = owned.len();
-    let whom = match dev.managed() {
+    let elapsed_s = start.elapsed().as_secs();
+    let rounds = reassign_times.len();
+    let victims = match dev.managed() {
         true => "of the node that runs the primary database",
         false => "(one third each: master, other node, paused for 4 s)",
     };
-    report.row(
-        format!("{rounds} kills {whom}: time until every shard has an owner, measured externally"),
+    report.add_row(
+        format!("{rounds} kills {victims}: time until every shard has an owner, measured externally"),
         "p95 2.5 s, max 4 s",
-        format!("{}, {took} s, {}", spread(&owned), stalls.text()),
-        percentile(&owned, 95.0) <= 2.5 && percentile(&owned, 100.0) <= 4.0,
+        format!("{}, {elapsed_s} s, {}", format_percentiles(&reassign_times), stalls.summary()),
+        percentile(&reassign_times, 95.0) <= 2.5 && percentile(&reassign_times, 100.0) <= 4.0,
     );
     // When the primary database is lost too, results cannot be stored until a new primary is promoted.
-    let (bar, p95, max) = match dev.managed() {
+    let (target, p95, max) = match dev.managed() {
         true => ("p95 4.5 s", 4.5, f64::MAX),
         false => ("p95 3.5 s, max 6 s", 3.5, 6.0),
     };
-    report.row(
+    report.add_row(
         "same run, per orphaned module: first stored result minus max(kill, due)",
-        bar,
-        spread(&first),
-        percentile(&first, 95.0) <= p95 && percentile(&first, 100.0) <= max,
+        target,
+        format_percentiles(&delays),
+        percentile(&delays, 95.0) <= p95 && percentile(&delays, 100.0) <= max,
     );
-    ledger(dev, checks.from, executions, report).await
+    check_run_history(dev, checks.from, executions, report).await
 }
 
-pub(crate) async fn ledger(dev: &Dev, from: i64, executions: u64, report: &mut Report) -> Result<()> {
+pub(crate) async fn check_run_history(
+    dev: &DevCluster,
+    from: i64,
+    executions: u64,
+    report: &mut Report,
+) -> Result<()> {
     sleep(Duration::from_secs(u64::from(INTERVAL_S) + 2)).await;
     let to = unix_ms() / 1000 - i64::from(INTERVAL_S);
-    let said = dev.json(&["ledger", "check", "--from", &from.to_string(), "--to", &to.to_string()])?;
-    let of = |name: &str| said[name].as_u64().unwrap_or(u64::MAX);
-    report.row(
+    let run_history = dev.json(&["ledger", "check", "--from", &from.to_string(), "--to", &to.to_string()])?;
+    let field = |name: &str| run_history[name].as_u64().unwrap_or(u64::MAX);
+    report.add_row(
         "slots recorded twice during these faults",
         &format!("0 of {executions} or more"),
         format!(
             "{} of {} recorded; {} due, {} missed, longest gap {} ms",
-            of("recorded_twice"),
-            of("recorded"),
-            of("due"),
-            of("missed"),
-            of("longest_gap_ms")
+            field("recorded_twice"),
+            field("recorded"),
+            field("due"),
+            field("missed"),
+            field("longest_gap_ms")
         ),
-        of("recorded_twice") == 0 && of("recorded") >= executions,
+        field("recorded_twice") == 0 && field("recorded") >= executions,
     );
     Ok(())
 }
 
 /// Chooses the node to kill or pause, and returns whether it is the master. Pauses alternate between the
 /// master and another node.
-async fn victim(dev: &Dev, how: How, number: u32) -> Result<(String, bool)> {
+async fn choose_victim(dev: &DevCluster, fault: Fault, number: u32) -> Result<(String, bool)> {
     let status = dev.status("").await?;
     let master = status["master"].as_str().context("the cluster has no master")?.to_owned();
-    if how == How::Primary {
+    if fault == Fault::Primary {
         let primary =
             status["database"]["primary"].as_str().context("the database has no primary")?.to_owned();
-        let leads = primary == master;
-        return Ok((primary, leads));
+        let is_master = primary == master;
+        return Ok((primary, is_master));
     }
-    if how == How::Master || (how == How::Hung && number.is_multiple_of(2)) {
+    if fault == Fault::Master || (fault == Fault::Hung && number.is_multiple_of(2)) {
         return Ok((master, true));
     }
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
@@ -206,43 +211,52 @@ async fn victim(dev: &Dev, how: How, number: u32) -> Result<(String, bool)> {
     Ok((busiest["name"].as_str().unwrap_or_default().to_owned(), false))
 }
 
-async fn round(dev: &Dev, checks: &Checks, node: &str, how: How) -> Result<Round> {
+async fn run_round(dev: &DevCluster, checks: &Checks, node: &str, fault: Fault) -> Result<RoundResult> {
     // The modules whose latest result this node stored are the ones that it owns. Results that it stores
     // while dying still count as its own.
     let before = checks.tail.last()?;
-    let seen = checks.tail.len();
-    let (kill, kill_ms) = (Instant::now(), unix_ms());
-    dev.run(&["dev", if how == How::Hung { "pause" } else { "kill" }, node])?;
-    let gone =
-        |status: &Value| line(status, node).is_some_and(|line| line["state"] == "down") && all_owned(status);
-    let owned = dev.until("every shard has an owner", node, kill, LIMIT, gone).await?.as_secs_f64();
-    if how == How::Hung {
-        sleep(HANG.saturating_sub(kill.elapsed())).await;
+    let offset = checks.tail.len();
+    let (killed_at, kill_ms) = (Instant::now(), unix_ms());
+    dev.run(&["dev", if fault == Fault::Hung { "pause" } else { "kill" }, node])?;
+    let has_failed_over = |status: &Value| {
+        node_status(status, node).is_some_and(|entry| entry["state"] == "down") && all_shards_owned(status)
+    };
+    let reassigned_s = dev
+        .wait_until("every shard has an owner", node, killed_at, TIMEOUT, has_failed_over)
+        .await?
+        .as_secs_f64();
+    if fault == Fault::Hung {
+        sleep(PAUSE_DURATION.saturating_sub(killed_at.elapsed())).await;
         dev.run(&["dev", "resume", node])?;
     } else {
         dev.run(&["dev", "start", node])?;
     }
     let orphans: BTreeMap<u32, Run> = before.into_iter().filter(|(_, run)| &*run.node == node).collect();
-    let first = first_results(checks, &orphans, node, seen, kill, kill_ms).await?;
+    let first_result_delays_s =
+        first_result_delays(checks, &orphans, node, offset, killed_at, kill_ms).await?;
     let managed = dev.managed();
-    dev.until("the node has rejoined", "", Instant::now(), if managed { HEALED } else { LIMIT }, |status| {
-        all_owned(status) && is_up(status, node) && (!managed || database_well(status))
-    })
+    dev.wait_until(
+        "the node has rejoined",
+        "",
+        Instant::now(),
+        if managed { RECOVERY_TIMEOUT } else { TIMEOUT },
+        |status| all_shards_owned(status) && is_up(status, node) && (!managed || is_database_healthy(status)),
+    )
     .await?;
-    Ok(Round { owned, first })
+    Ok(RoundResult { reassigned_s, first_result_delays_s })
 }
 
 /// Waits until each orphaned module has a result from a new owner, and returns the delays in seconds.
-async fn first_results(
+async fn first_result_delays(
     checks: &Checks,
     orphans: &BTreeMap<u32, Run>,
-    dead: &str,
-    seen: usize,
-    kill: Instant,
+    dead_node: &str,
+    offset: usize,
+    killed_at: Instant,
     kill_ms: i64,
 ) -> Result<Vec<f64>> {
     loop {
-        let runs = checks.tail.runs(seen)?;
+        let runs = checks.tail.runs(offset)?;
         let mut first: BTreeMap<u32, Run> = BTreeMap::new();
         let mut base: BTreeMap<u32, i64> = orphans.iter().map(|(module, run)| (*module, run.slot)).collect();
         for run in runs {
@@ -250,7 +264,7 @@ async fn first_results(
                 continue;
             };
             // After rejoining with a new session, the same node may be the new owner.
-            if &*run.node != dead || run.session > before.session {
+            if &*run.node != dead_node || run.session > before.session {
                 first.entry(run.module).or_insert(run);
             } else if !first.contains_key(&run.module) {
                 *slot = (*slot).max(run.slot);
@@ -261,7 +275,7 @@ async fn first_results(
                 let interval_s = checks.interval_s(run.module);
                 let due_ms = (base[&run.module] + interval_s) * 1000;
                 let late = (run.seen_unix_ms - due_ms.max(kill_ms)) as f64 / 1000.0;
-                if late > LATE_S {
+                if late > LATE_THRESHOLD_S {
                     let after_kill = |ms: i64| (ms - kill_ms) as f64 / 1000.0;
                     println!(
                         "     late: module {} (interval {interval_s} s) on {}: due {:.2} s after the \
@@ -278,12 +292,12 @@ async fn first_results(
             return Ok(late.collect());
         }
         ensure!(
-            kill.elapsed() < LIMIT,
+            killed_at.elapsed() < TIMEOUT,
             "{} of {} orphaned modules have no result after {} s",
             orphans.len() - first.len(),
             orphans.len(),
-            LIMIT.as_secs()
+            TIMEOUT.as_secs()
         );
-        sleep(LOOK * 2).await;
+        sleep(POLL_INTERVAL * 2).await;
     }
 }

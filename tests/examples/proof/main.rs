@@ -25,7 +25,7 @@ mod update;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
-use dev::Dev;
+use dev::DevCluster;
 use report::Report;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -51,7 +51,7 @@ enum Part {
     Past,
 }
 
-const ALL: [Part; 8] = [
+const ALL_PARTS: [Part; 8] = [
     Part::Kills,
     Part::Drain,
     Part::Stalls,
@@ -127,48 +127,51 @@ fn main() -> Result<ExitCode> {
         .with_context(|| format!("cannot find {}; run `make build` first", options.program.display()))?;
     let runtime = tokio::runtime::Runtime::new()?;
     let mut report = Report::default();
-    let begin = Instant::now();
+    let start = Instant::now();
     runtime.block_on(run(&options, &program, &mut report))?;
-    report.close(begin.elapsed(), options.json.as_deref())
+    report.close(start.elapsed(), options.json.as_deref())
 }
 
 async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<()> {
-    let wanted = |part: Part| options.part.is_empty() || options.part.contains(&part);
-    ensure!(ALL.into_iter().any(wanted), "nothing to do");
-    let older = options.from.as_deref().filter(|_| wanted(Part::Update));
+    let is_selected = |part: Part| options.part.is_empty() || options.part.contains(&part);
+    ensure!(ALL_PARTS.into_iter().any(is_selected), "nothing to do");
+    let older = options.from.as_deref().filter(|_| is_selected(Part::Update));
     ensure!(
         older.is_some() || !options.part.contains(&Part::Update),
         "--part update requires the older binary: --from \"$(scripts/built-at REV)\""
     );
-    let alone = !(wanted(Part::Third) || wanted(Part::Files));
-    ensure!(alone || !options.managed, "--managed can only be used with --part kills, drain and stalls");
+    let supports_managed = !(is_selected(Part::Third) || is_selected(Part::Files));
+    ensure!(
+        supports_managed || !options.managed,
+        "--managed can only be used with --part kills, drain and stalls"
+    );
     // These parts share one cluster, so its checks are added only once.
-    if wanted(Part::Kills) || wanted(Part::Drain) || wanted(Part::Stalls) {
-        let dev = Dev::up(program, 3, options.managed)?;
+    if is_selected(Part::Kills) || is_selected(Part::Drain) || is_selected(Part::Stalls) {
+        let dev = DevCluster::up(program, 3, options.managed)?;
         let checks = kills::Checks::add(&dev, options.checks, options.extra).await?;
-        if wanted(Part::Drain) {
+        if is_selected(Part::Drain) {
             drain::run(&dev, &checks, options.drains, report).await?;
         }
-        if wanted(Part::Stalls) {
+        if is_selected(Part::Stalls) {
             stalls::run(&dev, options.stalls, report).await?;
         }
-        if wanted(Part::Kills) {
+        if is_selected(Part::Kills) {
             kills::run(&dev, &checks, options.kills, options.executions, report).await?;
         }
     }
-    if wanted(Part::Third) {
+    if is_selected(Part::Third) {
         add_node::run(program, options.checks, report).await?;
     }
-    if wanted(Part::Files) {
+    if is_selected(Part::Files) {
         files::run(program, options.files, options.rounds, options.seed, report).await?;
     }
     if let Some(older) = older {
         update::run(older, program, options.checks / 10, report).await?;
     }
-    if wanted(Part::Alerts) {
+    if is_selected(Part::Alerts) {
         alerts::run(program, options.alert_kills, report).await?;
     }
-    if wanted(Part::Past) {
+    if is_selected(Part::Past) {
         archiving::run(program, options.samples, options.move_kills, report).await?;
     }
     Ok(())

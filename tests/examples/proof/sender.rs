@@ -7,35 +7,35 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-const WAIT: Duration = Duration::from_secs(10);
+const IO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep retrying one report.
-const LIMIT: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const SENDERS: u32 = 16;
 /// Seconds between two reports of an agent.
-const STEP_S: i64 = 60;
+const REPORT_INTERVAL_S: i64 = 60;
 
 /// A deterministic workload: the same parameters always produce the same reports.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Load {
+pub(crate) struct Workload {
     pub(crate) agents: u32,
-    pub(crate) each: u32,
+    pub(crate) reports_per_agent: u32,
     /// Timestamp of the first report, in Unix seconds.
     pub(crate) from: i64,
 }
 
-impl Load {
-    pub(crate) fn files(&self) -> u32 {
-        self.agents * self.each
+impl Workload {
+    pub(crate) fn report_count(&self) -> u32 {
+        self.agents * self.reports_per_agent
     }
 
     /// Returns the time at which the first report after this workload is due.
     pub(crate) fn end(&self) -> i64 {
-        self.from + i64::from(self.each) * STEP_S
+        self.from + i64::from(self.reports_per_agent) * REPORT_INTERVAL_S
     }
 
-    fn file(&self, agent: u32, number: u32) -> (String, String) {
-        let when = self.from + i64::from(number) * STEP_S;
-        let stamp = civil(when);
+    fn build_report(&self, agent: u32, number: u32) -> (String, String) {
+        let when = self.from + i64::from(number) * REPORT_INTERVAL_S;
+        let stamp = format_timestamp(when);
         // Scatter the values, so that thresholds are crossed occasionally and every value differs from the
         // previous one.
         let value = (u64::from(agent) * 7_919 + u64::from(number) * 104_729) % 1_000;
@@ -57,7 +57,7 @@ impl Load {
 }
 
 /// Formats a Unix time as `2026/11/25 08:00:00` in UTC. The proof clusters run with `TZ=UTC`.
-fn civil(unix: i64) -> String {
+fn format_timestamp(unix: i64) -> String {
     let (days, second) = (unix.div_euclid(86_400), unix.rem_euclid(86_400));
     // Howard Hinnant's days-to-civil.
     let z = days + 719_468;
@@ -73,30 +73,30 @@ fn civil(unix: i64) -> String {
 
 /// Statistics about sent reports.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sent {
+pub(crate) struct SendStats {
     pub(crate) accepted: u32,
     /// Number of failed attempts that were retried on another server.
-    pub(crate) again: u32,
-    pub(crate) longest: Duration,
+    pub(crate) retries: u32,
+    pub(crate) max_latency: Duration,
 }
 
-impl Sent {
-    pub(crate) fn add(&mut self, other: Sent) {
+impl SendStats {
+    pub(crate) fn merge(&mut self, other: SendStats) {
         self.accepted += other.accepted;
-        self.again += other.again;
-        self.longest = self.longest.max(other.longest);
+        self.retries += other.retries;
+        self.max_latency = self.max_latency.max(other.max_latency);
     }
 }
 
 /// Sends the whole workload, with the agents spread across the servers. `progress` counts the accepted
 /// reports.
-pub(crate) fn send_all(load: Load, servers: &[SocketAddr], progress: &AtomicU32) -> Result<Sent> {
-    let work = |sender: u32| -> Result<Sent> {
-        let mut sent = Sent::default();
-        for number in 0..load.each {
+pub(crate) fn send_all(load: Workload, servers: &[SocketAddr], progress: &AtomicU32) -> Result<SendStats> {
+    let work = |sender: u32| -> Result<SendStats> {
+        let mut sent = SendStats::default();
+        for number in 0..load.reports_per_agent {
             for agent in (sender..load.agents).step_by(SENDERS as usize) {
-                let (name, content) = load.file(agent, number);
-                sent.add(deliver(servers, agent as usize, &name, &content)?);
+                let (name, content) = load.build_report(agent, number);
+                sent.merge(deliver(servers, agent as usize, &name, &content)?);
                 progress.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -104,52 +104,52 @@ pub(crate) fn send_all(load: Load, servers: &[SocketAddr], progress: &AtomicU32)
     };
     std::thread::scope(|scope| {
         let senders: Vec<_> = (0..SENDERS).map(|sender| scope.spawn(move || work(sender))).collect();
-        let mut all = Sent::default();
+        let mut total = SendStats::default();
         for sender in senders {
             let Ok(sent) = sender.join() else { bail!("a sender panicked") };
-            all.add(sent?);
+            total.merge(sent?);
         }
-        Ok(all)
+        Ok(total)
     })
 }
 
 /// Sends one report, trying the servers in turn from index `first` until one accepts it.
-pub(crate) fn deliver(servers: &[SocketAddr], first: usize, name: &str, content: &str) -> Result<Sent> {
-    let (begin, first) = (Instant::now(), first % servers.len());
-    let (mut at, mut again) = (first, 0);
+pub(crate) fn deliver(servers: &[SocketAddr], first: usize, name: &str, content: &str) -> Result<SendStats> {
+    let (start, first) = (Instant::now(), first % servers.len());
+    let (mut index, mut retries) = (first, 0);
     loop {
-        match send(servers[at], name, content.as_bytes()) {
-            Ok(()) => return Ok(Sent { accepted: 1, again, longest: begin.elapsed() }),
-            Err(error) if begin.elapsed() > LIMIT => {
-                bail!("{name} was not accepted within {} s: {error}", LIMIT.as_secs())
+        match send(servers[index], name, content.as_bytes()) {
+            Ok(()) => return Ok(SendStats { accepted: 1, retries, max_latency: start.elapsed() }),
+            Err(error) if start.elapsed() > RETRY_TIMEOUT => {
+                bail!("{name} was not accepted within {} s: {error}", RETRY_TIMEOUT.as_secs())
             }
-            Err(_) => again += 1,
+            Err(_) => retries += 1,
         }
-        at = (at + 1) % servers.len();
-        if at == first {
+        index = (index + 1) % servers.len();
+        if index == first {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 }
 
 fn send(server: SocketAddr, name: &str, content: &[u8]) -> std::io::Result<()> {
-    let stream = TcpStream::connect_timeout(&server, WAIT)?;
-    stream.set_read_timeout(Some(WAIT))?;
-    stream.set_write_timeout(Some(WAIT))?;
+    let stream = TcpStream::connect_timeout(&server, IO_TIMEOUT)?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     stream.set_nodelay(true)?;
-    let mut answers = BufReader::new(&stream);
+    let mut responses = BufReader::new(&stream);
     (&stream).write_all(format!("SEND <{name}> SIZE {}\n", content.len()).as_bytes())?;
-    expect_ok(&mut answers)?;
+    expect_ok(&mut responses)?;
     (&stream).write_all(content)?;
-    expect_ok(&mut answers)?;
+    expect_ok(&mut responses)?;
     // The report has been accepted, so a failure to send QUIT does not matter.
     let _ = (&stream).write_all(b"QUIT\n");
     Ok(())
 }
 
-fn expect_ok(answers: &mut impl BufRead) -> std::io::Result<()> {
+fn expect_ok(responses: &mut impl BufRead) -> std::io::Result<()> {
     let mut line = String::new();
-    answers.read_line(&mut line)?;
+    responses.read_line(&mut line)?;
     if line == "SEND OK\n" {
         Ok(())
     } else {

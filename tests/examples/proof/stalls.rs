@@ -1,7 +1,7 @@
 //! Repeatedly stalls all processes for 300 ms and verifies that this causes no shard move or database
 //! failover.
 
-use crate::dev::{Dev, all_owned};
+use crate::dev::{DevCluster, all_shards_owned};
 use crate::report::Report;
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
@@ -10,50 +10,52 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-const STALL: Duration = Duration::from_millis(300);
-const PAUSE: Duration = Duration::from_millis(700);
+const STALL_DURATION: Duration = Duration::from_millis(300);
+const MIN_PAUSE: Duration = Duration::from_millis(700);
 
-pub(crate) async fn run(dev: &Dev, count: u32, report: &mut Report) -> Result<()> {
-    let begin = Instant::now();
+pub(crate) async fn run(dev: &DevCluster, count: u32, report: &mut Report) -> Result<()> {
+    let start = Instant::now();
     let before = dev.status("").await?;
     for number in 0..count {
         let pids: Vec<Pid> = dev.processes()?.into_iter().map(|(_, pid)| Pid::from_raw(pid)).collect();
         for pid in &pids {
             kill(*pid, Signal::SIGSTOP).with_context(|| format!("cannot stop {pid}"))?;
         }
-        std::thread::sleep(STALL);
+        std::thread::sleep(STALL_DURATION);
         for pid in &pids {
             kill(*pid, Signal::SIGCONT).with_context(|| format!("cannot resume {pid}"))?;
         }
         // Vary the pause, so that the stalls do not synchronize with any timer.
-        sleep(PAUSE + Duration::from_millis(u64::from(number * 37 % 200))).await;
+        sleep(MIN_PAUSE + Duration::from_millis(u64::from(number * 37 % 200))).await;
     }
-    dev.until("every shard has an owner", "", Instant::now(), Duration::from_secs(10), all_owned).await?;
+    dev.wait_until("every shard has an owner", "", Instant::now(), Duration::from_secs(10), all_shards_owned)
+        .await?;
     let after = dev.status("").await?;
-    let owned = |status: &Value| -> Vec<Value> {
+    let ownership = |status: &Value| -> Vec<Value> {
         let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
         nodes.iter().map(|node| serde_json::json!([node["name"], node["session"], node["shards"]])).collect()
     };
     let term = |status: &Value| status["term"].as_u64().unwrap_or(0);
-    let promoted = |status: &Value| status["database"]["epoch"].as_u64().filter(|_| dev.managed());
-    let promotions = promoted(&after).zip(promoted(&before)).map_or(0, |(after, before)| after - before);
+    let database_epoch = |status: &Value| status["database"]["epoch"].as_u64().filter(|_| dev.managed());
+    let promotions =
+        database_epoch(&after).zip(database_epoch(&before)).map_or(0, |(after, before)| after - before);
     // With the built-in database, the revision also changes when the ack set does.
     let moved = !dev.managed() && before["revision"] != after["revision"];
-    let same = owned(&before) == owned(&after) && !moved && promotions == 0;
-    report.row(
+    let is_unchanged = ownership(&before) == ownership(&after) && !moved && promotions == 0;
+    report.add_row(
         format!("{count} stalls of all processes for 300 ms: shard moves, database promotions"),
         "0",
         format!(
             "{}; {promotions} promotions; {} master changes; {} s",
-            if same {
+            if is_unchanged {
                 "0".to_owned()
             } else {
-                format!("{:?} before, {:?} after", owned(&before), owned(&after))
+                format!("{:?} before, {:?} after", ownership(&before), ownership(&after))
             },
             term(&after) - term(&before),
-            begin.elapsed().as_secs()
+            start.elapsed().as_secs()
         ),
-        same,
+        is_unchanged,
     );
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Performs a rolling update from an older version while agents send reports and checks run.
 
-use crate::dev::{Dev, all_owned, database_well, is_up, line};
-use crate::files::worked_off;
-use crate::kills::{Checks, HEALED, ledger};
+use crate::dev::{DevCluster, all_shards_owned, is_database_healthy, is_up, node_status};
+use crate::files::wait_until_processed;
+use crate::kills::{Checks, RECOVERY_TIMEOUT, check_run_history};
 use crate::report::Report;
-use crate::sender::{Load, Sent, send_all};
+use crate::sender::{SendStats, Workload, send_all};
 use crate::tail::unix_ms;
 use anyhow::{Context, Result};
 use std::net::SocketAddr;
@@ -14,16 +14,16 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 const AGENTS: u32 = 200;
-const EACH: u32 = 4;
+const REPORTS_PER_AGENT: u32 = 4;
 /// Age of the first report in seconds, chosen so that no report has a future timestamp, however many are
 /// sent.
 const AGE_S: i64 = 2 * 86_400;
 
 pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let program = folder.path().join("elpis");
+    let dir = tempfile::tempdir()?;
+    let program = dir.path().join("elpis");
     std::fs::copy(old, &program).with_context(|| format!("cannot copy {}", old.display()))?;
-    let dev = Dev::up(&program, 3, true)?;
+    let dev = DevCluster::up(&program, 3, true)?;
     let checks = Checks::add(&dev, checks, 0).await?;
     let env = dev.env()?;
     let servers: Vec<SocketAddr> = (1..=3)
@@ -34,61 +34,63 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
                 .parse()?)
         })
         .collect::<Result<_>>()?;
-    let enough = Arc::new(AtomicBool::new(false));
+    let stop = Arc::new(AtomicBool::new(false));
     let sending = tokio::task::spawn_blocking({
-        let enough = Arc::clone(&enough);
-        move || send_until(&enough, &servers)
+        let stop = Arc::clone(&stop);
+        move || send_until(&stop, &servers)
     });
     let mut slowest = Duration::ZERO;
     for node in dev.nodes()? {
-        let begin = Instant::now();
+        let start = Instant::now();
         dev.run(&["dev", "stop", &node])?;
         // Wait until the node is reported as down, or the recovery check would pass immediately.
-        let gone = |status: &_| line(status, &node).is_some_and(|line| line["state"] == "down");
-        dev.until("the node is reported as down", &node, begin, HEALED, gone).await?;
+        let is_down = |status: &_| node_status(status, &node).is_some_and(|entry| entry["state"] == "down");
+        dev.wait_until("the node is reported as down", &node, start, RECOVERY_TIMEOUT, is_down).await?;
         // Replace the binary by renaming. New processes use the new version, and running ones keep the old
         // file.
-        let next = folder.path().join("next");
+        let next = dir.path().join("next");
         std::fs::copy(new, &next)?;
         std::fs::rename(&next, &program)?;
         dev.run(&["dev", "start", &node])?;
-        let well = |status: &_| all_owned(status) && is_up(status, &node) && database_well(status);
-        let took = dev.until("the node has rejoined", "", begin, HEALED, well).await?;
-        println!("{node} updated; the cluster was healthy after {:.1} s", took.as_secs_f32());
-        slowest = slowest.max(took);
+        let is_healthy =
+            |status: &_| all_shards_owned(status) && is_up(status, &node) && is_database_healthy(status);
+        let elapsed =
+            dev.wait_until("the node has rejoined", "", start, RECOVERY_TIMEOUT, is_healthy).await?;
+        println!("{node} updated; the cluster was healthy after {:.1} s", elapsed.as_secs_f32());
+        slowest = slowest.max(elapsed);
     }
-    enough.store(true, Ordering::Relaxed);
+    stop.store(true, Ordering::Relaxed);
     let sent = sending.await??;
     let pool = dev.database().await?;
-    let missing = worked_off(&pool, sent.accepted).await?;
+    let missing = wait_until_processed(&pool, sent.accepted).await?;
     // Each report's value differs from the previous one, so every report stores a sample.
-    const VALUES: &str = "SELECT COUNT(*) FROM tagent_data JOIN tagent_module m USING (id_agent_module) \
+    const COUNT_VALUES: &str = "SELECT COUNT(*) FROM tagent_data JOIN tagent_module m USING (id_agent_module) \
         JOIN tagent a ON a.id_agent = m.id_agent WHERE a.name LIKE 'proof-%' AND m.name = 'load'";
-    let (values,): (i64,) = sqlx::query_as(VALUES).fetch_one(&pool).await?;
-    report.row(
+    let (values,): (i64,) = sqlx::query_as(COUNT_VALUES).fetch_one(&pool).await?;
+    report.add_row(
         "rolling update of three nodes from an older version: accepted reports lost",
         "0, and every report's value is stored",
         format!(
             "{missing} of {}, {values} values; {} retries, slowest report {:.1} s, slowest node {:.1} s",
             sent.accepted,
-            sent.again,
-            sent.longest.as_secs_f32(),
+            sent.retries,
+            sent.max_latency.as_secs_f32(),
             slowest.as_secs_f32()
         ),
         missing == 0 && values == i64::from(sent.accepted),
     );
-    ledger(&dev, checks.from, 1, report).await
+    check_run_history(&dev, checks.from, 1, report).await
 }
 
 /// Sends consecutive workloads, each continuing from the previous one, until `stop` is set.
-fn send_until(enough: &AtomicBool, servers: &[SocketAddr]) -> Result<Sent> {
-    let mut all = Sent::default();
+fn send_until(stop: &AtomicBool, servers: &[SocketAddr]) -> Result<SendStats> {
+    let mut total = SendStats::default();
     let mut from = unix_ms() / 1000 / 60 * 60 - AGE_S;
-    while !enough.load(Ordering::Relaxed) {
-        let load = Load { agents: AGENTS, each: EACH, from };
-        all.add(send_all(load, servers, &AtomicU32::new(0))?);
+    while !stop.load(Ordering::Relaxed) {
+        let load = Workload { agents: AGENTS, reports_per_agent: REPORTS_PER_AGENT, from };
+        total.merge(send_all(load, servers, &AtomicU32::new(0))?);
         from = load.end();
         std::thread::sleep(Duration::from_millis(500));
     }
-    Ok(all)
+    Ok(total)
 }

@@ -4,7 +4,7 @@ use crate::support::root;
 use std::collections::BTreeMap;
 
 /// Each crate, and the workspace crates that it may depend on.
-const ARROWS: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-node-api", &[]),
     ("elpis-regex", &[]),
     ("elpis-monitor", &["elpis-regex"]),
@@ -85,7 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// External libraries, and the only crates that may depend on them.
-const HOMES: &[(&str, &[&str])] = &[
+const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("openraft", &["elpis-cluster", "elpis-sim"]),
     ("rtnetlink", &["elpis-vip"]),
     ("redb", &["elpis-cluster", "elpis-sim"]),
@@ -100,7 +100,7 @@ const HOMES: &[(&str, &[&str])] = &[
 ];
 
 #[test]
-fn no_arrow_turns() {
+fn crates_use_only_allowed_dependencies() {
     let root = root();
     let mut manifests = Vec::from(
         ["appliance", "cluster", "cluster/core", "cluster/sim", "tests"]
@@ -108,20 +108,22 @@ fn no_arrow_turns() {
     );
     manifests
         .extend(std::fs::read_dir(root.join("src")).unwrap().map(|e| e.unwrap().path().join("Cargo.toml")));
-    let allowed: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
+    let allowed: BTreeMap<&str, &[&str]> = ALLOWED_DEPENDENCIES.iter().copied().collect();
     for path in manifests {
         let manifest: toml::Table = std::fs::read_to_string(&path).unwrap().parse().unwrap();
         let name = manifest["package"]["name"].as_str().unwrap().to_owned();
-        let may = allowed
+        let permitted = allowed
             .get(name.as_str())
             .unwrap_or_else(|| panic!("{name} has no entry in ALLOWED_DEPENDENCIES"));
-        let uses = manifest.get("dependencies").and_then(|d| d.as_table()).cloned().unwrap_or_default();
-        for dependency in uses.keys() {
+        let dependencies =
+            manifest.get("dependencies").and_then(|d| d.as_table()).cloned().unwrap_or_default();
+        for dependency in dependencies.keys() {
             if dependency.starts_with("elpis") {
-                assert!(may.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
+                assert!(permitted.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
             }
-            if let Some((_, homes)) = HOMES.iter().find(|(library, _)| library == dependency) {
-                assert!(homes.contains(&name.as_str()), "only {homes:?} may depend on {dependency}");
+            if let Some((_, owners)) = RESTRICTED_LIBRARIES.iter().find(|(library, _)| library == dependency)
+            {
+                assert!(owners.contains(&name.as_str()), "only {owners:?} may depend on {dependency}");
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::support::dev;
 use crate::support::web;
-use dev::Dev;
+use dev::DevCluster;
 use elpis_node_api::{Frame, Hello, Method, Role, VERSION, Welcome};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,15 +17,16 @@ const COMMUNITY: &str = "c0mmunity-0f-a-switch";
 
 /// Returns a service's database password, which only the cluster and that service know. An idle process
 /// registers in place of the service. It sends no heartbeats, so the node daemon kills it.
-async fn account(socket: &Path, role: Role) -> String {
+async fn database_password(socket: &Path, role: Role) -> String {
     let mut stand_in = Command::new("sleep").arg("60").spawn().unwrap();
     let hello = Hello { version: VERSION, role, pid: stand_in.id(), incarnation: None };
     let welcome: Welcome =
         elpis_node_api::request(socket, Method::POST, "/v1/hello", Some(&hello)).await.unwrap();
     let mut stream = tokio::net::UnixStream::connect(socket).await.unwrap();
     let (role, incarnation) = (role.as_str(), welcome.incarnation);
-    let ask = format!("GET /v1/watch?role={role}&incarnation={incarnation} HTTP/1.1\r\nhost: node\r\n\r\n");
-    stream.write_all(ask.as_bytes()).await.unwrap();
+    let request =
+        format!("GET /v1/watch?role={role}&incarnation={incarnation} HTTP/1.1\r\nhost: node\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
     let mut lines = BufReader::new(stream).lines();
     let frame = loop {
         let line = lines.next_line().await.unwrap().expect("the node daemon sends a shard map");
@@ -44,45 +45,49 @@ struct Secrets(BTreeMap<String, Vec<u8>>);
 
 impl Secrets {
     /// Adds a secret as raw bytes, and in the hexadecimal and decimal forms that a debug line would show.
-    fn add(&mut self, what: &str, secret: &[u8]) {
-        assert!(secret.len() >= 6, "{what} is too short to search for");
-        self.0.insert(what.to_owned(), secret.to_vec());
-        self.0.insert(format!("{what} in hex"), hex(secret).into_bytes());
+    fn add(&mut self, description: &str, secret: &[u8]) {
+        assert!(secret.len() >= 6, "{description} is too short to search for");
+        self.0.insert(description.to_owned(), secret.to_vec());
+        self.0.insert(format!("{description} in hex"), hex(secret).into_bytes());
         let numbers: Vec<String> = secret.iter().take(16).map(u8::to_string).collect();
-        self.0.insert(format!("{what} as numbers"), numbers.join(", ").into_bytes());
+        self.0.insert(format!("{description} as numbers"), numbers.join(", ").into_bytes());
     }
 
     /// Adds the passwords, tokens and keys stored under a directory.
-    fn of_folder(&mut self, folder: &Path) {
+    fn add_from_dir(&mut self, folder: &Path) {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
-            let what = path.display().to_string();
-            let end = path.extension().and_then(|end| end.to_str()).unwrap_or_default();
+            let description = path.display().to_string();
+            let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
             if path.is_dir() && path.file_name().unwrap() != "data" {
-                self.of_folder(&path);
-            } else if matches!(end, "password" | "token") {
-                self.add(&what, std::fs::read_to_string(&path).unwrap().trim().as_bytes());
-            } else if end == "key" {
+                self.add_from_dir(&path);
+            } else if matches!(extension, "password" | "token") {
+                self.add(&description, std::fs::read_to_string(&path).unwrap().trim().as_bytes());
+            } else if extension == "key" {
                 let pem = std::fs::read_to_string(&path).unwrap();
                 let lines: Vec<&str> = pem.lines().filter(|line| !line.starts_with("-----")).collect();
                 for (number, line) in lines.iter().enumerate() {
-                    self.add(&format!("{what}, line {number}"), line.as_bytes());
+                    self.add(&format!("{description}, line {number}"), line.as_bytes());
                 }
-                let der = base64(&lines.concat());
+                let der = decode_base64(&lines.concat());
                 // In PKCS #8 for P-256, the private scalar is near the start. Leaking any part of it is a
                 // failure.
                 for (number, part) in der.chunks_exact(16).enumerate().skip(2) {
-                    self.add(&format!("{what}, DER part {number}"), part);
+                    self.add(&format!("{description}, DER part {number}"), part);
                 }
-                self.add(&format!("{what}, DER"), &der);
+                self.add(&format!("{description}, DER"), &der);
             }
         }
     }
 
     /// Returns the descriptions of the secrets that occur in these bytes.
-    fn found(&self, bytes: &[u8]) -> Vec<&str> {
-        let within = |secret: &[u8]| bytes.windows(secret.len()).any(|part| part == secret);
-        self.0.iter().filter(|(_, secret)| within(secret)).map(|(what, _)| what.as_str()).collect()
+    fn find_in(&self, bytes: &[u8]) -> Vec<&str> {
+        let occurs = |secret: &[u8]| bytes.windows(secret.len()).any(|part| part == secret);
+        self.0
+            .iter()
+            .filter(|(_, secret)| occurs(secret))
+            .map(|(description, _)| description.as_str())
+            .collect()
     }
 }
 
@@ -90,22 +95,22 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-fn base64(text: &str) -> Vec<u8> {
+fn decode_base64(text: &str) -> Vec<u8> {
     const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let digits: Vec<usize> = text.chars().filter_map(|c| DIGITS.find(c)).collect();
-    let whole = |four: &[usize]| {
+    let decode_group = |four: &[usize]| {
         let n = four.iter().enumerate().fold(0, |n, (i, d)| n | d << (18 - 6 * i));
         [n >> 16, n >> 8, n].map(|n| u8::try_from(n & 0xff).unwrap())[..four.len() - 1].to_vec()
     };
-    digits.chunks(4).flat_map(whole).collect()
+    digits.chunks(4).flat_map(decode_group).collect()
 }
 
 /// Collects every file under a directory, by relative path.
-fn files(folder: &Path, top: &Path, into: &mut BTreeMap<String, Vec<u8>>) {
+fn collect_files(folder: &Path, top: &Path, into: &mut BTreeMap<String, Vec<u8>>) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            files(&path, top, into);
+            collect_files(&path, top, into);
         } else {
             into.insert(path.strip_prefix(top).unwrap().display().to_string(), std::fs::read(&path).unwrap());
         }
@@ -113,8 +118,8 @@ fn files(folder: &Path, top: &Path, into: &mut BTreeMap<String, Vec<u8>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bundle_tells_all_but_secrets() {
-    let dev = Dev::up(&["--nodes", "3", "--feed"]);
+async fn bundle_is_complete_and_has_no_secrets() {
+    let dev = DevCluster::up(&["--nodes", "3", "--feed"]);
     let password = dev.read("admin.password").trim().to_owned();
     let certificate = dev.dir().join("n1/console.crt");
     let session = web::sign_in(&dev.env("ELPIS_CONSOLE_1"), &certificate, &password).await;
@@ -126,31 +131,31 @@ async fn a_bundle_tells_all_but_secrets() {
     dev.run(&["check", "add", &format!("snmp 127.0.0.1 1.3.6.1.2.1.1.3.0 {COMMUNITY}"), "--interval", "1"]);
     let sink = dev.env("ELPIS_SINK");
     dev.run(&["check", "add", &format!("tcp {sink}"), "--interval", "1"]);
-    dev.until("checks run", Duration::from_secs(30), &["ledger", "check", "--to", "0s"], |l| {
+    dev.wait_for_json("checks run", Duration::from_secs(30), &["ledger", "check", "--to", "0s"], |l| {
         l["recorded"].as_u64() >= Some(4)
     });
     dev.run(&["dev", "kill", "n3"]);
     // Simulate a bug that writes secrets to a log.
-    let slip = format!("{} and {}\n{}", dev.read("db.password").trim(), password, dev.read("n3/node.key"));
-    std::fs::write(dev.dir().join("n3/log/slip.log"), slip).unwrap();
+    let leaked = format!("{} and {}\n{}", dev.read("db.password").trim(), password, dev.read("n3/node.key"));
+    std::fs::write(dev.dir().join("n3/log/slip.log"), leaked).unwrap();
 
     let out = dev.dir().parent().unwrap().join(format!("bundle-{}.tar.gz", std::process::id()));
-    let answer = dev.json(&["support-bundle", "--out", &out.display().to_string()]);
-    let (again, text) = dev.command(&["support-bundle", "--out", &out.display().to_string()]);
-    assert!(!again && text.contains("is there already"), "{text}");
+    let response = dev.json(&["support-bundle", "--out", &out.display().to_string()]);
+    let (overwritten, text) = dev.try_run(&["support-bundle", "--out", &out.display().to_string()]);
+    assert!(!overwritten && text.contains("is there already"), "{text}");
     assert_eq!(std::fs::metadata(&out).unwrap().permissions().mode() & 0o777, 0o600);
     let unpacked = tempfile::tempdir().unwrap();
-    let done = Command::new("tar").arg("-xzf").arg(&out).arg("-C").arg(unpacked.path()).status().unwrap();
+    let status = Command::new("tar").arg("-xzf").arg(&out).arg("-C").arg(unpacked.path()).status().unwrap();
     std::fs::remove_file(&out).unwrap();
-    assert!(done.success());
+    assert!(status.success());
     let top = std::fs::read_dir(unpacked.path()).unwrap().next().unwrap().unwrap().path();
-    let mut found = BTreeMap::new();
-    files(&top, &top, &mut found);
+    let mut contents = BTreeMap::new();
+    collect_files(&top, &top, &mut contents);
 
     // The bundle contains the files that it lists, and names those that are missing.
-    let said: Vec<&str> =
-        answer["files"].as_array().unwrap().iter().filter_map(|file| file["name"].as_str()).collect();
-    assert_eq!(said.len(), found.len(), "{answer}");
+    let listed: Vec<&str> =
+        response["files"].as_array().unwrap().iter().filter_map(|file| file["name"].as_str()).collect();
+    assert_eq!(listed.len(), contents.len(), "{response}");
     for name in [
         "README.txt",
         "version.json",
@@ -171,9 +176,13 @@ async fn a_bundle_tells_all_but_secrets() {
         "nodes/n2/status.json",
         "nodes/n3/logs/node.log",
     ] {
-        assert!(found.get(name).is_some_and(|bytes| !bytes.is_empty()), "no {name} in {:?}", found.keys());
+        assert!(
+            contents.get(name).is_some_and(|bytes| !bytes.is_empty()),
+            "no {name} in {:?}",
+            contents.keys()
+        );
     }
-    let json = |name: &str| serde_json::from_slice::<Value>(&found[name]).unwrap();
+    let json = |name: &str| serde_json::from_slice::<Value>(&contents[name]).unwrap();
     assert_eq!(json("nodes/n1/status.json")["nodes"].as_array().unwrap().len(), 3);
     assert!(
         json("nodes/n1/database.json")["schema"].as_i64() >= Some(2),
@@ -183,30 +192,30 @@ async fn a_bundle_tells_all_but_secrets() {
     assert!(json("nodes/n1/database.json")["tables"].as_array().unwrap().len() > 15);
     assert_eq!(json("cluster/ledger.json")["recorded_twice"], 0);
     assert_eq!(
-        String::from_utf8_lossy(&found["nodes/n3/logs/slip.log"]).trim(),
+        String::from_utf8_lossy(&contents["nodes/n3/logs/slip.log"]).trim(),
         "[removed] and [removed]\n[removed]"
     );
-    let missing = answer["missing"].to_string();
+    let missing = response["missing"].to_string();
     assert!(missing.contains("nodes/n3/status.json"), "{missing}");
-    assert!(String::from_utf8_lossy(&found["README.txt"]).contains("nodes/n3/status.json"));
+    assert!(String::from_utf8_lossy(&contents["README.txt"]).contains("nodes/n3/status.json"));
 
     // The bundle contains no secrets.
     let mut secrets = Secrets::default();
-    secrets.of_folder(dev.dir());
+    secrets.add_from_dir(dev.dir());
     secrets.add("session", session.as_bytes());
     secrets.add("join code", offer["words"].as_str().unwrap().as_bytes());
     secrets.add("community", COMMUNITY.as_bytes());
     for name in ["n1", "n2"] {
         let socket = dev.dir().join(name).join("run/node.sock");
         for role in Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper) {
-            let account = account(&socket, role).await;
-            if !account.is_empty() {
-                let what = format!("database account of {name} {}", role.as_str());
-                secrets.add(&what, account.as_bytes());
+            let db_password = database_password(&socket, role).await;
+            if !db_password.is_empty() {
+                let description = format!("database account of {name} {}", role.as_str());
+                secrets.add(&description, db_password.as_bytes());
             }
         }
     }
-    for what in [
+    for description in [
         "admin.password",
         "db.password",
         "n2/metrics.token",
@@ -215,17 +224,17 @@ async fn a_bundle_tells_all_but_secrets() {
         "n1 data-server",
     ] {
         assert!(
-            secrets.0.keys().any(|key| key.contains(what)),
-            "{what} is not among the secrets searched for"
+            secrets.0.keys().any(|key| key.contains(description)),
+            "{description} is not among the secrets searched for"
         );
     }
-    let leaks: Vec<_> = found
+    let leaks: Vec<_> = contents
         .iter()
         .flat_map(|(name, bytes)| {
-            secrets.found(bytes).into_iter().map(move |what| format!("{what} in {name}"))
+            secrets.find_in(bytes).into_iter().map(move |description| format!("{description} in {name}"))
         })
         .collect();
     assert!(leaks.is_empty(), "{leaks:#?}");
     // Verify that the search can find a secret.
-    assert_eq!(secrets.found(format!("x{password}y").as_bytes()).len(), 1);
+    assert_eq!(secrets.find_in(format!("x{password}y").as_bytes()).len(), 1);
 }

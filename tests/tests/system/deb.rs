@@ -4,37 +4,37 @@
 use crate::support::debian;
 use crate::support::dev;
 use crate::support::root;
-use debian::{base, run, well};
+use debian::{base_archive, run, run_checked};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
 /// An isolated Debian root file system with its own network.
-struct Debian(tempfile::TempDir);
+struct DebianRoot(tempfile::TempDir);
 
-impl Debian {
+impl DebianRoot {
     /// Builds a command that runs `script` outside the chroot and then `args` inside it. Mounts, network and
     /// host name are private and end with the command.
-    fn after(&self, script: &str, words: &[&str]) -> Command {
+    fn command_with_setup(&self, script: &str, args: &[&str]) -> Command {
         let mut command = Command::new("unshare");
         let script = format!("mount -t proc proc \"$0/proc\" && {script} exec chroot \"$0\" \"$@\"");
         command.args(["--mount", "--net", "--uts", "sh", "-c", &script]);
-        command.arg(self.0.path()).args(words).env("DEBIAN_FRONTEND", "noninteractive");
+        command.arg(self.0.path()).args(args).env("DEBIAN_FRONTEND", "noninteractive");
         command
     }
 
-    fn command(&self, words: &[&str]) -> Command {
-        self.after("", words)
+    fn command(&self, args: &[&str]) -> Command {
+        self.command_with_setup("", args)
     }
 
     /// Runs `elpis appliance setup` with one network interface, 10.77.0.1.
-    fn prepare(&self) -> (bool, String) {
-        let card = "ip link add card type veth peer name wire && ip address add 10.77.0.1/24 dev card && \
+    fn run_setup(&self) -> (bool, String) {
+        let network_setup = "ip link add card type veth peer name wire && ip address add 10.77.0.1/24 dev card && \
                     ip link set card up && ip link set wire up && hostname North.example.org &&";
         let setup =
             ["timeout", "30", "/usr/bin/elpis", "appliance", "setup", "--answers", "/etc/elpis/elpis.txt"];
-        run(&mut self.after(card, &setup))
+        run(&mut self.command_with_setup(network_setup, &setup))
     }
 
     fn path(&self, path: &str) -> PathBuf {
@@ -47,20 +47,20 @@ impl Debian {
 }
 
 #[test]
-fn a_debian_machine_becomes_a_node() {
-    let why = match base() {
+fn package_installs_sets_up_a_node_and_purges() {
+    let why = match base_archive() {
         Some(_) if nix::unistd::geteuid().is_root() => "",
         Some(_) => "only root can unpack a Debian root file system",
         None => "no packages in target/iso; make iso-test fetches them",
     };
-    let Some(base) = base().filter(|_| why.is_empty()) else {
+    let Some(base) = base_archive().filter(|_| why.is_empty()) else {
         // Not println, because the output of a passing test is not shown.
         return writeln!(std::io::stderr(), "skipped: {why}").unwrap();
     };
     let folder = tempfile::tempdir().unwrap();
-    let (package, again) = (folder.path().join("elpis.deb"), folder.path().join("again.deb"));
-    for file in [&package, &again] {
-        well(
+    let (package, rebuilt) = (folder.path().join("elpis.deb"), folder.path().join("again.deb"));
+    for file in [&package, &rebuilt] {
+        run_checked(
             Command::new(root().join("deb/build"))
                 .arg(dev::program())
                 .arg(file)
@@ -68,48 +68,50 @@ fn a_debian_machine_becomes_a_node() {
         );
     }
     assert!(
-        std::fs::read(&package).unwrap() == std::fs::read(&again).unwrap(),
+        std::fs::read(&package).unwrap() == std::fs::read(&rebuilt).unwrap(),
         "the package must be reproducible"
     );
 
-    let debian = Debian(tempfile::tempdir().unwrap());
-    well(Command::new("tar").arg("-C").arg(debian.0.path()).arg("-xf").arg(&base));
+    let debian = DebianRoot(tempfile::tempdir().unwrap());
+    run_checked(Command::new("tar").arg("-C").arg(debian.0.path()).arg("-xf").arg(&base));
     std::fs::copy(&package, debian.path("elpis.deb")).unwrap();
-    let said = well(&mut debian.command(&["dpkg", "--install", "/elpis.deb"]));
-    println!("{}", said.trim());
+    let output = run_checked(&mut debian.command(&["dpkg", "--install", "/elpis.deb"]));
+    println!("{}", output.trim());
     let users = debian.read("etc/passwd");
     for user in ["elpis", "elpis-console", "elpis-tentacle-server", "elpis-db-gate"] {
         assert!(users.lines().any(|line| line.starts_with(&format!("{user}:x:"))), "{users}");
     }
-    let wanted = std::fs::read_dir(debian.path("etc/systemd/system/elpis.target.wants")).unwrap().count();
-    assert_eq!(wanted, 12, "units that start at boot");
+    let enabled_units =
+        std::fs::read_dir(debian.path("etc/systemd/system/elpis.target.wants")).unwrap().count();
+    assert_eq!(enabled_units, 12, "units that start at boot");
     assert!(debian.path("etc/systemd/system/multi-user.target.wants/elpis.target").is_symlink());
-    let answers = debian.path("etc/elpis/elpis.txt");
-    assert_eq!(answers.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    let checked = run(&mut debian.command(&["systemd-analyze", "verify", "--man=no", "elpis.target"])).1;
-    let ours: Vec<&str> = checked.lines().filter(|line| line.contains("elpis")).collect();
-    assert!(ours.is_empty(), "{ours:?}");
+    let config_file = debian.path("etc/elpis/elpis.txt");
+    assert_eq!(config_file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let verify_output =
+        run(&mut debian.command(&["systemd-analyze", "verify", "--man=no", "elpis.target"])).1;
+    let elpis_warnings: Vec<&str> = verify_output.lines().filter(|line| line.contains("elpis")).collect();
+    assert!(elpis_warnings.is_empty(), "{elpis_warnings:?}");
     let node = debian.read("usr/lib/systemd/system/elpis-node.service");
     assert!(node.contains("--own-users \\\n  --listen") && !node.contains("orders"), "{node}");
 
-    well(&mut debian.command(&["/usr/bin/elpis", "appliance", "owners"]));
-    std::fs::write(&answers, "# north\nntp = 10.0.0.1\ncolour = blue\n").unwrap();
-    let (good, said) = debian.prepare();
-    assert!(!good, "{said}");
+    run_checked(&mut debian.command(&["/usr/bin/elpis", "appliance", "owners"]));
+    std::fs::write(&config_file, "# north\nntp = 10.0.0.1\ncolour = blue\n").unwrap();
+    let (success, output) = debian.run_setup();
+    assert!(!success, "{output}");
     for why in
         ["elpis.txt, line 3: elpis.colour: not known", "are for the appliance", "mend /etc/elpis/elpis.txt"]
     {
-        assert!(said.contains(why), "{why} in {said}");
+        assert!(output.contains(why), "{why} in {output}");
     }
     // Without a configured address, the node follows address changes. This case runs twice, so that the
     // second run finds a previous address.
-    let follows =
+    let dynamic_address =
         ("plain = 10.0.0.0/8\n", "ELPIS_FOLLOW=--follow-address\nELPIS_PLAIN=--plain-from 10.0.0.0/8\n");
-    let chosen = ("address = 10.77.0.1/24\n", "ELPIS_FOLLOW=\nELPIS_PLAIN=\n");
-    for (text, environment) in [follows, follows, chosen] {
-        std::fs::write(&answers, text).unwrap();
-        let (good, said) = debian.prepare();
-        assert!(good && said.contains("north at 10.77.0.1"), "{said}");
+    let static_address = ("address = 10.77.0.1/24\n", "ELPIS_FOLLOW=\nELPIS_PLAIN=\n");
+    for (text, environment) in [dynamic_address, dynamic_address, static_address] {
+        std::fs::write(&config_file, text).unwrap();
+        let (success, output) = debian.run_setup();
+        assert!(success && output.contains("north at 10.77.0.1"), "{output}");
         let written = debian.read("run/elpis-setup/environment");
         assert_eq!(
             written,
@@ -117,8 +119,8 @@ fn a_debian_machine_becomes_a_node() {
         );
     }
 
-    let removed = well(&mut debian.command(&["dpkg", "--purge", "elpis"]));
+    let removed = run_checked(&mut debian.command(&["dpkg", "--purge", "elpis"]));
     assert!(removed.contains("stays in /var/lib/elpis"), "{removed}");
-    assert!(!debian.path("usr/bin/elpis").exists() && !answers.exists());
+    assert!(!debian.path("usr/bin/elpis").exists() && !config_file.exists());
     assert!(debian.path("var/lib/elpis/node.key").exists());
 }

@@ -5,7 +5,7 @@ use crate::support::root;
 use std::collections::BTreeMap;
 
 /// Licences whose code may be part of a binary under GPL-3.0 terms.
-const ALLOWED: &[&str] = &[
+const ALLOWED_LICENCES: &[&str] = &[
     "MIT",
     "MIT-0",
     "Apache-2.0",
@@ -23,7 +23,7 @@ const ALLOWED: &[&str] = &[
 ];
 
 /// Libraries for which a second version would add minutes of compile time and megabytes to the binary.
-const ONCE: &[&str] = &[
+const SINGLE_VERSION_CRATES: &[&str] = &[
     "aws-lc-sys",
     "axum",
     "clap",
@@ -43,90 +43,93 @@ const ONCE: &[&str] = &[
 ];
 
 fn packages() -> Vec<serde_json::Value> {
-    let answer = std::process::Command::new(env!("CARGO"))
+    let output = std::process::Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--locked", "--features", "elpis/systemd"])
         .current_dir(root())
         .output()
         .unwrap();
-    assert!(answer.status.success(), "{}", String::from_utf8_lossy(&answer.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     metadata["packages"].as_array().unwrap().clone()
 }
 
 /// Evaluates an SPDX expression: `AND` requires all operands to be allowed, and `OR` (or the legacy `/`)
 /// requires one.
-fn allowed(expression: &str) -> bool {
+fn is_allowed(expression: &str) -> bool {
     let spaced = expression.replace('(', " ( ").replace(')', " ) ").replace('/', " OR ");
-    let words: Vec<&str> = spaced.split_whitespace().collect();
-    let mut at = 0;
-    any(&words, &mut at)
+    let tokens: Vec<&str> = spaced.split_whitespace().collect();
+    let mut position = 0;
+    eval_or(&tokens, &mut position)
 }
 
-fn any(words: &[&str], at: &mut usize) -> bool {
-    let mut ok = all(words, at);
-    while words.get(*at) == Some(&"OR") {
-        *at += 1;
-        ok |= all(words, at);
+fn eval_or(tokens: &[&str], position: &mut usize) -> bool {
+    let mut ok = eval_and(tokens, position);
+    while tokens.get(*position) == Some(&"OR") {
+        *position += 1;
+        ok |= eval_and(tokens, position);
     }
     ok
 }
 
-fn all(words: &[&str], at: &mut usize) -> bool {
-    let mut ok = one(words, at);
-    while words.get(*at) == Some(&"AND") {
-        *at += 1;
-        ok &= one(words, at);
+fn eval_and(tokens: &[&str], position: &mut usize) -> bool {
+    let mut ok = eval_term(tokens, position);
+    while tokens.get(*position) == Some(&"AND") {
+        *position += 1;
+        ok &= eval_term(tokens, position);
     }
     ok
 }
 
-fn one(words: &[&str], at: &mut usize) -> bool {
-    let word = words.get(*at).copied().unwrap_or_default();
-    *at += 1;
-    if word == "(" {
-        let ok = any(words, at);
-        *at += 1;
+fn eval_term(tokens: &[&str], position: &mut usize) -> bool {
+    let token = tokens.get(*position).copied().unwrap_or_default();
+    *position += 1;
+    if token == "(" {
+        let ok = eval_or(tokens, position);
+        *position += 1;
         return ok;
     }
-    if words.get(*at) == Some(&"WITH") {
-        let whole = format!("{word} WITH {}", words.get(*at + 1).copied().unwrap_or_default());
-        *at += 2;
-        return ALLOWED.contains(&whole.as_str());
+    if tokens.get(*position) == Some(&"WITH") {
+        let with_exception =
+            format!("{token} WITH {}", tokens.get(*position + 1).copied().unwrap_or_default());
+        *position += 2;
+        return ALLOWED_LICENCES.contains(&with_exception.as_str());
     }
-    ALLOWED.contains(&word)
+    ALLOWED_LICENCES.contains(&token)
 }
 
 #[test]
-fn expressions_are_read_as_written() {
-    assert!(allowed("(MIT OR Apache-2.0) AND Unicode-3.0"));
-    assert!(allowed("Apache-2.0/MIT"));
-    assert!(allowed("LGPL-2.1-or-later OR MIT"));
-    assert!(!allowed("MIT AND OpenSSL"));
-    assert!(!allowed("GPL-2.0-only"));
-    assert!(!allowed(""));
+fn evaluates_spdx_expressions() {
+    assert!(is_allowed("(MIT OR Apache-2.0) AND Unicode-3.0"));
+    assert!(is_allowed("Apache-2.0/MIT"));
+    assert!(is_allowed("LGPL-2.1-or-later OR MIT"));
+    assert!(!is_allowed("MIT AND OpenSSL"));
+    assert!(!is_allowed("GPL-2.0-only"));
+    assert!(!is_allowed(""));
 }
 
 #[test]
-fn every_licence_may_be_part_of_the_binary() {
+fn all_licences_are_allowed() {
     let bad: Vec<String> = packages()
         .iter()
-        .filter(|package| !allowed(package["license"].as_str().unwrap_or_default()))
+        .filter(|package| !is_allowed(package["license"].as_str().unwrap_or_default()))
         .map(|package| format!("{} {}: {}", package["name"], package["version"], package["license"]))
         .collect();
     assert!(bad.is_empty(), "these licences are not allowed; choose other libraries: {bad:#?}");
 }
 
 #[test]
-fn big_libraries_come_once() {
+fn large_libraries_have_one_version() {
     let mut versions: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in packages() {
         let name = package["name"].as_str().unwrap().to_owned();
         versions.entry(name).or_default().push(package["version"].to_string());
     }
-    let twice: Vec<_> =
-        ONCE.iter().filter(|name| versions.get(**name).is_some_and(|v| v.len() > 1)).collect();
+    let duplicates: Vec<_> = SINGLE_VERSION_CRATES
+        .iter()
+        .filter(|name| versions.get(**name).is_some_and(|v| v.len() > 1))
+        .collect();
     assert!(
-        twice.is_empty(),
-        "{twice:?} occur in several versions; align their dependents on one (cargo tree -d)"
+        duplicates.is_empty(),
+        "{duplicates:?} occur in several versions; align their dependents on one (cargo tree -d)"
     );
 }

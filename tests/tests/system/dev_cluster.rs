@@ -3,13 +3,13 @@
 //! run is recorded twice, and nothing is left behind.
 
 use crate::support::dev;
-use dev::{Dev, all_owned, node};
+use dev::{DevCluster, all_shards_owned, node};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
 
-const CHECKS: u64 = 30;
+const CHECK_COUNT: u64 = 30;
 
 /// Returns the command lines of the processes that mention the directory.
 fn processes_of(folder: &Path) -> Vec<String> {
@@ -21,50 +21,51 @@ fn processes_of(folder: &Path) -> Vec<String> {
     lines.filter(|line| line.contains(&folder)).collect()
 }
 
-fn recorded(ledger: &Value) -> u64 {
-    ledger["recorded"].as_u64().unwrap_or(0)
+fn recorded(run_history: &Value) -> u64 {
+    run_history["recorded"].as_u64().unwrap_or(0)
 }
 
 /// Removes the database role from the primary's node, which hands over and stops its server, and then
 /// restores the role.
-fn a_node_does_without_a_copy(dev: &Dev) {
-    let limit = Duration::from_secs(60);
-    let copy = |status: &Value, name: &str| node(status, name)["database"]["main"].clone();
-    let whole = |status: &Value| {
-        let whole = |name: &&str| ["primary", "replica"].iter().any(|word| copy(status, name) == *word);
-        ["n1", "n2", "n3"].iter().all(whole)
+fn check_node_without_database(dev: &DevCluster) {
+    let timeout = Duration::from_secs(60);
+    let database_role = |status: &Value, name: &str| node(status, name)["database"]["main"].clone();
+    let has_database = |status: &Value| {
+        let has_database =
+            |name: &&str| ["primary", "replica"].iter().any(|word| database_role(status, name) == *word);
+        ["n1", "n2", "n3"].iter().all(has_database)
     };
-    dev.until("every node is a primary or a replica", limit, &["cluster", "status"], whole);
+    dev.wait_for_json("every node is a primary or a replica", timeout, &["cluster", "status"], has_database);
     let status = dev.json(&["cluster", "status"]);
-    let led = status["database"]["primary"].as_str().unwrap().to_owned();
-    dev.run(&["cluster", "roles", &led, "no-database"]);
-    dev.until(
+    let old_primary = status["database"]["primary"].as_str().unwrap().to_owned();
+    dev.run(&["cluster", "roles", &old_primary, "no-database"]);
+    dev.wait_for_json(
         "another node is the primary and the old server has stopped",
-        limit,
+        timeout,
         &["cluster", "status"],
         |status| {
-            let folder = format!("/{led}/");
+            let folder = format!("/{old_primary}/");
             let server = |line: &String| line.contains("mariadbd") && line.contains(&folder);
-            status["database"]["primary"] != led.as_str()
-                && copy(status, &led) == "none"
+            status["database"]["primary"] != old_primary.as_str()
+                && database_role(status, &old_primary) == "none"
                 && !processes_of(dev.dir()).iter().any(server)
         },
     );
-    let other = ["n1", "n2", "n3"].into_iter().find(|name| *name != led).unwrap();
-    let (done, said) = dev.command(&["cluster", "roles", other, "no-database"]);
-    assert!(!done && said.contains("fewer than two other nodes"), "{said}");
-    dev.run(&["cluster", "roles", &led, "all"]);
-    dev.until("the node is a replica again", limit, &["cluster", "status"], whole);
+    let other = ["n1", "n2", "n3"].into_iter().find(|name| *name != old_primary).unwrap();
+    let (success, output) = dev.try_run(&["cluster", "roles", other, "no-database"]);
+    assert!(!success && output.contains("fewer than two other nodes"), "{output}");
+    dev.run(&["cluster", "roles", &old_primary, "all"]);
+    dev.wait_for_json("the node is a replica again", timeout, &["cluster", "status"], has_database);
 }
 
 #[test]
-fn the_master_dies_and_the_checks_go_on() {
-    let dev = Dev::managed(&[]);
+fn checks_continue_when_the_master_dies() {
+    let dev = DevCluster::managed(&[]);
     let status = dev.json(&["cluster", "status"]);
-    assert!(all_owned(&status), "{status}");
+    assert!(all_shards_owned(&status), "{status}");
     assert_eq!(status["nodes"].as_array().unwrap().len(), 3, "{status}");
 
-    let elsewhere = [
+    let external_database = [
         "cluster",
         "database",
         "--on",
@@ -74,59 +75,73 @@ fn the_master_dies_and_the_checks_go_on() {
         "--password-file",
         "/dev/null",
     ];
-    let (named, said) = dev.command(&elsewhere);
-    assert!(!named && said.contains("run the database themselves"), "{said}");
-    for (node, why) in [("n9", "there is no node n9"), ("n1", "is the primary already")] {
-        let (moved, said) = dev.command(&["database", "switchover", node]);
-        assert!(!moved && said.contains(why), "{said}");
+    let (success, output) = dev.try_run(&external_database);
+    assert!(!success && output.contains("run the database themselves"), "{output}");
+    for (node, expected) in [("n9", "there is no node n9"), ("n1", "is the primary already")] {
+        let (moved, output) = dev.try_run(&["database", "switchover", node]);
+        assert!(!moved && output.contains(expected), "{output}");
     }
 
     let env = dev.run(&["dev", "env"]);
     let port = env.lines().find_map(|line| line.strip_prefix("ELPIS_SINK=127.0.0.1:")).unwrap().to_owned();
-    for number in 0..CHECKS {
+    for number in 0..CHECK_COUNT {
         let target = format!("127.1.0.{}", number + 1);
         let added = dev.json(&["check", "add", &format!("tcp {target}:{port}"), "--interval", "2"]);
         assert_eq!(added["agent"], target.as_str(), "{added}");
     }
     let agents = dev.json(&["agent", "list"]);
     let agents = agents.as_array().unwrap().iter().filter(|agent| agent["name"] != AGENT_NAME);
-    assert_eq!(agents.count() as u64, CHECKS);
+    assert_eq!(agents.count() as u64, CHECK_COUNT);
     // Without `--to`, the run history omits the last 30 s.
-    let ledger = ["ledger", "check", "--to", "0s"];
-    dev.until("every check has run", Duration::from_secs(30), &ledger, |l| recorded(l) >= CHECKS);
+    let run_history = ["ledger", "check", "--to", "0s"];
+    dev.wait_for_json("every check has run", Duration::from_secs(30), &run_history, |l| {
+        recorded(l) >= CHECK_COUNT
+    });
 
     let master = dev.json(&["cluster", "status"])["master"].as_str().unwrap().to_owned();
     dev.run(&["dev", "kill", &master]);
-    let took =
-        dev.until("every shard has an owner", Duration::from_secs(10), &["cluster", "status"], |status| {
-            all_owned(status) && status["master"] != master.as_str() && node(status, &master)["shards"] == 0
-        });
-    println!("{master} (master) killed: every shard owned after {took:?}");
+    let elapsed = dev.wait_for_json(
+        "every shard has an owner",
+        Duration::from_secs(10),
+        &["cluster", "status"],
+        |status| {
+            all_shards_owned(status)
+                && status["master"] != master.as_str()
+                && node(status, &master)["shards"] == 0
+        },
+    );
+    println!("{master} (master) killed: every shard owned after {elapsed:?}");
     let down = format!("{master} is down: others do its work");
     let events = ["event", "list", "--kind", "cluster"];
-    let took = dev.until("an event reports the failure", Duration::from_secs(15), &events, |events| {
-        events.as_array().unwrap().iter().any(|event| event["event"] == down.as_str())
+    let elapsed =
+        dev.wait_for_json("an event reports the failure", Duration::from_secs(15), &events, |events| {
+            events.as_array().unwrap().iter().any(|event| event["event"] == down.as_str())
+        });
+    println!("failure event after another {elapsed:?}");
+    let before = recorded(&dev.json(&run_history));
+    dev.wait_for_json("results continue", Duration::from_secs(20), &run_history, |l| {
+        recorded(l) >= before + 2 * CHECK_COUNT
     });
-    println!("failure event after another {took:?}");
-    let before = recorded(&dev.json(&ledger));
-    dev.until("results continue", Duration::from_secs(20), &ledger, |l| recorded(l) >= before + 2 * CHECKS);
 
     dev.run(&["dev", "start", &master]);
-    dev.until("the node is back", Duration::from_secs(20), &["cluster", "status"], |status| {
-        all_owned(status) && node(status, &master)["lease_ms_left"].as_i64().is_some_and(|left| left > 0)
+    dev.wait_for_json("the node is back", Duration::from_secs(20), &["cluster", "status"], |status| {
+        all_shards_owned(status)
+            && node(status, &master)["lease_ms_left"].as_i64().is_some_and(|left| left > 0)
     });
-    let report = dev.json(&ledger);
+    let report = dev.json(&run_history);
     assert_eq!(report["recorded_twice"], 0, "{report}");
 
-    a_node_does_without_a_copy(&dev);
-    let before = recorded(&dev.json(&ledger));
-    dev.until("results continue", Duration::from_secs(20), &ledger, |l| recorded(l) >= before + CHECKS);
+    check_node_without_database(&dev);
+    let before = recorded(&dev.json(&run_history));
+    dev.wait_for_json("results continue", Duration::from_secs(20), &run_history, |l| {
+        recorded(l) >= before + CHECK_COUNT
+    });
 
     dev.run(&["dev", "down"]);
     assert_eq!(processes_of(dev.dir()), Vec::<String>::new());
     dev.run(&["dev", "up", "--detach"]);
     let status = dev.json(&["cluster", "status"]);
-    assert!(all_owned(&status), "{status}");
+    assert!(all_shards_owned(&status), "{status}");
     dev.run(&["dev", "remove"]);
     assert_eq!(processes_of(dev.dir()), Vec::<String>::new());
     assert!(!dev.dir().exists());

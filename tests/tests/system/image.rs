@@ -18,20 +18,20 @@ fn units() -> Vec<(String, String)> {
 
 /// The packet filter, the documentation and the units' listen addresses must list the same ports.
 #[test]
-fn three_lists_of_ports_are_one() {
+fn port_lists_match() {
     let filter = read("iso/root/etc/nftables.conf");
     let set = filter.lines().find_map(|line| line.trim().strip_prefix("tcp dport {")).unwrap();
     let open: BTreeSet<u16> =
         set.split('}').next().unwrap().split(',').map(|port| port.trim().parse().unwrap()).collect();
-    let written: BTreeSet<u16> = read("docs/ports.md")
+    let documented: BTreeSet<u16> = read("docs/ports.md")
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split("/tcp").next()?.parse().ok())
         .collect();
     // The SSH port is open only while SSH is enabled.
     let ssh = read("systemd/elpis-ssh.service");
-    let turned_on = ssh.split("turned_on { ").nth(1).unwrap().split(' ').next().unwrap();
-    let all: BTreeSet<u16> = open.iter().copied().chain([turned_on.parse().unwrap()]).collect();
-    assert_eq!(written, all, "docs/ports.md and the packet filter");
+    let ssh_port = ssh.split("turned_on { ").nth(1).unwrap().split(' ').next().unwrap();
+    let all: BTreeSet<u16> = open.iter().copied().chain([ssh_port.parse().unwrap()]).collect();
+    assert_eq!(documented, all, "docs/ports.md and the packet filter");
     let mut listened = BTreeSet::new();
     for (_, text) in units() {
         let words: Vec<&str> = text.split_whitespace().collect();
@@ -45,7 +45,7 @@ fn three_lists_of_ports_are_one() {
 /// The multicast group for discovering new machines must be the same in the code, the packet filter and the
 /// documentation.
 #[test]
-fn new_machines_are_heard_where_the_filter_lets_them_in() {
+fn discovery_address_matches_filter_and_docs() {
     let program = read("cluster/src/beacon.rs");
     let group = program.split("Ipv4Addr::new(").nth(1).unwrap();
     let (address, rest) = group.split_once(')').unwrap();
@@ -64,7 +64,7 @@ fn new_machines_are_heard_where_the_filter_lets_them_in() {
 
 /// The manifest that pins a release must be complete and sorted, with a hash for each package file.
 #[test]
-fn the_manifest_names_every_package() {
+fn manifest_lists_every_package() {
     let manifest = read("iso/manifest");
     let mut names = Vec::new();
     for line in manifest.lines() {
@@ -76,16 +76,16 @@ fn the_manifest_names_every_package() {
     }
     let sorted: BTreeSet<&str> = names.iter().copied().collect();
     assert!(sorted.iter().eq(&names), "the manifest must be sorted and list each package once");
-    let asked = read("iso/packages");
-    for name in asked.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace) {
+    let requested = read("iso/packages");
+    for name in requested.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace) {
         assert!(sorted.contains(name), "iso/manifest lacks {name}; run make iso-manifest");
     }
 }
 
 /// A unit that starts a nonexistent command would otherwise fail only in the booted image.
 #[test]
-fn units_start_commands_that_there_are() {
-    let mut seen = 0;
+fn units_start_existing_commands() {
+    let mut checked = 0;
     for (name, text) in units() {
         let Some(start) = text.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/elpis ")) else {
             continue;
@@ -94,31 +94,33 @@ fn units_start_commands_that_there_are() {
             .split_whitespace()
             .take_while(|word| word.chars().all(|c| c.is_ascii_lowercase() || c == '-'));
         let commands: Vec<&str> = commands.take_while(|word| !word.starts_with('-')).collect();
-        let done = Command::new(dev::program()).args(&commands).arg("--help").output().unwrap();
-        assert!(done.status.success(), "{name}: elpis {}", commands.join(" "));
-        let help = String::from_utf8_lossy(&done.stdout).into_owned();
+        let output = Command::new(dev::program()).args(&commands).arg("--help").output().unwrap();
+        assert!(output.status.success(), "{name}: elpis {}", commands.join(" "));
+        let help = String::from_utf8_lossy(&output.stdout).into_owned();
         // `ExecStopPost` runs a systemd program, not ours.
         let ours = text.lines().filter(|line| !line.starts_with("ExecStopPost="));
         for option in ours.flat_map(str::split_whitespace).filter(|word| word.starts_with("--")) {
             assert!(help.contains(option), "{name}: elpis {} has no {option}", commands.join(" "));
         }
-        seen += 1;
+        checked += 1;
     }
-    assert!(seen >= 9, "only {seen} units start this program");
+    assert!(checked >= 9, "only {checked} units start this program");
 }
 
 /// Units that run unrestricted shells: one after a single-use code is entered, and one for configured SSH
 /// keys.
-const SHELLS: [&str; 2] = ["elpis-login@.service", "elpis-ssh.service"];
+const SHELL_UNITS: [&str; 2] = ["elpis-login@.service", "elpis-ssh.service"];
 
-fn sandboxed() -> impl Iterator<Item = (String, String)> {
-    units().into_iter().filter(|(name, _)| name.ends_with(".service") && !SHELLS.contains(&name.as_str()))
+fn sandboxed_units() -> impl Iterator<Item = (String, String)> {
+    units()
+        .into_iter()
+        .filter(|(name, _)| name.ends_with(".service") && !SHELL_UNITS.contains(&name.as_str()))
 }
 
 /// Every long-running service is sandboxed.
 #[test]
 fn every_unit_is_sandboxed() {
-    for (name, text) in sandboxed() {
+    for (name, text) in sandboxed_units() {
         for line in [
             "NoNewPrivileges=yes",
             "ProtectSystem=strict",
@@ -136,8 +138,8 @@ fn every_unit_is_sandboxed() {
 /// Long-running services report readiness and are restarted by systemd when they hang, because the node
 /// daemon itself may be the one that hangs.
 #[test]
-fn systemd_watches_every_server() {
-    let mut seen = 0;
+fn every_service_has_a_watchdog() {
+    let mut checked = 0;
     for (name, text) in units() {
         let starts = |command: &&str| text.contains(&format!("\nExecStart=/usr/bin/elpis {command} --"));
         if !["node", "log-forwarder"].into_iter().chain(Role::ALL.map(Role::as_str)).any(|one| starts(&one)) {
@@ -147,18 +149,18 @@ fn systemd_watches_every_server() {
             assert!(text.contains(&format!("\n{line}\n")), "{name} lacks {line}");
         }
         assert!(
-            words(&text, "RestrictAddressFamilies=").contains(&"AF_UNIX"),
+            setting_values(&text, "RestrictAddressFamilies=").contains(&"AF_UNIX"),
             "{name} cannot reach systemd's notification socket"
         );
-        seen += 1;
+        checked += 1;
     }
-    assert_eq!(seen, 2 + Role::ALL.len());
+    assert_eq!(checked, 2 + Role::ALL.len());
 }
 
 /// Manually maintained lists must include every service in the role table: the image's enabled units, the
 /// package's units and the users.
 #[test]
-fn no_list_forgets_a_server() {
+fn every_list_includes_every_service() {
     let starts = read("iso/customise");
     let starts = starts.split("\nenable ").nth(1).unwrap().replace("\\\n", " ");
     let starts: Vec<&str> = starts.lines().next().unwrap().split_whitespace().collect();
@@ -186,7 +188,7 @@ fn user(unit: &str) -> Option<&str> {
 }
 
 /// Returns the values of a unit setting, from all lines that set it.
-fn words<'a>(unit: &'a str, setting: &str) -> Vec<&'a str> {
+fn setting_values<'a>(unit: &'a str, setting: &str) -> Vec<&'a str> {
     let lines = unit.lines().filter_map(|line| line.strip_prefix(setting));
     lines.flat_map(str::split_whitespace).collect()
 }
@@ -194,7 +196,7 @@ fn words<'a>(unit: &'a str, setting: &str) -> Vec<&'a str> {
 /// Each service has its own user with a fixed id in the image. Of the node's files, it sees only its own and
 /// the sockets, and no key except one that is passed to it. Only the node daemon sees the rest.
 #[test]
-fn each_server_has_a_user_and_files_of_its_own() {
+fn each_service_has_its_own_user_and_files() {
     let accounts = read("iso/root/usr/lib/sysusers.d/elpis.conf");
     let mut numbers = BTreeSet::new();
     let mut known = BTreeSet::new();
@@ -208,9 +210,10 @@ fn each_server_has_a_user_and_files_of_its_own() {
     for (name, text) in units().into_iter().filter(|(name, _)| name.ends_with(".service")) {
         let start = text.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/elpis ")).unwrap();
         let command = start.split(' ').next().unwrap();
-        let group = words(&text, "Group=");
-        let others =
-            words(&text, "SupplementaryGroups=").into_iter().filter(|group| *group != "systemd-journal");
+        let group = setting_values(&text, "Group=");
+        let others = setting_values(&text, "SupplementaryGroups=")
+            .into_iter()
+            .filter(|group| *group != "systemd-journal");
         for group in group.iter().copied().chain(others) {
             assert!(known.contains(group), "{name}: the image has no group {group}");
         }
@@ -218,7 +221,7 @@ fn each_server_has_a_user_and_files_of_its_own() {
         // node daemon as that daemon's user.
         if command == "appliance" {
             assert_eq!(user(&text), start.starts_with("appliance form").then_some("elpis"), "{name}");
-            assert!(!faces_network(&text) || SHELLS.contains(&name.as_str()), "{name}");
+            assert!(!has_network_access(&text) || SHELL_UNITS.contains(&name.as_str()), "{name}");
             continue;
         }
         if command == "node" {
@@ -233,8 +236,8 @@ fn each_server_has_a_user_and_files_of_its_own() {
         // The log forwarder reads the journal and none of the node's files.
         if command == "log-forwarder" {
             assert_eq!(user(&text), Some("elpis-log-forwarder"));
-            assert_eq!(words(&text, "BindPaths="), ["/var/lib/elpis/log-forwarder"]);
-            assert_eq!(words(&text, "SupplementaryGroups="), ["systemd-journal"]);
+            assert_eq!(setting_values(&text, "BindPaths="), ["/var/lib/elpis/log-forwarder"]);
+            assert_eq!(setting_values(&text, "SupplementaryGroups="), ["systemd-journal"]);
             assert!(!text.contains("BindReadOnlyPaths=") && !text.contains("ReadWritePaths="));
             assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
             continue;
@@ -243,8 +246,11 @@ fn each_server_has_a_user_and_files_of_its_own() {
         // files.
         if command == "run-command" {
             assert_eq!((user(&text), &group[..]), (Some("elpis-command"), &["elpis-command"][..]));
-            assert_eq!(words(&text, "TemporaryFileSystem="), ["/var/lib/elpis:ro", "/var/lib/elpis-data:ro"]);
-            assert_eq!(words(&text, "BindReadOnlyPaths="), ["-/var/lib/elpis-data/commands"]);
+            assert_eq!(
+                setting_values(&text, "TemporaryFileSystem="),
+                ["/var/lib/elpis:ro", "/var/lib/elpis-data:ro"]
+            );
+            assert_eq!(setting_values(&text, "BindReadOnlyPaths="), ["-/var/lib/elpis-data/commands"]);
             assert!(!text.contains("SupplementaryGroups=") && !text.contains("ReadWritePaths="));
             continue;
         }
@@ -262,7 +268,7 @@ fn each_server_has_a_user_and_files_of_its_own() {
             "console" => &["/var/lib/elpis/run", "-/var/lib/elpis-data/commands"],
             _ => &["/var/lib/elpis/run"],
         };
-        assert_eq!(words(&text, "BindReadOnlyPaths="), reads, "{name}");
+        assert_eq!(setting_values(&text, "BindReadOnlyPaths="), reads, "{name}");
         let writes: &[&str] = match command {
             "tentacle-server" => &["spool", "tentacle", "run/relay"],
             "data-server" => &["spool", "run/judge"],
@@ -272,12 +278,14 @@ fn each_server_has_a_user_and_files_of_its_own() {
         };
         let writes: Vec<String> = writes.iter().map(|path| format!("/var/lib/elpis/{path}")).collect();
         // The history database's disk may be missing.
-        let held: Vec<&str> =
-            words(&text, "BindPaths=").into_iter().map(|path| path.trim_start_matches('-')).collect();
-        assert_eq!(held, writes, "{name}");
+        let bind_paths: Vec<&str> = setting_values(&text, "BindPaths=")
+            .into_iter()
+            .map(|path| path.trim_start_matches('-'))
+            .collect();
+        assert_eq!(bind_paths, writes, "{name}");
         // The console's socket for viewers.
         let sockets: &[&str] = if command == "console" { &["/run/elpis-read"] } else { &[] };
-        assert_eq!(words(&text, "ReadWritePaths="), sockets, "{name}");
+        assert_eq!(setting_values(&text, "ReadWritePaths="), sockets, "{name}");
         let key = ["tentacle-server", "db-gate"].contains(&command);
         assert_eq!(text.contains("node.key"), key, "{name} and the node's key");
         // Supplementary groups, which give access to other services' files.
@@ -288,7 +296,7 @@ fn each_server_has_a_user_and_files_of_its_own() {
         if ["tentacle-server", "data-server"].contains(&command) {
             groups.push("elpis");
         }
-        assert_eq!(words(&text, "SupplementaryGroups="), groups, "{name}");
+        assert_eq!(setting_values(&text, "SupplementaryGroups="), groups, "{name}");
         assert!(users.insert(own));
     }
     // One more user for the node daemon.
@@ -298,9 +306,9 @@ fn each_server_has_a_user_and_files_of_its_own() {
 /// The worker sends notifications over the network, and runs alert commands through a socket that no other
 /// user may access.
 #[test]
-fn the_worker_has_a_way_to_others() {
+fn worker_has_network_and_command_socket() {
     let worker = read("systemd/elpis-worker.service");
-    assert!(faces_network(&worker) && faces_network(&read("systemd/elpis-command@.service")));
+    assert!(has_network_access(&worker) && has_network_access(&read("systemd/elpis-command@.service")));
     let socket = read("systemd/elpis-command.socket");
     let path = socket.lines().find_map(|line| line.strip_prefix("ListenStream=")).unwrap();
     assert!(worker.contains(&format!(" --command-socket {path}\n")), "{worker}");
@@ -312,27 +320,27 @@ fn the_worker_has_a_way_to_others() {
 }
 
 /// Returns whether a unit has network access. The appliance audit applies the same rule.
-fn faces_network(unit: &str) -> bool {
-    let families = words(unit, "RestrictAddressFamilies=");
-    let shut = ["PrivateNetwork=yes", "IPAddressDeny=any"].iter().any(|line| unit.contains(line));
-    families.contains(&"AF_PACKET") || (families.contains(&"AF_INET") && !shut)
+fn has_network_access(unit: &str) -> bool {
+    let families = setting_values(unit, "RestrictAddressFamilies=");
+    let isolated = ["PrivateNetwork=yes", "IPAddressDeny=any"].iter().any(|line| unit.contains(line));
+    families.contains(&"AF_PACKET") || (families.contains(&"AF_INET") && !isolated)
 }
 
 /// Checks systemd's exposure rating of what a compromised unit could do, from 0 (nothing) to 10 (everything).
 #[test]
-fn no_unit_is_exposed() {
+fn unit_exposure_is_within_limits() {
     /// Maximum ratings in tenths: for network-facing services, and for units that briefly run as root to work
     /// on disks and screens.
-    const SERVER: u32 = 14;
-    const ROOT: u32 = 25;
+    const MAX_SERVICE_EXPOSURE: u32 = 14;
+    const MAX_ROOT_EXPOSURE: u32 = 25;
     /// The node daemon sees other users' processes and kills those that hang, and queries the kernel for the
     /// machine's addresses.
-    const NODE: u32 = 18;
+    const MAX_DAEMON_EXPOSURE: u32 = 18;
     let folder = tempfile::tempdir().unwrap();
-    for (name, text) in sandboxed() {
+    for (name, text) in sandboxed_units() {
         let path = folder.path().join(name.replace('@', "@x"));
         std::fs::write(&path, &text).unwrap();
-        let Ok(done) = Command::new("systemd-analyze")
+        let Ok(output) = Command::new("systemd-analyze")
             .args(["security", "--offline=true", "--no-pager"])
             .arg(&path)
             .output()
@@ -340,18 +348,18 @@ fn no_unit_is_exposed() {
             println!("skipped: systemd-analyze is not installed");
             return;
         };
-        let said = String::from_utf8_lossy(&done.stdout).into_owned();
-        let rated = said.rsplit("exposure level for ").next().and_then(|tail| tail.split(": ").nth(1));
-        let rated = rated.and_then(|tail| tail.split_whitespace().next());
+        let report = String::from_utf8_lossy(&output.stdout).into_owned();
+        let rating = report.rsplit("exposure level for ").next().and_then(|tail| tail.split(": ").nth(1));
+        let rating = rating.and_then(|tail| tail.split_whitespace().next());
         let (whole, tenth) =
-            rated.and_then(|number| number.split_once('.')).unwrap_or_else(|| panic!("{name}: {said}"));
-        let rated = whole.parse::<u32>().unwrap() * 10 + tenth.parse::<u32>().unwrap();
-        let most = match text.contains("\nUser=elpis") {
-            true if name == "elpis-node.service" => NODE,
-            true => SERVER,
-            false => ROOT,
+            rating.and_then(|number| number.split_once('.')).unwrap_or_else(|| panic!("{name}: {report}"));
+        let rating = whole.parse::<u32>().unwrap() * 10 + tenth.parse::<u32>().unwrap();
+        let max = match text.contains("\nUser=elpis") {
+            true if name == "elpis-node.service" => MAX_DAEMON_EXPOSURE,
+            true => MAX_SERVICE_EXPOSURE,
+            false => MAX_ROOT_EXPOSURE,
         };
-        assert!(rated <= most, "{name}: exposure is {rated} tenths, but the maximum is {most}");
+        assert!(rating <= max, "{name}: exposure is {rating} tenths, but the maximum is {max}");
     }
 }
 
@@ -359,6 +367,9 @@ fn no_unit_is_exposed() {
 fn all_services_that_use_local_time_have_the_same_zone() {
     for service in ["console", "data-server", "network-server", "worker"] {
         let unit = read(&format!("systemd/elpis-{service}.service"));
-        assert!(words(&unit, "EnvironmentFile=").contains(&"/run/elpis-setup/environment"), "{service}");
+        assert!(
+            setting_values(&unit, "EnvironmentFile=").contains(&"/run/elpis-setup/environment"),
+            "{service}"
+        );
     }
 }

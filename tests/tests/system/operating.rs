@@ -2,28 +2,28 @@
 //! changing the timing profile.
 
 use crate::support::dev;
-use dev::{Dev, all_owned};
+use dev::{DevCluster, all_shards_owned};
 use elpis_node_api::Role;
 use serde_json::Value;
 use std::time::Duration;
 
-const SOON: Duration = Duration::from_secs(15);
-const CHANGED: &str = "log level changed for a while";
-const BACK: &str = "log level back to what it was";
+const TIMEOUT: Duration = Duration::from_secs(15);
+const LEVEL_CHANGED_MESSAGE: &str = "log level changed for a while";
+const LEVEL_RESET_MESSAGE: &str = "log level back to what it was";
 
 /// Returns the processes of a development node, which has no virtual IPs.
 fn processes() -> Vec<&'static str> {
-    let servers = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
-    std::iter::once("node").chain(servers.map(Role::as_str)).collect()
+    let services = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
+    std::iter::once("node").chain(services.map(Role::as_str)).collect()
 }
 
-fn count(text: &str, what: &str) -> usize {
-    text.matches(what).count()
+fn count(text: &str, pattern: &str) -> usize {
+    text.matches(pattern).count()
 }
 
 #[test]
-fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
-    let dev = Dev::up(&["--nodes", "2"]);
+fn log_level_changes_at_runtime_and_expires() {
+    let dev = DevCluster::up(&["--nodes", "2"]);
     let log = |node: &str, process: &str| dev.read(&format!("{node}/log/{process}.log"));
     let send = |number: u8, name: &str| {
         let file = dev.dir().join(name);
@@ -33,50 +33,57 @@ fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
     };
 
     // Change one service on a node other than the one that receives the command.
-    let order =
-        ["node", "log-level", "n2", "debug", "--role", "tentacle-server", "--for", "1h", "--on", "n1"];
-    let answer = dev.json(&order);
+    let args = ["node", "log-level", "n2", "debug", "--role", "tentacle-server", "--for", "1h", "--on", "n1"];
+    let response = dev.json(&args);
     assert_eq!(
-        (&answer["node"], &answer["levels"][0]["directives"]),
+        (&response["node"], &response["levels"][0]["directives"]),
         (&"n2".into(), &"debug".into()),
-        "{answer}"
+        "{response}"
     );
-    dev.wait("the log level has changed", SOON, || log("n2", "tentacle-server").contains(CHANGED));
+    dev.wait_until("the log level has changed", TIMEOUT, || {
+        log("n2", "tentacle-server").contains(LEVEL_CHANGED_MESSAGE)
+    });
     send(1, "one.1.data");
     send(2, "two.1.data");
-    dev.wait("debug messages are logged", SOON, || {
+    dev.wait_until("debug messages are logged", TIMEOUT, || {
         log("n2", "tentacle-server").contains("DEBUG elpis_tentacle")
     });
     assert_eq!(count(&log("n1", "tentacle-server"), "DEBUG"), 0, "n1 must not be affected");
-    assert_eq!(count(&log("n2", "data-server"), CHANGED), 0, "other services must not be affected");
+    assert_eq!(
+        count(&log("n2", "data-server"), LEVEL_CHANGED_MESSAGE),
+        0,
+        "other services must not be affected"
+    );
 
     // A restarted process gets the changed level too.
     let pid = dev.json(&["dev", "status"])["nodes"][1]["processes"]["tentacle-server"]["pid"].to_string();
     assert!(std::process::Command::new("kill").args(["-9", &pid]).status().unwrap().success());
-    dev.wait("the new process has the changed level", SOON, || {
-        count(&log("n2", "tentacle-server"), CHANGED) == 2
+    dev.wait_until("the new process has the changed level", TIMEOUT, || {
+        count(&log("n2", "tentacle-server"), LEVEL_CHANGED_MESSAGE) == 2
     });
     dev.run(&["node", "log-level", "n2", "default"]);
-    dev.wait("the log level is reset", SOON, || log("n2", "tentacle-server").contains(BACK));
+    dev.wait_until("the log level is reset", TIMEOUT, || {
+        log("n2", "tentacle-server").contains(LEVEL_RESET_MESSAGE)
+    });
 
     // Change all processes of a node, and let the change expire.
     dev.run(&["node", "log-level", "n1", "info,elpis_node_api=trace", "--for", "2s"]);
     for process in processes() {
-        dev.wait(process, SOON, || log("n1", process).contains(CHANGED));
-        dev.wait(process, SOON, || log("n1", process).contains(BACK));
+        dev.wait_until(process, TIMEOUT, || log("n1", process).contains(LEVEL_CHANGED_MESSAGE));
+        dev.wait_until(process, TIMEOUT, || log("n1", process).contains(LEVEL_RESET_MESSAGE));
     }
     let levels = dev.json(&["node", "log-level", "n1", "--on", "n2"])["levels"].clone();
     let names: Vec<&str> = levels.as_array().unwrap().iter().filter_map(|one| one["role"].as_str()).collect();
     assert_eq!(names, processes());
     assert!(levels.as_array().unwrap().iter().all(|one| one["directives"] == "default"), "{levels}");
 
-    for (order, why) in [
+    for (args, expected) in [
         (["n1", "noisy"], "is no log directive"),
         (["n1", "elpis_probe"], "is no log directive"),
         (["n9", "debug"], "there is no node n9"),
     ] {
-        let (good, text) = dev.command(&[&["node", "log-level"], &order[..]].concat());
-        assert!(!good && text.contains(why), "{text}");
+        let (success, text) = dev.try_run(&[&["node", "log-level"], &args[..]].concat());
+        assert!(!success && text.contains(expected), "{text}");
     }
     let status: Value = dev.json(&["cluster", "status"]);
     assert_eq!(status["shards"]["owned"], status["shards"]["total"], "{status}");
@@ -84,30 +91,31 @@ fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
 
 #[test]
 #[ignore = "a minute: make test-faults"]
-fn the_timing_profile_changes_while_checks_run() {
-    let dev = Dev::up(&[]);
+fn timing_profile_changes_while_checks_run() {
+    let dev = DevCluster::up(&[]);
     let port = dev.env("ELPIS_SINK").rsplit_once(':').unwrap().1.to_owned();
     for number in 1..=10 {
         dev.run(&["check", "add", &format!("tcp 127.1.0.{number}:{port}"), "--interval", "2"]);
     }
-    let (named, said) = dev.command(&["cluster", "profile", "quick"]);
-    assert!(!named && said.contains("lan, safe, metro"), "{said}");
+    let (success, output) = dev.try_run(&["cluster", "profile", "quick"]);
+    assert!(!success && output.contains("lan, safe, metro"), "{output}");
     // Switch to a slower profile and then to a faster one. Every node daemon restarts while checks continue.
     for (profile, lease_ms) in [("metro", 3_000..=4_000), ("lan", 1..=1_500)] {
         dev.run(&["cluster", "profile", profile]);
         let what = format!("all nodes use {profile}");
-        let took = dev.until(&what, Duration::from_secs(120), &["cluster", "profile"], |seen| {
-            let with = |node: &Value| node["timing"]["runs"] == profile;
-            let settled = seen["profile"]["settled"] == true && seen["profile"]["claim"] == profile;
-            settled && seen["nodes"].as_array().unwrap().iter().all(with)
-        });
-        println!("{profile} after {took:?}");
-        dev.until("leases use the new profile", SOON, &["cluster", "status"], |status| {
+        let elapsed =
+            dev.wait_for_json(&what, Duration::from_secs(120), &["cluster", "profile"], |current| {
+                let uses_profile = |node: &Value| node["timing"]["runs"] == profile;
+                let settled = current["profile"]["settled"] == true && current["profile"]["claim"] == profile;
+                settled && current["nodes"].as_array().unwrap().iter().all(uses_profile)
+            });
+        println!("{profile} after {elapsed:?}");
+        dev.wait_for_json("leases use the new profile", TIMEOUT, &["cluster", "status"], |status| {
             let lease =
                 |node: &Value| node["lease_ms_left"].as_i64().is_some_and(|ms| lease_ms.contains(&ms));
             let master = |node: &Value| node["name"] == status["master"];
             let nodes = status["nodes"].as_array().unwrap();
-            all_owned(status) && nodes.iter().filter(|node| !master(node)).all(lease)
+            all_shards_owned(status) && nodes.iter().filter(|node| !master(node)).all(lease)
         });
     }
     let report = dev.json(&["ledger", "check", "--to", "0s"]);

@@ -16,8 +16,8 @@ impl Drop for Service {
 }
 
 #[test]
-fn systemd_hears_how_a_service_gets_on() {
-    const LONGEST: Duration = Duration::from_secs(60);
+fn reports_readiness_status_and_watchdog_to_systemd() {
+    const TIMEOUT: Duration = Duration::from_secs(60);
     let program = dev::program();
     let library = b"libsystemd.so";
     if !std::fs::read(&program).unwrap().windows(library.len()).any(|part| part == library) {
@@ -40,18 +40,18 @@ fn systemd_hears_how_a_service_gets_on() {
         .env_remove("WATCHDOG_PID")
         .spawn();
     let _service = Service(command.unwrap());
-    let (begin, mut heard) = (Instant::now(), Vec::new());
-    let enough = |heard: &[String]| {
-        let beats = heard.iter().filter(|line| *line == "WATCHDOG=1").count();
-        beats >= 3 && heard.iter().any(|line| line == "STATUS=waits for the node agent")
+    let (started, mut received) = (Instant::now(), Vec::new());
+    let enough = |received: &[String]| {
+        let beats = received.iter().filter(|line| *line == "WATCHDOG=1").count();
+        beats >= 3 && received.iter().any(|line| line == "STATUS=waits for the node agent")
     };
-    while !enough(&heard) {
-        let left = LONGEST.saturating_sub(begin.elapsed());
-        assert!(!left.is_zero(), "{heard:?}");
-        socket.set_read_timeout(Some(left)).unwrap();
+    while !enough(&received) {
+        let remaining = TIMEOUT.saturating_sub(started.elapsed());
+        assert!(!remaining.is_zero(), "{received:?}");
+        socket.set_read_timeout(Some(remaining)).unwrap();
         let mut buffer = [0; 4096];
-        let length = socket.recv(&mut buffer).unwrap_or_else(|error| panic!("{error}: {heard:?}"));
-        heard.extend(String::from_utf8_lossy(&buffer[..length]).lines().map(str::to_owned));
+        let length = socket.recv(&mut buffer).unwrap_or_else(|error| panic!("{error}: {received:?}"));
+        received.extend(String::from_utf8_lossy(&buffer[..length]).lines().map(str::to_owned));
     }
-    assert_eq!(heard[0], "READY=1", "{heard:?}");
+    assert_eq!(received[0], "READY=1", "{received:?}");
 }

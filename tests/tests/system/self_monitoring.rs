@@ -1,7 +1,7 @@
 //! Notifications about failures of the cluster itself, with real processes, the default alert rules and a
 //! recording webhook receiver.
 
-use crate::support::dev::{Dev, node};
+use crate::support::dev::{DevCluster, node};
 use crate::support::recorder::Recorder;
 use elpis_monitor::self_monitoring::AGENT_NAME as AGENT;
 use serde_json::Value;
@@ -11,25 +11,25 @@ use std::time::{Duration, Instant};
 
 const PROBLEMS: [&str; 2] = ["problem", "list"];
 const MODULES: [&str; 4] = ["module", "list", "--agent", AGENT];
-const SOON: Duration = Duration::from_secs(30);
-const LATER: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const LONG_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Sets up the default rules without a group wait, and waits until every module is normal.
-fn set_up(dev: &Dev) -> Recorder {
-    let webhook = Recorder::web();
+fn set_up(dev: &DevCluster) -> Recorder {
+    let webhook = Recorder::webhook();
     dev.run(&["alert", "setup", "--webhook", &format!("http://127.0.0.1:{}/secret-path", webhook.port)]);
     for rule in ["Critical", "Silent"] {
         dev.run(&["alert", "rule", "set", rule, "--gather", "0"]);
     }
-    until_healthy(dev);
-    dev.wait("/healthz succeeds", SOON, || {
+    wait_until_healthy(dev);
+    dev.wait_until("/healthz succeeds", TIMEOUT, || {
         ["n1", "n2", "n3"].iter().all(|node| healthz(dev, node).starts_with("HTTP/1.1 200"))
     });
     webhook
 }
 
-fn until_healthy(dev: &Dev) {
-    dev.until("every module is normal and no value is 0", LATER, &MODULES, |modules| {
+fn wait_until_healthy(dev: &DevCluster) {
+    dev.wait_for_json("every module is normal and no value is 0", LONG_TIMEOUT, &MODULES, |modules| {
         let is_up = |name| {
             module(modules, name)
                 .is_some_and(|module| module["value"].as_str().is_some_and(|value| value.starts_with('1')))
@@ -62,14 +62,14 @@ fn alerts(webhook: &Recorder) -> Vec<(bool, String)> {
         };
         rows(&body["problems"]).iter().map(alert).collect::<Vec<_>>()
     };
-    webhook.kept().into_iter().flat_map(of_notification).collect()
+    webhook.received().into_iter().flat_map(of_notification).collect()
 }
 
 fn count(webhook: &Recorder, is_resolve: bool, text: &str) -> usize {
     alerts(webhook).iter().filter(|alert| alert.0 == is_resolve && alert.1.contains(text)).count()
 }
 
-fn outages(dev: &Dev) -> Vec<Value> {
+fn outages(dev: &DevCluster) -> Vec<Value> {
     let events = dev.json(&["event", "list", "--limit", "1000"]);
     rows(&events)
         .iter()
@@ -79,7 +79,7 @@ fn outages(dev: &Dev) -> Vec<Value> {
 }
 
 /// Returns the HTTP response from a local socket, or an empty string if nothing is listening.
-fn get(dev: &Dev, socket: &str, path: &str) -> String {
+fn get(dev: &DevCluster, socket: &str, path: &str) -> String {
     let Ok(mut socket) = UnixStream::connect(dev.dir().join(socket)) else { return String::new() };
     write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     let mut response = String::new();
@@ -87,24 +87,24 @@ fn get(dev: &Dev, socket: &str, path: &str) -> String {
     response
 }
 
-fn healthz(dev: &Dev, node: &str) -> String {
+fn healthz(dev: &DevCluster, node: &str) -> String {
     get(dev, &format!("{node}/run/api.sock"), "/healthz")
 }
 
 /// Returns whether the node's local copy of the channels contains the webhook. The node daemon decrypts the
 /// copy for the worker's user.
-fn has_stored_channels(dev: &Dev, node: &str) -> bool {
+fn has_stored_channels(dev: &DevCluster, node: &str) -> bool {
     get(dev, &format!("{node}/run/node.sock"), "/v1/worker-state").contains("secret-path")
 }
 
-fn assert_problems_are_unknown(dev: &Dev) {
-    let (succeeded, output) = dev.command(&PROBLEMS);
+fn assert_problems_are_unknown(dev: &DevCluster) {
+    let (succeeded, output) = dev.try_run(&PROBLEMS);
     assert!(!succeeded || output.contains("may be out of date"), "{output}");
 }
 
 #[test]
 fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
-    let dev = Dev::up(&[]);
+    let dev = DevCluster::up(&[]);
     let webhook = set_up(&dev);
 
     // A report from outside cannot write into the built-in agent, and an operator's threshold stays.
@@ -120,7 +120,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
         &dev.env("ELPIS_TENTACLE_1"),
         &forged.display().to_string(),
     ]);
-    dev.until("the forged report is rejected", SOON, &["event", "list"], |events| {
+    dev.wait_for_json("the forged report is rejected", TIMEOUT, &["event", "list"], |events| {
         events.to_string().contains("is reserved")
     });
     let lag = module(&dev.json(&MODULES), "Node n1: check lag").unwrap()["id"].to_string();
@@ -137,7 +137,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     let name = format!("Node {victim}");
     dev.run(&["dev", "kill", &victim]);
     let killed = Instant::now();
-    dev.wait("the failure is notified", SOON, || !webhook.kept().is_empty());
+    dev.wait_until("the failure is notified", TIMEOUT, || !webhook.received().is_empty());
     eprintln!("node killed: notified after {:.1?}", killed.elapsed());
     let problems = dev.json(&PROBLEMS);
     let critical: Vec<&Value> =
@@ -148,8 +148,8 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     assert!(rows(&servers).len() == 6 && rows(&servers).iter().all(is_as_expected), "{servers}");
 
     dev.run(&["dev", "start", &victim]);
-    until_healthy(&dev);
-    dev.wait("the recovery is notified", SOON, || webhook.kept().len() > 1);
+    wait_until_healthy(&dev);
+    dev.wait_until("the recovery is notified", TIMEOUT, || webhook.received().len() > 1);
     assert_eq!(alerts(&webhook), [(false, name.clone()), (true, name)]);
     assert_eq!(outages(&dev), Vec::<Value>::new(), "a failover must not count as an outage");
     assert!(module(&dev.json(&MODULES), "forged").is_none());
@@ -159,38 +159,44 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
 #[test]
 #[ignore = "takes two minutes: make test-faults"]
 fn a_node_without_quorum_notifies_once_even_across_restarts() {
-    let dev = Dev::managed(&[]);
+    let dev = DevCluster::managed(&[]);
     let webhook = set_up(&dev);
     let stored = |node: &str| dev.read(&format!("{node}/worker.state"));
-    dev.wait("the channels are stored", SOON, || {
+    dev.wait_until("the channels are stored", TIMEOUT, || {
         ["n1", "n2"].into_iter().all(|node| has_stored_channels(&dev, node))
     });
     assert!(!stored("n2").is_empty() && !stored("n2").contains("secret-path"), "{}", stored("n2"));
     dev.run(&["dev", "kill", "n1"]);
     dev.run(&["dev", "kill", "n3"]);
     let killed = Instant::now();
-    dev.wait("/healthz fails", Duration::from_secs(15), || healthz(&dev, "n2").starts_with("HTTP/1.1 503"));
+    dev.wait_until("/healthz fails", Duration::from_secs(15), || {
+        healthz(&dev, "n2").starts_with("HTTP/1.1 503")
+    });
     eprintln!("quorum lost: /healthz is 503 after {:.1?}", killed.elapsed());
-    dev.wait("/healthz gives the reason", SOON, || healthz(&dev, "n2").contains("no quorum"));
-    dev.wait("the problem list gives the reason", SOON, || dev.command(&PROBLEMS).1.contains("no quorum"));
+    dev.wait_until("/healthz gives the reason", TIMEOUT, || healthz(&dev, "n2").contains("no quorum"));
+    dev.wait_until("the problem list gives the reason", TIMEOUT, || {
+        dev.try_run(&PROBLEMS).1.contains("no quorum")
+    });
     assert_problems_are_unknown(&dev);
     let trigger = "n2 has lost quorum; monitoring may have stopped";
-    dev.wait("the outage is notified", Duration::from_secs(60) - killed.elapsed(), || {
+    dev.wait_until("the outage is notified", Duration::from_secs(60) - killed.elapsed(), || {
         count(&webhook, false, trigger) == 1
     });
     eprintln!("quorum lost: notified after {:.1?}", killed.elapsed());
 
     // The survivor remembers that it has notified, and a node that starts without quorum notifies from its stored copy.
-    dev.wait("the delivery is recorded", SOON, || {
+    dev.wait_until("the delivery is recorded", TIMEOUT, || {
         get(&dev, "n2/run/node.sock", "/v1/worker-state").replace('\\', "").contains(r#""stage":"resolve""#)
     });
     dev.run(&["dev", "stop", "n2"]);
     dev.run(&["dev", "start", "n1"]);
-    dev.wait("n1 notifies", Duration::from_secs(60), || count(&webhook, false, "n1 has lost quorum") == 1);
+    dev.wait_until("n1 notifies", Duration::from_secs(60), || {
+        count(&webhook, false, "n1 has lost quorum") == 1
+    });
     dev.run(&["dev", "start", "n2"]);
     dev.run(&["dev", "start", "n3"]);
-    dev.wait("both resolve", LATER, || count(&webhook, true, "has quorum again") == 2);
-    until_healthy(&dev);
+    dev.wait_until("both resolve", LONG_TIMEOUT, || count(&webhook, true, "has quorum again") == 2);
+    wait_until_healthy(&dev);
     assert_eq!(
         (count(&webhook, false, trigger), count(&webhook, true, "n2 has")),
         (1, 1),
@@ -204,7 +210,7 @@ fn a_node_without_quorum_notifies_once_even_across_restarts() {
 #[test]
 #[ignore = "takes a minute: make test-faults"]
 fn a_power_loss_is_recorded_with_its_start_and_end() {
-    let dev = Dev::managed(&[]);
+    let dev = DevCluster::managed(&[]);
     let webhook = set_up(&dev);
     for action in ["kill", "start"] {
         for name in ["n1", "n2", "n3"] {
@@ -212,8 +218,8 @@ fn a_power_loss_is_recorded_with_its_start_and_end() {
         }
     }
     let has_outage = |events: &Value| events.to_string().contains("all nodes were stopped or restarted");
-    dev.until("the outage is recorded", LATER, &["event", "list"], has_outage);
-    until_healthy(&dev);
+    dev.wait_for_json("the outage is recorded", LONG_TIMEOUT, &["event", "list"], has_outage);
+    wait_until_healthy(&dev);
     let events = outages(&dev);
     assert!(events.len() == 1 && events[0]["criticity"] == 4, "{events:?}");
     assert_eq!(alerts(&webhook), []);
@@ -221,60 +227,64 @@ fn a_power_loss_is_recorded_with_its_start_and_end() {
 
 #[test]
 #[ignore = "takes three minutes: make test-faults"]
-fn maintenance_notifies_nobody_unless_it_does_not_end() {
-    let dev = Dev::managed(&["--nodes", "4"]);
+fn maintenance_notifies_only_if_it_lasts_too_long() {
+    let dev = DevCluster::managed(&["--nodes", "4"]);
     let webhook = set_up(&dev);
     dev.run(&["module", "set", "Node n2: maintenance", "--agent", AGENT, "--critical", "1.."]);
     // A node that is removed while it runs loses its lease, and must not report that as an outage.
-    dev.wait("n4 could notify", SOON, || has_stored_channels(&dev, "n4"));
+    dev.wait_until("n4 could notify", TIMEOUT, || has_stored_channels(&dev, "n4"));
     dev.run(&["node", "drain", "n4"]);
-    dev.wait("n4 is removed", LATER, || dev.command(&["node", "remove", "n4"]).0);
+    dev.wait_until("n4 is removed", LONG_TIMEOUT, || dev.try_run(&["node", "remove", "n4"]).0);
     dev.run(&["node", "drain", "n2"]);
-    dev.until("n2 is drained", LATER, &["cluster", "status"], |status| node(status, "n2")["shards"] == 0);
+    dev.wait_for_json("n2 is drained", LONG_TIMEOUT, &["cluster", "status"], |status| {
+        node(status, "n2")["shards"] == 0
+    });
     dev.run(&["dev", "stop", "n2"]);
-    dev.wait("the first notification", LATER, || !webhook.kept().is_empty());
+    dev.wait_until("the first notification", LONG_TIMEOUT, || !webhook.received().is_empty());
     let name = "Node n2: maintenance".to_owned();
     assert_eq!(alerts(&webhook), [(false, name.clone())]);
     dev.run(&["dev", "start", "n2"]);
-    dev.until("n2 is back", LATER, &["cluster", "status"], |status| {
+    dev.wait_for_json("n2 is back", LONG_TIMEOUT, &["cluster", "status"], |status| {
         node(status, "n2")["state"] == "draining"
     });
     dev.run(&["node", "undrain", "n2"]);
-    dev.until("there is no problem", LATER, &PROBLEMS, |problems| {
+    dev.wait_for_json("there is no problem", LONG_TIMEOUT, &PROBLEMS, |problems| {
         rows(problems).iter().all(|one| one.to_string().contains("disk space"))
     });
-    dev.wait("the resolve", SOON, || webhook.kept().len() > 1);
+    dev.wait_until("the resolve", TIMEOUT, || webhook.received().len() > 1);
     assert_eq!(alerts(&webhook), [(false, name.clone()), (true, name)]);
 }
 
 #[test]
 #[ignore = "takes two minutes: make test-faults"]
-fn a_database_that_refuses_writes_is_notified_by_each_node() {
-    let dev = Dev::up(&[]);
+fn each_node_notifies_when_the_database_rejects_writes() {
+    let dev = DevCluster::up(&[]);
     let webhook = set_up(&dev);
     let sql = |statement: &str| {
         let socket = format!("--socket={}", dev.env("ELPIS_DATABASE_SOCKET"));
-        let done = std::process::Command::new("mariadb")
+        let output = std::process::Command::new("mariadb")
             .args(["--no-defaults", &socket, "-e", statement])
             .output()
             .unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
     sql("SET GLOBAL read_only=1");
-    dev.wait("/healthz fails", SOON, || {
+    dev.wait_until("/healthz fails", TIMEOUT, || {
         ["n1", "n2", "n3"].iter().all(|node| healthz(&dev, node).starts_with("HTTP/1.1 503"))
     });
     assert_problems_are_unknown(&dev);
-    dev.wait("each node notifies", Duration::from_secs(60), || {
+    dev.wait_until("each node notifies", Duration::from_secs(60), || {
         count(&webhook, false, "cannot write to the database") == 3
     });
-    dev.wait("the gap is longer than any failover", SOON, || {
+    dev.wait_until("the gap is longer than any failover", TIMEOUT, || {
         let modules = dev.json(&MODULES);
         let stored = module(&modules, "Node n1").unwrap()["timestamp"].as_i64().unwrap();
         std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64() - stored as f64 > 50.0
     });
     sql("SET GLOBAL read_only=0");
-    dev.wait("each node resolves", LATER, || count(&webhook, true, "can write to the database again") == 3);
-    until_healthy(&dev);
+    dev.wait_until("each node resolves", LONG_TIMEOUT, || {
+        count(&webhook, true, "can write to the database again") == 3
+    });
+    wait_until_healthy(&dev);
     assert_eq!((alerts(&webhook).len(), outages(&dev).len()), (6, 1), "{:?}", alerts(&webhook));
 }

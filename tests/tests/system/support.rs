@@ -31,16 +31,16 @@ static FREE: Condvar = Condvar::new();
 /// Exclusive permission to start a cluster or an emulated machine. Two at once would slow each other down,
 /// and their network namespace names would collide. This is not a `MutexGuard` because a test may end on a
 /// different thread than it started on.
-pub(crate) struct Turn(());
+pub(crate) struct ExclusiveGuard(());
 
 /// Waits for the lock and acquires it.
-pub(crate) fn turn() -> Turn {
+pub(crate) fn lock_exclusive() -> ExclusiveGuard {
     let busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
     *FREE.wait_while(busy, |busy| *busy).unwrap_or_else(PoisonError::into_inner) = true;
-    Turn(())
+    ExclusiveGuard(())
 }
 
-impl Drop for Turn {
+impl Drop for ExclusiveGuard {
     fn drop(&mut self) {
         *BUSY.lock().unwrap_or_else(PoisonError::into_inner) = false;
         FREE.notify_one();

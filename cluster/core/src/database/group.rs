@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How commits are acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Mode {
+pub enum ReplicationMode {
     /// Only the primary acknowledges. No replica can be promoted without risking data loss.
     Single,
     /// The primary and one member of the ack set acknowledge. There is no proof yet that the ack set holds
@@ -19,14 +19,14 @@ pub enum Mode {
     Sync,
 }
 
-impl Mode {
+impl ReplicationMode {
     /// Returns the name used in the cluster status.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
-            Mode::Single => "single",
-            Mode::Waiting => "waiting",
-            Mode::Sync => "sync",
+            ReplicationMode::Single => "single",
+            ReplicationMode::Waiting => "waiting",
+            ReplicationMode::Sync => "sync",
         }
     }
 }
@@ -46,7 +46,7 @@ pub struct Group {
     /// Incremented by every promotion.
     pub epoch: u64,
     pub primary: NodeId,
-    pub mode: Mode,
+    pub mode: ReplicationMode,
     /// The replicas that may acknowledge a commit. A promotion has to consider every one of them, so a
     /// replica is removed only with proof that another one holds its commits.
     pub ack_set: BTreeSet<NodeId>,
@@ -60,7 +60,7 @@ pub struct Group {
     pub prefer: Option<NodeId>,
     /// Past changes of the primary as observed by the masters, oldest first.
     #[serde(default)]
-    pub moved: Vec<Moved>,
+    pub moved: Vec<PrimaryChange>,
     /// The node that is being promoted although it may lack acknowledged rows. Set by an operator, and valid
     /// for this failover only.
     #[serde(default)]
@@ -68,11 +68,11 @@ pub struct Group {
 }
 
 /// The maximum number of primary changes kept in the history.
-const MAX_MOVED: usize = 32;
+const MAX_PRIMARY_CHANGES: usize = 32;
 
 /// A change of the primary. Durations are measured from the moment the master started the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
+pub struct PrimaryChange {
     /// The epoch that began with this change.
     pub epoch: u64,
     pub from: NodeId,
@@ -120,7 +120,7 @@ pub enum Entry {
     /// The new epoch begins with this primary at this position. This is the point of no return.
     Promoted { epoch: u64, primary: NodeId, base_seq: u64 },
     /// Records a change of the primary in the history.
-    Moved(Moved),
+    Moved(PrimaryChange),
     /// An operator declares the nodes in `without`, which include the primary, permanently lost. The copy on
     /// `node` takes over, without any commits that it lacks. `epoch` is the new epoch. This entry takes over
     /// a failover that is waiting for the lost nodes.
@@ -129,11 +129,13 @@ pub enum Entry {
 
 /// The reason why an entry was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum Refused {
+pub enum GroupError {
     #[error("the change was planned in a different database epoch; plan it again")]
-    OtherEpoch,
+    #[serde(rename = "OtherEpoch")]
+    WrongEpoch,
     #[error("the node is not a member of the database group, or is not eligible for this change")]
-    NotFit,
+    #[serde(rename = "NotFit")]
+    NotEligible,
     #[error("a failover is in progress")]
     FailingOver,
 }
@@ -142,7 +144,7 @@ impl Group {
     /// Returns whether the primary's copy exists. A new group has to create its first copy, and the
     /// administration account is created shortly afterwards.
     #[must_use]
-    pub fn is_made(&self) -> bool {
+    pub fn is_initialized(&self) -> bool {
         self.members.get(&self.primary).is_some_and(|member| member.verified)
     }
 
@@ -152,7 +154,7 @@ impl Group {
         Group {
             epoch: 1,
             primary,
-            mode: Mode::Single,
+            mode: ReplicationMode::Single,
             ack_set: BTreeSet::new(),
             members: BTreeMap::from([(primary, Member::default())]),
             base_seq: 0,
@@ -167,8 +169,8 @@ impl Group {
     /// holder of an acknowledged row. The set is empty unless the mode is [`ReplicationMode::Sync`], because
     /// in other modes only the primary is sure to hold every row.
     #[must_use]
-    pub fn heirs(&self) -> BTreeSet<NodeId> {
-        if self.mode == Mode::Sync { self.ack_set.clone() } else { BTreeSet::new() }
+    pub fn failover_candidates(&self) -> BTreeSet<NodeId> {
+        if self.mode == ReplicationMode::Sync { self.ack_set.clone() } else { BTreeSet::new() }
     }
 
     /// Applies an entry.
@@ -176,37 +178,37 @@ impl Group {
     /// # Errors
     /// If the entry is not valid for the current state, usually because it was planned against an earlier
     /// one.
-    pub fn apply(&mut self, entry: &Entry) -> Result<(), Refused> {
-        let member = |node: &NodeId| self.members.get(node).copied().ok_or(Refused::NotFit);
+    pub fn apply(&mut self, entry: &Entry) -> Result<(), GroupError> {
+        let member = |node: &NodeId| self.members.get(node).copied().ok_or(GroupError::NotEligible);
         match entry {
-            Entry::Moved(moved) => {
-                self.moved.retain(|old| old.epoch != moved.epoch);
-                self.moved.push(moved.clone());
-                self.moved.drain(..self.moved.len().saturating_sub(MAX_MOVED));
+            Entry::Moved(change) => {
+                self.moved.retain(|old| old.epoch != change.epoch);
+                self.moved.push(change.clone());
+                self.moved.drain(..self.moved.len().saturating_sub(MAX_PRIMARY_CHANGES));
             }
             Entry::Joined { node } => {
                 self.members.entry(*node).or_default();
             }
-            Entry::Formed { .. } => return Err(Refused::NotFit),
+            Entry::Formed { .. } => return Err(GroupError::NotEligible),
             Entry::Left { node } => {
-                let bound = *node == self.primary || self.ack_set.contains(node) || self.failing_over;
-                if bound || self.members.remove(node).is_none() {
-                    return Err(Refused::NotFit);
+                let is_required = *node == self.primary || self.ack_set.contains(node) || self.failing_over;
+                if is_required || self.members.remove(node).is_none() {
+                    return Err(GroupError::NotEligible);
                 }
             }
             Entry::FailoverStart { epoch, prefer } => {
                 if *epoch != self.epoch + 1 {
-                    return Err(Refused::OtherEpoch);
+                    return Err(GroupError::WrongEpoch);
                 }
                 (self.failing_over, self.prefer) = (true, *prefer);
             }
             Entry::Promoted { epoch, primary, base_seq } => {
                 if !self.failing_over || *epoch != self.epoch + 1 {
-                    return Err(Refused::OtherEpoch);
+                    return Err(GroupError::WrongEpoch);
                 }
                 let adopted = *primary != self.primary && self.adopting == Some(*primary);
-                if *primary != self.primary && !adopted && !self.heirs().contains(primary) {
-                    return Err(Refused::NotFit);
+                if *primary != self.primary && !adopted && !self.failover_candidates().contains(primary) {
+                    return Err(GroupError::NotEligible);
                 }
                 if adopted {
                     // The adopted copy is authoritative from now on, and every other copy may have rows that
@@ -214,7 +216,7 @@ impl Group {
                     self.members.values_mut().for_each(|member| member.verified = false);
                     self.members.insert(*primary, Member { verified: true });
                     self.ack_set.clear();
-                    self.mode = Mode::Single;
+                    self.mode = ReplicationMode::Single;
                 } else if *primary != self.primary {
                     // No replica acknowledged what the old primary has beyond `base_seq`, so its copy must be
                     // verified again.
@@ -222,9 +224,9 @@ impl Group {
                     self.ack_set.remove(primary);
                     // The new primary may be the only node that holds the latest acknowledged commits.
                     self.mode = match self.ack_set.is_empty() {
-                        true => Mode::Single,
-                        false if mutants::on("heirs-before-proof") => Mode::Sync,
-                        false => Mode::Waiting,
+                        true => ReplicationMode::Single,
+                        false if mutants::on("heirs-before-proof") => ReplicationMode::Sync,
+                        false => ReplicationMode::Waiting,
                     };
                 }
                 (self.epoch, self.primary, self.base_seq) = (*epoch, *primary, *base_seq);
@@ -232,63 +234,63 @@ impl Group {
             }
             Entry::Adopt { epoch, node, without } => {
                 if *epoch != self.epoch + 1 {
-                    return Err(Refused::OtherEpoch);
+                    return Err(GroupError::WrongEpoch);
                 }
                 member(node)?;
                 if !without.contains(&self.primary) || without.contains(node) {
-                    return Err(Refused::NotFit);
+                    return Err(GroupError::NotEligible);
                 }
                 (self.failing_over, self.adopting) = (true, Some(*node));
             }
             Entry::Verified { epoch, node } => {
-                self.steady(*epoch)?;
+                self.ensure_stable(*epoch)?;
                 member(node)?;
                 self.members.insert(*node, Member { verified: true });
             }
             Entry::Grow { epoch, node } => {
-                self.steady(*epoch)?;
+                self.ensure_stable(*epoch)?;
                 if !member(node)?.verified || *node == self.primary {
-                    return Err(Refused::NotFit);
+                    return Err(GroupError::NotEligible);
                 }
                 self.ack_set.insert(*node);
             }
             Entry::Shrink { epoch, node } => {
-                self.steady(*epoch)?;
+                self.ensure_stable(*epoch)?;
                 // Only `Single` may remove the last member of the ack set.
                 if self.ack_set.len() < 2 || !self.ack_set.remove(node) {
-                    return Err(Refused::NotFit);
+                    return Err(GroupError::NotEligible);
                 }
             }
             Entry::Waits { epoch } => {
-                self.steady(*epoch)?;
-                if self.ack_set.is_empty() || self.mode != Mode::Single {
-                    return Err(Refused::NotFit);
+                self.ensure_stable(*epoch)?;
+                if self.ack_set.is_empty() || self.mode != ReplicationMode::Single {
+                    return Err(GroupError::NotEligible);
                 }
-                self.mode = Mode::Waiting;
+                self.mode = ReplicationMode::Waiting;
             }
             Entry::Sync { epoch } => {
-                self.steady(*epoch)?;
+                self.ensure_stable(*epoch)?;
                 // An entry planned before the primary stopped waiting for acknowledgements is stale.
-                if self.ack_set.is_empty() || self.mode == Mode::Single {
-                    return Err(Refused::NotFit);
+                if self.ack_set.is_empty() || self.mode == ReplicationMode::Single {
+                    return Err(GroupError::NotEligible);
                 }
-                self.mode = Mode::Sync;
+                self.mode = ReplicationMode::Sync;
             }
             Entry::Single { epoch } => {
-                self.steady(*epoch)?;
-                self.mode = Mode::Single;
+                self.ensure_stable(*epoch)?;
+                self.mode = ReplicationMode::Single;
                 self.ack_set.clear();
             }
         }
         Ok(())
     }
 
-    fn steady(&self, epoch: u64) -> Result<(), Refused> {
+    fn ensure_stable(&self, epoch: u64) -> Result<(), GroupError> {
         if epoch != self.epoch {
-            return Err(Refused::OtherEpoch);
+            return Err(GroupError::WrongEpoch);
         }
         // The ack set must not change during a failover.
-        if self.failing_over { Err(Refused::FailingOver) } else { Ok(()) }
+        if self.failing_over { Err(GroupError::FailingOver) } else { Ok(()) }
     }
 }
 
@@ -296,84 +298,88 @@ impl Group {
 mod tests {
     use super::*;
 
-    fn three() -> Group {
+    fn synced_group() -> Group {
         let mut group = Group::new(2);
         group.apply(&Entry::Verified { epoch: 1, node: 2 }).unwrap();
         for node in [3, 4] {
             group.apply(&Entry::Joined { node }).unwrap();
-            assert_eq!(group.apply(&Entry::Grow { epoch: 1, node }), Err(Refused::NotFit), "not verified");
+            assert_eq!(
+                group.apply(&Entry::Grow { epoch: 1, node }),
+                Err(GroupError::NotEligible),
+                "not verified"
+            );
             group.apply(&Entry::Verified { epoch: 1, node }).unwrap();
             group.apply(&Entry::Grow { epoch: 1, node }).unwrap();
         }
-        assert!(group.heirs().is_empty(), "the primary does not wait for acknowledgements yet");
+        assert!(group.failover_candidates().is_empty(), "the primary does not wait for acknowledgements yet");
         assert_eq!(
             group.apply(&Entry::Sync { epoch: 1 }),
-            Err(Refused::NotFit),
+            Err(GroupError::NotEligible),
             "the primary does not wait for acknowledgements yet"
         );
         group.apply(&Entry::Waits { epoch: 1 }).unwrap();
-        assert!(group.heirs().is_empty(), "no commit has been acknowledged yet");
+        assert!(group.failover_candidates().is_empty(), "no commit has been acknowledged yet");
         group.apply(&Entry::Sync { epoch: 1 }).unwrap();
         group
     }
 
     #[test]
-    fn an_heir_takes_over_and_the_old_primary_proves_itself_again() {
-        let mut group = three();
+    fn candidate_is_promoted_and_old_primary_needs_verification() {
+        let mut group = synced_group();
         group.apply(&Entry::FailoverStart { epoch: 2, prefer: None }).unwrap();
-        assert_eq!(group.apply(&Entry::Shrink { epoch: 1, node: 4 }), Err(Refused::FailingOver));
+        assert_eq!(group.apply(&Entry::Shrink { epoch: 1, node: 4 }), Err(GroupError::FailingOver));
         group.apply(&Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }).unwrap();
         assert_eq!((group.epoch, group.primary, group.base_seq), (2, 3, 7));
-        assert_eq!((group.mode, &group.ack_set), (Mode::Waiting, &BTreeSet::from([4])));
-        assert!(group.heirs().is_empty(), "node 4 may lack commits that only node 3 received");
-        assert_eq!(group.apply(&Entry::Grow { epoch: 2, node: 2 }), Err(Refused::NotFit));
+        assert_eq!((group.mode, &group.ack_set), (ReplicationMode::Waiting, &BTreeSet::from([4])));
+        assert!(group.failover_candidates().is_empty(), "node 4 may lack commits that only node 3 received");
+        assert_eq!(group.apply(&Entry::Grow { epoch: 2, node: 2 }), Err(GroupError::NotEligible));
         // A leader that has not seen the promotion proposes another one.
-        let late = Entry::Promoted { epoch: 2, primary: 4, base_seq: 7 };
-        assert_eq!(group.apply(&late), Err(Refused::OtherEpoch));
+        let stale = Entry::Promoted { epoch: 2, primary: 4, base_seq: 7 };
+        assert_eq!(group.apply(&stale), Err(GroupError::WrongEpoch));
     }
 
     #[test]
-    fn who_holds_nothing_alone_may_leave() {
-        let mut group = three();
+    fn only_replica_outside_ack_set_may_leave() {
+        let mut group = synced_group();
         let leave = |group: &mut Group, node| group.apply(&Entry::Left { node });
-        assert_eq!(leave(&mut group, 4), Err(Refused::NotFit), "the node is in the ack set");
-        assert_eq!(leave(&mut group, 2), Err(Refused::NotFit), "the node is the primary");
+        assert_eq!(leave(&mut group, 4), Err(GroupError::NotEligible), "the node is in the ack set");
+        assert_eq!(leave(&mut group, 2), Err(GroupError::NotEligible), "the node is the primary");
         group.apply(&Entry::Shrink { epoch: 1, node: 4 }).unwrap();
         assert_eq!(leave(&mut group, 4), Ok(()));
-        assert_eq!(leave(&mut group, 4), Err(Refused::NotFit), "the node is no longer a member");
+        assert_eq!(leave(&mut group, 4), Err(GroupError::NotEligible), "the node is no longer a member");
     }
 
     #[test]
-    fn a_group_of_one_has_no_heir_but_its_primary() {
-        let mut group = three();
+    fn single_mode_can_only_promote_current_primary() {
+        let mut group = synced_group();
         group.apply(&Entry::Shrink { epoch: 1, node: 4 }).unwrap();
-        assert_eq!(group.apply(&Entry::Shrink { epoch: 1, node: 3 }), Err(Refused::NotFit));
+        assert_eq!(group.apply(&Entry::Shrink { epoch: 1, node: 3 }), Err(GroupError::NotEligible));
         group.apply(&Entry::Single { epoch: 1 }).unwrap();
         group.apply(&Entry::FailoverStart { epoch: 2, prefer: None }).unwrap();
-        let stranger = Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 };
-        assert_eq!(group.apply(&stranger), Err(Refused::NotFit));
+        let non_candidate = Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 };
+        assert_eq!(group.apply(&non_candidate), Err(GroupError::NotEligible));
         group.apply(&Entry::Promoted { epoch: 2, primary: 2, base_seq: 7 }).unwrap();
-        assert_eq!(group.mode, Mode::Single);
+        assert_eq!(group.mode, ReplicationMode::Single);
     }
 
     #[test]
-    fn a_copy_is_adopted_only_by_order_and_only_once() {
+    fn adoption_requires_operator_entry_and_applies_once() {
         let adopt = |epoch, node, without: &[NodeId]| Entry::Adopt {
             epoch,
             node,
             without: without.iter().copied().collect(),
         };
-        let mut group = three();
+        let mut group = synced_group();
         group.apply(&Entry::Shrink { epoch: 1, node: 4 }).unwrap();
         group.apply(&Entry::Single { epoch: 1 }).unwrap();
-        for (entry, why) in [
-            (adopt(1, 3, &[2]), Refused::OtherEpoch),
-            (adopt(3, 3, &[2]), Refused::OtherEpoch),
-            (adopt(2, 3, &[4]), Refused::NotFit),
-            (adopt(2, 3, &[2, 3]), Refused::NotFit),
-            (adopt(2, 9, &[2]), Refused::NotFit),
+        for (entry, expected) in [
+            (adopt(1, 3, &[2]), GroupError::WrongEpoch),
+            (adopt(3, 3, &[2]), GroupError::WrongEpoch),
+            (adopt(2, 3, &[4]), GroupError::NotEligible),
+            (adopt(2, 3, &[2, 3]), GroupError::NotEligible),
+            (adopt(2, 9, &[2]), GroupError::NotEligible),
         ] {
-            assert_eq!(group.apply(&entry), Err(why), "{entry:?}");
+            assert_eq!(group.apply(&entry), Err(expected), "{entry:?}");
         }
         group.apply(&adopt(2, 4, &[2])).unwrap();
         // The operator picks another node before the point of no return.
@@ -381,31 +387,31 @@ mod tests {
         let promoted = |primary| Entry::Promoted { epoch: 2, primary, base_seq: 7 };
         assert_eq!(
             group.clone().apply(&promoted(4)),
-            Err(Refused::NotFit),
+            Err(GroupError::NotEligible),
             "the choice of node 4 was superseded"
         );
-        let mut back = group.clone();
-        back.apply(&promoted(2)).unwrap();
-        assert_eq!((back.primary, back.adopting), (2, None), "the old primary returned in time");
+        let mut returned = group.clone();
+        returned.apply(&promoted(2)).unwrap();
+        assert_eq!((returned.primary, returned.adopting), (2, None), "the old primary returned in time");
         group.apply(&promoted(3)).unwrap();
-        assert_eq!((group.mode, group.ack_set.len(), group.adopting), (Mode::Single, 0, None));
+        assert_eq!((group.mode, group.ack_set.len(), group.adopting), (ReplicationMode::Single, 0, None));
         let verified: Vec<NodeId> =
             group.members.iter().filter(|(_, member)| member.verified).map(|(node, _)| *node).collect();
         assert_eq!(verified, [3], "all other copies must be verified again");
-        assert_eq!(group.apply(&adopt(2, 4, &[3])), Err(Refused::OtherEpoch), "the entry is stale");
+        assert_eq!(group.apply(&adopt(2, 4, &[3])), Err(GroupError::WrongEpoch), "the entry is stale");
     }
 
     #[test]
-    fn an_adopted_one_of_the_ack_set_waits_for_nobody() {
-        let mut group = three();
+    fn adopted_ack_set_member_starts_in_single_mode() {
+        let mut group = synced_group();
         group.apply(&Entry::FailoverStart { epoch: 2, prefer: None }).unwrap();
         group.apply(&Entry::Adopt { epoch: 2, node: 3, without: BTreeSet::from([2, 4]) }).unwrap();
         group.apply(&Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }).unwrap();
-        assert_eq!((group.mode, group.ack_set.len()), (Mode::Single, 0));
+        assert_eq!((group.mode, group.ack_set.len()), (ReplicationMode::Single, 0));
     }
 
     #[test]
-    fn a_group_of_an_earlier_version_is_read() {
+    fn deserializes_group_from_earlier_version() {
         let text = r#"{"epoch":3,"primary":2,"mode":"single","ack_set":[],"members":{"2":{"verified":true}},
             "base_seq":7,"failing_over":false}"#;
         let group: Group = serde_json::from_str(text).unwrap();
@@ -413,11 +419,11 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_the_ack_set_becomes_primary_alone() {
-        let mut group = three();
+    fn promoting_last_ack_set_member_switches_to_single_mode() {
+        let mut group = synced_group();
         group.apply(&Entry::Shrink { epoch: 1, node: 4 }).unwrap();
         group.apply(&Entry::FailoverStart { epoch: 2, prefer: None }).unwrap();
         group.apply(&Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }).unwrap();
-        assert_eq!((group.mode, group.ack_set.len()), (Mode::Single, 0));
+        assert_eq!((group.mode, group.ack_set.len()), (ReplicationMode::Single, 0));
     }
 }

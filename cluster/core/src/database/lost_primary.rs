@@ -2,14 +2,14 @@
 //! adopt instead.
 
 use super::group::Group;
-use super::plan::Report;
+use super::plan::MemberReport;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The last reported position of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct LastPosition {
     /// The sequence number of the last transaction that the copy had received.
     pub seq: u64,
     /// When the position was reported: cluster time, in Unix milliseconds.
@@ -19,10 +19,11 @@ pub struct Seen {
 /// The state of a group that has no primary and cannot get one automatically while certain nodes are offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Wait {
+pub struct BlockedFailover {
     /// The nodes being waited for: the primary, and the candidates that are needed to determine which replica
     /// received the most.
-    pub on: BTreeSet<NodeId>,
+    #[serde(rename = "on")]
+    pub waiting_for: BTreeSet<NodeId>,
     /// Live candidates that lost transactions that they had received but not applied.
     pub restarted: BTreeSet<NodeId>,
     /// All members that are not live. An operator who adopts a copy declares these lost.
@@ -35,53 +36,53 @@ pub struct Wait {
 
 /// The reason why a copy cannot be adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfit {
+pub enum AdoptError {
     /// The node is not a member of the group, or it is the primary.
-    NoMember(NodeId),
+    NotMember(NodeId),
     /// The node is live, so it need not be declared lost.
-    Lives(NodeId),
+    NodeLive(NodeId),
     /// The node is not live, but was not declared lost.
-    NotNamed(NodeId),
+    NotDeclaredLost(NodeId),
     /// The next primary can be found without data loss.
     NotNeeded,
     /// The node's server is not running, or its copy is unusable.
     NoCopy(NodeId),
     /// The node is live, but its position is unknown.
-    Unknown(NodeId),
+    UnknownPosition(NodeId),
     /// The node has received more transactions, up to the given sequence number.
-    More(NodeId, u64),
+    HasNewerData(NodeId, u64),
 }
 
-impl Unfit {
+impl AdoptError {
     /// Returns the error message, using `name` to look up node names.
     #[must_use]
-    pub fn words(self, name: impl Fn(NodeId) -> String) -> String {
+    pub fn describe(self, name: impl Fn(NodeId) -> String) -> String {
         match self {
-            Unfit::NoMember(node) => {
+            AdoptError::NotMember(node) => {
                 format!("{} has no database copy to adopt, or is already the primary", name(node))
             }
-            Unfit::Lives(node) => format!(
+            AdoptError::NodeLive(node) => format!(
                 "node {} is up, so its database copy will recover automatically; if the copy is \
                  permanently lost, stop that node first",
                 name(node)
             ),
-            Unfit::NotNamed(node) => format!(
+            AdoptError::NotDeclaredLost(node) => format!(
                 "{} is also unreachable and may have newer data; start it, or declare it lost with \
                  --without",
                 name(node)
             ),
-            Unfit::NotNeeded => {
+            AdoptError::NotNeeded => {
                 "a new primary can be chosen without data loss; wait for the failover to finish".to_owned()
             }
-            Unfit::NoCopy(node) => {
+            AdoptError::NoCopy(node) => {
                 format!("the database server on {} is not running, or its copy is unusable", name(node))
             }
-            Unfit::Unknown(node) => format!(
+            AdoptError::UnknownPosition(node) => format!(
                 "cannot tell how much data {} has received because its database server is not running; \
                  wait, or stop that node and declare it lost with --without",
                 name(node)
             ),
-            Unfit::More(node, seq) => {
+            AdoptError::HasNewerData(node, seq) => {
                 format!(
                     "{} has received more transactions (up to {seq}); adopt that node instead",
                     name(node)
@@ -92,39 +93,44 @@ impl Unfit {
 }
 
 /// Returns whether the node has no rows: it has no copy, and none is being created.
-fn empty(report: &Report) -> bool {
+fn has_no_data(report: &MemberReport) -> bool {
     !report.local.up && report.local.broken
 }
 
-fn good(report: &Report) -> bool {
+fn is_usable(report: &MemberReport) -> bool {
     report.local.up && !report.local.broken
 }
 
 /// Returns the nodes that the group is waiting for, or `None` if it is not blocked. `reports` holds the
 /// reports of live nodes.
 #[must_use]
-pub fn waits(group: &Group, live: &BTreeSet<NodeId>, reports: &BTreeMap<NodeId, Report>) -> Option<Wait> {
-    let heirs = group.heirs();
-    if live.contains(&group.primary) || (!group.failing_over && !heirs.is_empty()) {
+pub fn blocked_failover(
+    group: &Group,
+    live: &BTreeSet<NodeId>,
+    reports: &BTreeMap<NodeId, MemberReport>,
+) -> Option<BlockedFailover> {
+    let candidates = group.failover_candidates();
+    if live.contains(&group.primary) || (!group.failing_over && !candidates.is_empty()) {
         return None;
     }
-    let lost = |node: &NodeId| {
+    let is_incomplete = |node: &NodeId| {
         live.contains(node)
-            && reports.get(node).is_some_and(|report| !report.local.up || !report.memory.whole)
+            && reports.get(node).is_some_and(|report| !report.local.up || !report.memory.complete)
     };
-    let mut on: BTreeSet<NodeId> = heirs.iter().copied().filter(|node| !live.contains(node)).collect();
-    let restarted: BTreeSet<NodeId> = heirs.iter().copied().filter(lost).collect();
-    if !heirs.is_empty() && on.is_empty() && restarted.is_empty() && group.adopting.is_none() {
+    let mut waiting_for: BTreeSet<NodeId> =
+        candidates.iter().copied().filter(|node| !live.contains(node)).collect();
+    let restarted: BTreeSet<NodeId> = candidates.iter().copied().filter(is_incomplete).collect();
+    if !candidates.is_empty() && waiting_for.is_empty() && restarted.is_empty() && group.adopting.is_none() {
         return None;
     }
-    on.insert(group.primary);
-    let there = group.members.iter().filter(|(node, _)| **node != group.primary && live.contains(node));
-    let rank = there.filter_map(|(node, member)| {
-        let report = reports.get(node).filter(|report| good(report))?;
+    waiting_for.insert(group.primary);
+    let available = group.members.iter().filter(|(node, _)| **node != group.primary && live.contains(node));
+    let rank = available.filter_map(|(node, member)| {
+        let report = reports.get(node).filter(|report| is_usable(report))?;
         Some((report.local.received(), member.verified, std::cmp::Reverse(*node)))
     });
-    Some(Wait {
-        on,
+    Some(BlockedFailover {
+        waiting_for,
         restarted,
         without: group.members.keys().copied().filter(|node| !live.contains(node)).collect(),
         best: rank.max().map(|(_, _, node)| node.0),
@@ -137,36 +143,36 @@ pub fn waits(group: &Group, live: &BTreeSet<NodeId>, reports: &BTreeMap<NodeId, 
 /// # Errors
 /// If adoption is unnecessary, the copy is unusable, or another node may have more data. The [`AdoptError`]
 /// gives the reason.
-pub fn may_adopt(
+pub fn check_adoption(
     group: &Group,
     live: &BTreeSet<NodeId>,
-    reports: &BTreeMap<NodeId, Report>,
+    reports: &BTreeMap<NodeId, MemberReport>,
     node: NodeId,
     without: &BTreeSet<NodeId>,
-) -> Result<(), Unfit> {
+) -> Result<(), AdoptError> {
     if !group.members.contains_key(&node) || node == group.primary {
-        return Err(Unfit::NoMember(node));
+        return Err(AdoptError::NotMember(node));
     }
     if let Some(alive) = std::iter::once(&group.primary).chain(without).find(|node| live.contains(node)) {
-        return Err(Unfit::Lives(*alive));
+        return Err(AdoptError::NodeLive(*alive));
     }
-    if waits(group, live, reports).is_none() {
-        return Err(Unfit::NotNeeded);
+    if blocked_failover(group, live, reports).is_none() {
+        return Err(AdoptError::NotNeeded);
     }
-    if let Some(away) = group.members.keys().find(|node| !live.contains(node) && !without.contains(node)) {
-        return Err(Unfit::NotNamed(*away));
+    if let Some(offline) = group.members.keys().find(|node| !live.contains(node) && !without.contains(node)) {
+        return Err(AdoptError::NotDeclaredLost(*offline));
     }
-    let Some(chosen) = reports.get(&node).filter(|report| good(report)) else {
-        return Err(Unfit::NoCopy(node));
+    let Some(chosen) = reports.get(&node).filter(|report| is_usable(report)) else {
+        return Err(AdoptError::NoCopy(node));
     };
     for other in group.members.keys().filter(|other| **other != node && live.contains(other)) {
         match reports.get(other) {
-            Some(report) if empty(report) => {}
+            Some(report) if has_no_data(report) => {}
             Some(report) if report.local.received() > chosen.local.received() => {
-                return Err(Unfit::More(*other, report.local.received()));
+                return Err(AdoptError::HasNewerData(*other, report.local.received()));
             }
             Some(report) if report.local.up => {}
-            _ => return Err(Unfit::Unknown(*other)),
+            _ => return Err(AdoptError::UnknownPosition(*other)),
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Decides the next action that a node's supervisor takes on its database server.
 
-use super::disk_space::Room;
-use super::plan::{Order, Reach};
+use super::disk_space::DiskLevel;
+use super::plan::{CatchUpTarget, SupervisorCommand};
 use crate::mutants;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -10,18 +10,21 @@ use std::collections::BTreeSet;
 /// The observed status of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Local {
+pub struct ServerStatus {
     /// Whether the process is running.
     pub up: bool,
     /// Whether the server responded to the latest poll, which means that the other fields are not stale.
-    pub answers: bool,
+    #[serde(rename = "answers")]
+    pub responsive: bool,
     /// The number of times the process has been started.
     pub instance: u64,
     /// Whether the write probe succeeds, or is only waiting for an acknowledgement.
-    pub writes: bool,
+    #[serde(rename = "writes")]
+    pub writable: bool,
     /// Whether commits are waiting for an acknowledgement that can never arrive, and have waited so long that
     /// another node could have taken over by now. Only a restart resolves this.
-    pub hangs: bool,
+    #[serde(rename = "hangs")]
+    pub commits_stuck: bool,
     pub read_only: bool,
     pub semi_master: bool,
     pub source: Option<NodeId>,
@@ -36,16 +39,18 @@ pub struct Local {
     /// is down: whether the copy is missing, or the server cannot start as a replica with it.
     pub broken: bool,
     /// Whether the rows were compared with the primary's and match.
-    pub same: bool,
+    #[serde(rename = "same")]
+    pub rows_match: bool,
     /// The level of free space on the database disk.
-    pub room: Room,
+    #[serde(rename = "room")]
+    pub disk_level: DiskLevel,
     /// The last sequence numbers received, applied and written to the binary log.
     pub io_seq: u64,
     pub applied_seq: u64,
     pub binlog_seq: u64,
 }
 
-impl Local {
+impl ServerStatus {
     /// Returns the last transaction that this server has, whether applied or not.
     #[must_use]
     pub fn received(&self) -> u64 {
@@ -56,15 +61,17 @@ impl Local {
 /// The state that a supervisor keeps while it runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Memory {
+pub struct SupervisorState {
     /// The server instance that the other fields refer to.
     pub instance: u64,
     /// Whether the server still has every transaction that it ever acknowledged. False after a restart, until
     /// the server has received that much again.
-    pub whole: bool,
+    #[serde(rename = "whole")]
+    pub complete: bool,
     /// How many times the server started replicating. Each time, it lost the transactions that it had
     /// received but not applied.
-    pub follows: u64,
+    #[serde(rename = "follows")]
+    pub follow_count: u64,
     /// The epoch of the failover for which the server has stopped receiving.
     pub frozen: Option<u64>,
     /// The epoch of the failover for which the server has disconnected from its source.
@@ -141,20 +148,24 @@ pub enum Action {
 
 /// Returns the next action needed to carry out `command`, if any.
 #[must_use]
-pub fn supervise(order: &Order, local: &Local, memory: &mut Memory) -> Option<Action> {
+pub fn supervise(
+    command: &SupervisorCommand,
+    local: &ServerStatus,
+    memory: &mut SupervisorState,
+) -> Option<Action> {
     if memory.instance != local.instance {
         // This is a new process, so transactions that were received but not applied are lost.
-        *memory = Memory { instance: local.instance, ..Memory::default() };
+        *memory = SupervisorState { instance: local.instance, ..SupervisorState::default() };
     }
-    match order {
-        Order::Hold => None,
-        Order::Yield => {
-            let writes = local.up && (!local.read_only || memory.leading.is_some());
-            writes.then_some(Action::Close)
+    match command {
+        SupervisorCommand::Hold => None,
+        SupervisorCommand::Yield => {
+            let may_write = local.up && (!local.read_only || memory.leading.is_some());
+            may_write.then_some(Action::Close)
         }
-        Order::Kill => local.up.then_some(Action::Kill),
-        Order::Freeze { epoch } => freeze(*epoch, local, memory),
-        Order::Detach { epoch, upto } => {
+        SupervisorCommand::Kill => local.up.then_some(Action::Kill),
+        SupervisorCommand::Freeze { epoch } => freeze(*epoch, local, memory),
+        SupervisorCommand::Detach { epoch, upto } => {
             if let Some(action) = freeze(*epoch, local, memory) {
                 return Some(action);
             }
@@ -167,16 +178,18 @@ pub fn supervise(order: &Order, local: &Local, memory: &mut Memory) -> Option<Ac
             memory.detached = Some(*epoch);
             None
         }
-        Order::Lead { install: true, .. } if !local.up && local.broken => Some(Action::Install),
-        Order::Lead { .. } if !local.up && local.broken => None,
-        Order::Lead { epoch, sync, blocked, .. } => lead(*epoch, *sync, blocked, local, memory),
-        Order::Follow { primary, acks, reach, .. } => follow(*primary, *acks, *reach, local, memory),
-        Order::Rebuild { primary } if local.broken => Some(Action::Rebuild { primary: *primary }),
-        Order::Rebuild { primary } => follow(*primary, false, None, local, memory),
+        SupervisorCommand::Lead { install: true, .. } if !local.up && local.broken => Some(Action::Install),
+        SupervisorCommand::Lead { .. } if !local.up && local.broken => None,
+        SupervisorCommand::Lead { epoch, sync, blocked, .. } => lead(*epoch, *sync, blocked, local, memory),
+        SupervisorCommand::Follow { primary, acks, catch_up, .. } => {
+            follow(*primary, *acks, *catch_up, local, memory)
+        }
+        SupervisorCommand::Rebuild { primary } if local.broken => Some(Action::Rebuild { primary: *primary }),
+        SupervisorCommand::Rebuild { primary } => follow(*primary, false, None, local, memory),
     }
 }
 
-fn freeze(epoch: u64, local: &Local, memory: &mut Memory) -> Option<Action> {
+fn freeze(epoch: u64, local: &ServerStatus, memory: &mut SupervisorState) -> Option<Action> {
     // A server that is down or was restarted cannot report what it had acknowledged.
     if !local.up || memory.frozen == Some(epoch) {
         return None;
@@ -184,8 +197,8 @@ fn freeze(epoch: u64, local: &Local, memory: &mut Memory) -> Option<Action> {
     if local.io {
         // Once both threads are stopped, starting either one discards the received transactions. The SQL
         // thread must therefore be started while the I/O thread is still running.
-        let stands = local.source.is_some() && !local.sql && !local.broken;
-        return Some(if stands { Action::StartSql } else { Action::StopIo });
+        let sql_stopped = local.source.is_some() && !local.sql && !local.broken;
+        return Some(if sql_stopped { Action::StartSql } else { Action::StopIo });
     }
     memory.frozen = Some(epoch);
     None
@@ -195,8 +208,8 @@ fn lead(
     epoch: u64,
     sync: bool,
     blocked: &BTreeSet<NodeId>,
-    local: &Local,
-    memory: &mut Memory,
+    local: &ServerStatus,
+    memory: &mut SupervisorState,
 ) -> Option<Action> {
     if !local.up {
         // The primary's binary log holds everything that was ever acknowledged, so none of it may be
@@ -204,7 +217,7 @@ fn lead(
         return (memory.fenced != Some(epoch)).then_some(Action::Start { master: true });
     }
     // No other node was able to take over, so only a restart helps.
-    if local.hangs && !mutants::on("hanging-primary-stays") {
+    if local.commits_stuck && !mutants::on("hanging-primary-stays") {
         return Some(Action::Kill);
     }
     if local.source.is_some() {
@@ -235,9 +248,9 @@ fn lead(
 fn follow(
     primary: NodeId,
     acks: bool,
-    reach: Option<Reach>,
-    local: &Local,
-    memory: &mut Memory,
+    catch_up: Option<CatchUpTarget>,
+    local: &ServerStatus,
+    memory: &mut SupervisorState,
 ) -> Option<Action> {
     if !local.up {
         return (!local.broken).then_some(Action::Start { master: false });
@@ -253,7 +266,7 @@ fn follow(
     (memory.frozen, memory.detached) = (None, None);
     if local.source != Some(primary) || !(local.io || local.sql) {
         // With both threads stopped, transactions that were received but not applied are lost.
-        (memory.whole, memory.follows) = (false, memory.follows + 1);
+        (memory.complete, memory.follow_count) = (false, memory.follow_count + 1);
         return Some(Action::Follow { primary, acks });
     }
     if !local.sql {
@@ -264,7 +277,10 @@ fn follow(
     }
     // Outside the ack set, nothing depends on this replica. Inside it, the replica is complete once it has
     // caught up with everything that it may have acknowledged earlier.
-    let here = |reach: Reach| (reach.instance, reach.follows) == (local.instance, memory.follows);
-    memory.whole |= !acks || reach.is_some_and(|reach| here(reach) && local.io_seq >= reach.seq);
+    let is_current = |catch_up: CatchUpTarget| {
+        (catch_up.instance, catch_up.follow_count) == (local.instance, memory.follow_count)
+    };
+    memory.complete |=
+        !acks || catch_up.is_some_and(|catch_up| is_current(catch_up) && local.io_seq >= catch_up.seq);
     None
 }

@@ -1,43 +1,47 @@
 //! Turns the capabilities that nodes report into input for shard placement. Pure.
 
-use super::moves::LOADS_MS;
-use super::{Known, Leader, Now, UNFIT_MS};
-use crate::plan::{Knowledge, Probing};
+use super::moves::LOAD_REPORT_WAIT_MS;
+use super::{Leader, LeaderContext, NodeRecord, UNHEALTHY_DELAY_MS};
+use crate::plan::{PlacementInput, ProbeCapability};
 use crate::state::Command;
 use elpis_node_api::{NodeId, Role};
 use std::collections::BTreeSet;
 
 impl Leader {
     /// Returns the placement input that describes the nodes. The caller fills in the time and the loads.
-    pub(super) fn knowledge(&self, now: &Now<'_>) -> Knowledge {
-        let those = |test: &dyn Fn(&Known) -> bool| -> BTreeSet<NodeId> {
-            self.nodes.iter().filter(|(_, known)| test(known)).map(|(id, _)| *id).collect()
+    pub(super) fn placement_input(&self, now: &LeaderContext<'_>) -> PlacementInput {
+        let nodes_where = |test: &dyn Fn(&NodeRecord) -> bool| -> BTreeSet<NodeId> {
+            self.nodes.iter().filter(|(_, record)| test(record)).map(|(id, _)| *id).collect()
         };
-        let lasts = |since: Option<i64>| since.is_some_and(|since| now.boot_ms - since >= UNFIT_MS);
+        let is_persistent =
+            |since: Option<i64>| since.is_some_and(|since| now.boot_ms - since >= UNHEALTHY_DELAY_MS);
         let without = |role: Role| {
             now.state.members().map(|(id, _)| id).filter(move |id| !now.state.has_role(*id, role))
         };
-        let mut unfit = those(&|known| lasts(known.unfit_since));
-        let mut cannot = those(&|known| lasts(known.no_probe_since));
+        let mut unhealthy = nodes_where(&|record| is_persistent(record.unhealthy_since));
+        let mut cannot = nodes_where(&|record| is_persistent(record.cannot_probe_since));
         cannot.extend(without(Role::NetworkServer));
-        let mut no_judge = those(&|known| known.duties.no_judge);
-        no_judge.extend(without(Role::DataServer));
-        let mut can = those(&|known| known.duties.cannot_probe.is_empty());
+        let mut no_data_server = nodes_where(&|record| record.capabilities.no_data_server);
+        no_data_server.extend(without(Role::DataServer));
+        let mut can = nodes_where(&|record| record.capabilities.cannot_probe.is_empty());
         can.retain(|id| !cannot.contains(id));
-        let loads_known = now.view.elected_at_boot_ms.is_some_and(|at| now.boot_ms - at >= LOADS_MS);
-        let probing = Probing { can, cannot, loads_known };
-        let all_know = self.all_know_roles(now);
-        if !all_know && probing.can.iter().any(|id| now.state.live(*id)) {
+        let loads_known =
+            now.view.elected_at_boot_ms.is_some_and(|at| now.boot_ms - at >= LOAD_REPORT_WAIT_MS);
+        let probing = ProbeCapability { can, cannot, loads_known };
+        let all_support = self.all_support_roles(now);
+        if !all_support && probing.can.iter().any(|id| now.state.is_live(*id)) {
             // Only a shard's owner can run its checks in this case, so the owner must be able to run checks.
-            unfit.extend(&probing.cannot);
+            unhealthy.extend(&probing.cannot);
         }
-        Knowledge {
-            unfit,
-            no_judge,
-            probing: all_know.then_some(probing),
-            idle: those(&|known| lasts(known.idle_since)),
-            keepers: those(&|known| known.kept_addresses.is_some_and(|at| now.boot_ms - at < UNFIT_MS)),
-            ..Knowledge::default()
+        PlacementInput {
+            unhealthy,
+            no_data_server,
+            probing: all_support.then_some(probing),
+            no_worker: nodes_where(&|record| is_persistent(record.no_worker_since)),
+            vip_capable: nodes_where(&|record| {
+                record.last_vip_capable.is_some_and(|at| now.boot_ms - at < UNHEALTHY_DELAY_MS)
+            }),
+            ..PlacementInput::default()
         }
     }
 
@@ -45,22 +49,26 @@ impl Leader {
     /// or all members report it now. An offline member may return with its previous version, and so may the
     /// last node of a rollout in progress.
     #[must_use]
-    pub fn all_know_roles(&self, now: &Now<'_>) -> bool {
-        let goes_on = now.state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());
-        let knows = |id: NodeId| self.nodes.get(&id).is_some_and(|known| known.knows_roles);
+    pub fn all_support_roles(&self, now: &LeaderContext<'_>) -> bool {
+        let is_updating = now.state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());
+        let supports = |id: NodeId| self.nodes.get(&id).is_some_and(|record| record.supports_roles);
         now.state.roles.step > 0
-            || (!goes_on && now.state.members().all(|(id, node)| node.live() && knows(id)))
+            || (!is_updating && now.state.members().all(|(id, node)| node.is_live() && supports(id)))
     }
 }
 
 /// Returns the command that updates the probers for the state after `commands`, if one is needed.
-pub(super) fn probers(know: &Knowledge, commands: &[Command], now: &Now<'_>) -> Option<Command> {
-    know.probing.as_ref()?;
+pub(super) fn prober_command(
+    input: &PlacementInput,
+    commands: &[Command],
+    now: &LeaderContext<'_>,
+) -> Option<Command> {
+    input.probing.as_ref()?;
     let mut next = None;
     for command in commands {
         let state = next.get_or_insert_with(|| now.state.clone());
         // A rejected command rejects the whole batch, which is then planned again.
         state.apply(now.view.applied_index + 1, command).ok()?;
     }
-    know.probers(next.as_ref().unwrap_or(now.state)).map(Command::Roles)
+    input.plan_probers(next.as_ref().unwrap_or(now.state)).map(Command::Roles)
 }

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 
 const LAN: LeaseTimings = LeaseTimings { lease_ms: 1500, election_max_ms: 600, renew_ms: 200 };
 
-fn leading(term: u64, elected: i64, acked: i64) -> RaftView {
+fn leader_view(term: u64, elected: i64, acked: i64) -> RaftView {
     RaftView {
         term,
         leader: Some(2),
@@ -15,20 +15,20 @@ fn leading(term: u64, elected: i64, acked: i64) -> RaftView {
     }
 }
 
-fn up(session: u64) -> Standing {
-    Standing { live: true, session, up_index: 5 }
+fn up(session: u64) -> SessionState {
+    SessionState { live: true, session, up_index: 5 }
 }
 
-fn asks(session: u64) -> Renewal {
+fn renewal(session: u64) -> Renewal {
     Renewal { version: VERSION, session, applied_index: 9, ..Renewal::default() }
 }
 
 #[test]
-fn grants_need_a_quorum_a_first_entry_and_no_transfer() {
-    let mut granter = Granter::new(LAN);
+fn grants_require_quorum_first_entry_and_no_transfer() {
+    let mut granter = LeaseGranter::new(LAN);
     let now = 10_000;
-    let good = leading(3, 9_000, now - 100);
-    assert_eq!(granter.renew(3, &asks(1), up(1), &good, now), Ok(()));
+    let good = leader_view(3, 9_000, now - 100);
+    assert_eq!(granter.renew(3, &renewal(1), up(1), &good, now), Ok(()));
     for bad in [
         RaftView { is_leader: false, ..good.clone() },
         RaftView { first_entry_applied: false, ..good.clone() },
@@ -36,77 +36,77 @@ fn grants_need_a_quorum_a_first_entry_and_no_transfer() {
         RaftView { last_quorum_acked_boot_ms: None, ..good.clone() },
         RaftView { last_quorum_acked_boot_ms: Some(now - 560), ..good.clone() },
     ] {
-        assert!(granter.renew(3, &asks(1), up(1), &bad, now).is_err(), "{bad:?}");
+        assert!(granter.renew(3, &renewal(1), up(1), &bad, now).is_err(), "{bad:?}");
     }
 }
 
 #[test]
-fn a_node_is_granted_only_in_its_session_and_when_it_has_caught_up() {
-    let mut granter = Granter::new(LAN);
-    let view = leading(3, 9_000, 9_950);
-    assert!(granter.renew(3, &asks(1), up(2), &view, 10_000).is_err());
-    assert!(granter.renew(3, &asks(1), Standing { up_index: 10, ..up(1) }, &view, 10_000).is_err());
-    assert!(granter.renew(3, &asks(1), Standing { live: false, ..up(1) }, &view, 10_000).is_err());
-    granter.ending(3, 1);
+fn grants_require_current_session_and_caught_up_log() {
+    let mut granter = LeaseGranter::new(LAN);
+    let view = leader_view(3, 9_000, 9_950);
+    assert!(granter.renew(3, &renewal(1), up(2), &view, 10_000).is_err());
+    assert!(granter.renew(3, &renewal(1), SessionState { up_index: 10, ..up(1) }, &view, 10_000).is_err());
+    assert!(granter.renew(3, &renewal(1), SessionState { live: false, ..up(1) }, &view, 10_000).is_err());
+    granter.mark_ending(3, 1);
     assert!(
-        granter.renew(3, &asks(1), up(1), &view, 10_000).is_err(),
+        granter.renew(3, &renewal(1), up(1), &view, 10_000).is_err(),
         "the end of the session has been proposed"
     );
-    assert!(granter.renew(3, &asks(2), up(2), &view, 10_000).is_ok());
+    assert!(granter.renew(3, &renewal(2), up(2), &view, 10_000).is_ok());
 }
 
 #[test]
-fn silence_ends_a_lease_after_the_wait_and_not_before() {
-    let mut granter = Granter::new(LAN);
-    let view = leading(3, 10_000, 10_000);
-    granter.renew(3, &asks(1), up(1), &view, 10_100).unwrap();
-    assert!(!granter.over(3, &view, 10_100 + 1550));
-    assert!(granter.over(3, &view, 10_100 + 1551));
+fn lease_expires_exactly_after_the_wait() {
+    let mut granter = LeaseGranter::new(LAN);
+    let view = leader_view(3, 10_000, 10_000);
+    granter.renew(3, &renewal(1), up(1), &view, 10_100).unwrap();
+    assert!(!granter.is_expired(3, &view, 10_100 + 1550));
+    assert!(granter.is_expired(3, &view, 10_100 + 1551));
     // For a node that never renewed, the wait starts at the election.
-    assert!(!granter.over(4, &view, 11_550));
-    assert!(granter.over(4, &view, 11_551));
+    assert!(!granter.is_expired(4, &view, 11_550));
+    assert!(granter.is_expired(4, &view, 11_551));
     // The predecessor's own lease came from its quorum, so waiting for `election_max` is enough.
     let view = RaftView { predecessor: Some(4), ..view };
-    assert!(!granter.over(4, &view, 10_650));
-    assert!(granter.over(4, &view, 10_651));
+    assert!(!granter.is_expired(4, &view, 10_650));
+    assert!(granter.is_expired(4, &view, 10_651));
 }
 
 #[test]
-fn a_node_that_asks_in_vain_is_not_dead_at_once() {
-    let mut granter = Granter::new(LAN);
-    let mut view = leading(3, 10_000, 10_000);
+fn refused_renewals_delay_expiry_for_limited_time() {
+    let mut granter = LeaseGranter::new(LAN);
+    let mut view = leader_view(3, 10_000, 10_000);
     for now in (10_000..12_000).step_by(200) {
         view.last_quorum_acked_boot_ms = Some(now);
-        granter.renew(3, &asks(1), Standing { up_index: 10, ..up(1) }, &view, now).unwrap_err();
+        granter.renew(3, &renewal(1), SessionState { up_index: 10, ..up(1) }, &view, now).unwrap_err();
     }
-    assert!(!granter.over(3, &view, 12_000));
+    assert!(!granter.is_expired(3, &view, 12_000));
     for now in (12_000..17_000).step_by(200) {
         view.last_quorum_acked_boot_ms = Some(now);
-        granter.renew(3, &asks(1), Standing { up_index: 10, ..up(1) }, &view, now).unwrap_err();
+        granter.renew(3, &renewal(1), SessionState { up_index: 10, ..up(1) }, &view, now).unwrap_err();
     }
-    assert!(granter.over(3, &view, 17_000), "the node never catches up");
+    assert!(granter.is_expired(3, &view, 17_000), "the node never catches up");
 }
 
 #[test]
-fn leading_replaces_what_was_granted() {
-    let mut holder = Holder::new(LAN);
+fn quorum_lease_replaces_earlier_grant() {
+    let mut holder = LeaseHolder::new(LAN);
     let follower = RaftView { term: 3, ..RaftView::default() };
     let grant = Grant { version: VERSION, term: 3, session: 1, lease_ms: 1500, ..Grant::default() };
-    assert!(holder.granted(10_000, &grant, &follower));
+    assert!(holder.accept_grant(10_000, &grant, &follower));
     assert_eq!(holder.lease(&follower, Some(1)).until_boot_ms, 11_450);
-    assert_eq!(holder.lease(&follower, Some(2)), Held::default(), "the session has ended");
+    assert_eq!(holder.lease(&follower, Some(2)), HeldLease::default(), "the session has ended");
     assert!(
-        !holder.granted(10_100, &Grant { term: 2, ..grant.clone() }, &follower),
+        !holder.accept_grant(10_100, &Grant { term: 2, ..grant.clone() }, &follower),
         "the grant is from an older term"
     );
-    let leader = leading(4, 10_200, 10_210);
+    let leader = leader_view(4, 10_200, 10_210);
     assert_eq!(holder.lease(&leader, Some(1)).until_boot_ms, 10_210 + 550);
-    assert!(!holder.granted(10_300, &Grant { term: 4, ..grant }, &leader));
+    assert!(!holder.accept_grant(10_300, &Grant { term: 4, ..grant }, &leader));
     // After the node is deposed, the lease from its quorum expires on its own.
     let deposed = RaftView { term: 5, ..RaftView::default() };
     assert_eq!(holder.lease(&deposed, Some(1)).until_boot_ms, 10_760);
     let failed = RaftView { failed: Some("disk".into()), ..deposed };
-    assert_eq!(holder.lease(&failed, Some(1)), Held::default());
+    assert_eq!(holder.lease(&failed, Some(1)), HeldLease::default());
 }
 
 proptest! {
@@ -114,36 +114,36 @@ proptest! {
     /// it expired. This also holds while the lease validity rises and falls within the leader's election
     /// delay.
     #[test]
-    fn the_holder_stops_first(
+    fn holder_stops_before_leader_declares_expiry(
         start in 0i64..1_000_000,
-        out in 0i64..400,
+        latency in 0i64..400,
         ppm in -500i64..=500,
         rounds in 1usize..30,
         gap in 0i64..3_000,
-        claims in proptest::collection::vec(proptest::sample::select(Profile::ALL.to_vec()), 30),
-        patience in proptest::sample::select(Profile::ALL.to_vec()),
+        validities in proptest::collection::vec(proptest::sample::select(Profile::ALL.to_vec()), 30),
+        election_delay in proptest::sample::select(Profile::ALL.to_vec()),
     ) {
         // The leader's clock is the reference. The holder's clock differs in rate and offset.
-        let holders = |at: i64| 77_000 + at + at * ppm / 1_000_000;
-        let patience_of = LeaseTimings::of(patience);
-        let (mut granter, mut holder) = (Granter::new(patience_of), Holder::new(patience_of));
+        let holder_clock = |at: i64| 77_000 + at + at * ppm / 1_000_000;
+        let delay_timings = LeaseTimings::for_profile(election_delay);
+        let (mut granter, mut holder) = (LeaseGranter::new(delay_timings), LeaseHolder::new(delay_timings));
         let follower = RaftView { term: 3, ..RaftView::default() };
         let mut now = start;
-        for claim in claims.into_iter().take(rounds) {
-            granter.claims(LeaseTimings::of(claim.min(patience)));
-            let view = leading(3, start, now);
+        for validity in validities.into_iter().take(rounds) {
+            granter.set_validity(LeaseTimings::for_profile(validity.min(election_delay)));
+            let view = leader_view(3, start, now);
             let sent = now;
-            now += out;
+            now += latency;
             let view = RaftView { last_quorum_acked_boot_ms: Some(now), ..view };
-            if granter.renew(3, &asks(1), up(1), &view, now).is_ok() {
+            if granter.renew(3, &renewal(1), up(1), &view, now).is_ok() {
                 let lease_ms = granter.lease_ms();
                 let grant = Grant { version: VERSION, term: 3, session: 1, lease_ms, ..Grant::default() };
-                holder.granted(holders(sent), &grant, &follower);
+                holder.accept_grant(holder_clock(sent), &grant, &follower);
             }
             now += gap;
             let view = RaftView { last_quorum_acked_boot_ms: Some(now), ..view };
-            if granter.over(3, &view, now) {
-                prop_assert!(holder.lease(&follower, Some(1)).until_boot_ms < holders(now));
+            if granter.is_expired(3, &view, now) {
+                prop_assert!(holder.lease(&follower, Some(1)).until_boot_ms < holder_clock(now));
             }
         }
     }
@@ -152,44 +152,44 @@ proptest! {
 /// Regression test from the simulator: the lease was declared expired 50 ms after every `NodeUp`, in an
 /// endless loop.
 #[test]
-fn a_node_that_came_up_has_time_to_ask_for_its_first_grant() {
-    let mut granter = Granter::new(LAN);
-    let view = leading(3, 10_000, 99_950);
+fn new_session_has_grace_period_for_first_grant() {
+    let mut granter = LeaseGranter::new(LAN);
+    let view = leader_view(3, 10_000, 99_950);
     // The leader knows the node only from its renewals, long after the election.
-    assert!(granter.renew(3, &asks(1), Standing { live: false, ..up(1) }, &view, 100_000).is_err());
-    granter.live(3, 1, 100_050);
-    assert!(!granter.over(3, &view, 100_100));
-    granter.live(3, 1, 100_150);
-    granter.renew(3, &asks(9), up(1), &leading(3, 10_000, 106_290), 106_300).unwrap_err();
-    assert!(granter.over(3, &view, 106_300), "the node has renewed without a grant for too long");
-    granter.looked();
-    granter.live(3, 2, 106_300);
-    assert!(!granter.over(3, &view, 106_350));
+    assert!(granter.renew(3, &renewal(1), SessionState { live: false, ..up(1) }, &view, 100_000).is_err());
+    granter.mark_live(3, 1, 100_050);
+    assert!(!granter.is_expired(3, &view, 100_100));
+    granter.mark_live(3, 1, 100_150);
+    granter.renew(3, &renewal(9), up(1), &leader_view(3, 10_000, 106_290), 106_300).unwrap_err();
+    assert!(granter.is_expired(3, &view, 106_300), "the node has renewed without a grant for too long");
+    granter.finish_initial_scan();
+    granter.mark_live(3, 2, 106_300);
+    assert!(!granter.is_expired(3, &view, 106_350));
     // The node's renewals arrive late. On a slow machine, this once caused eleven sessions in ten seconds.
-    let over = 106_300 + LAN.expired_after_ms();
-    assert!(!granter.over(3, &view, 107_200) && !granter.over(3, &view, over));
-    assert!(granter.over(3, &view, over + 1), "after the grace period the lease expires as usual");
-    granter.live(3, 3, 110_000);
-    granter.ending(3, 3);
-    assert!(granter.over(3, &view, 110_050), "a session that is ending gets no grace period");
+    let deadline = 106_300 + LAN.expired_after_ms();
+    assert!(!granter.is_expired(3, &view, 107_200) && !granter.is_expired(3, &view, deadline));
+    assert!(granter.is_expired(3, &view, deadline + 1), "after the grace period the lease expires as usual");
+    granter.mark_live(3, 3, 110_000);
+    granter.mark_ending(3, 3);
+    assert!(granter.is_expired(3, &view, 110_050), "a session that is ending gets no grace period");
     // A node that was live at the election gets no grace period either, however late the leader first
     // registers it.
-    let mut late = Granter::new(LAN);
-    late.in_term(3);
-    late.live(3, 1, 14_000);
-    late.looked();
-    assert!(late.over(3, &view, 14_050));
+    let mut late = LeaseGranter::new(LAN);
+    late.enter_term(3);
+    late.mark_live(3, 1, 14_000);
+    late.finish_initial_scan();
+    assert!(late.is_expired(3, &view, 14_050));
 }
 
 /// Regression test from the simulator: openraft allows two leaders in one term, and the later one has the
 /// higher ID.
 #[test]
-fn a_grant_of_the_deposed_leader_of_the_same_term_is_not_taken() {
-    let mut holder = Holder::new(LAN);
+fn ignores_grant_from_deposed_leader_of_same_term() {
+    let mut holder = LeaseHolder::new(LAN);
     let view = |leader| RaftView { term: 3, leader: Some(leader), ..RaftView::default() };
     let grant = |leader| Grant { term: 3, leader, session: 1, lease_ms: 1500, ..Grant::default() };
-    assert!(holder.granted(1000, &grant(5), &view(5)));
-    assert!(!holder.granted(2000, &grant(2), &view(5)));
-    assert!(!holder.granted(2000, &grant(2), &view(2)), "the holder already knows the later leader");
-    assert!(holder.granted(2000, &grant(5), &view(5)));
+    assert!(holder.accept_grant(1000, &grant(5), &view(5)));
+    assert!(!holder.accept_grant(2000, &grant(2), &view(5)));
+    assert!(!holder.accept_grant(2000, &grant(2), &view(2)), "the holder already knows the later leader");
+    assert!(holder.accept_grant(2000, &grant(5), &view(5)));
 }

@@ -22,43 +22,43 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// The upper bounds of the buckets, in milliseconds. The last bucket also holds all larger values.
-const ENDS_MS: [u32; 26] = [
+const BUCKET_BOUNDS_MS: [u32; 26] = [
     1, 2, 3, 4, 5, 7, 10, 15, 20, 25, 30, 40, 50, 75, 100, 130, 166, 200, 250, 300, 333, 400, 500, 750, 1000,
     2000,
 ];
 /// The number of time windows that are kept, and the length of each.
-const SLOTS: usize = 13;
-const SLOT_MS: i64 = 10 * 60 * 1000;
+const WINDOW_COUNT: usize = 13;
+const WINDOW_MS: i64 = 10 * 60 * 1000;
 /// The minimum number of round trips for a meaningful result, because the first ones are on new connections.
-const TRIPS: u32 = 500;
+const MIN_ROUND_TRIPS: u32 = 500;
 /// The number of stalls that is rare enough to be harmless.
-const RARE: u32 = 2;
+const TOLERATED_STALLS: u32 = 2;
 
 /// The kind of latency that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum LatencyKind {
     /// How late a sleep of a few milliseconds ended.
     Stall,
     /// The time for a small write to reach the disk.
-    Sync,
+    DiskSync,
     /// The time from a request to the master until its response.
-    Trip,
+    RoundTrip,
     /// The time for a node-to-node TLS handshake, with both sides on this machine.
-    Greet,
+    Handshake,
 }
 
 /// A latency histogram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Histogram {
-    counts: [u32; ENDS_MS.len()],
-    most_ms: u32,
+    counts: [u32; BUCKET_BOUNDS_MS.len()],
+    max_ms: u32,
 }
 
 impl Histogram {
     fn add(&mut self, ms: u32) {
-        let at = ENDS_MS.iter().position(|end| ms <= *end).unwrap_or(ENDS_MS.len() - 1);
+        let at = BUCKET_BOUNDS_MS.iter().position(|end| ms <= *end).unwrap_or(BUCKET_BOUNDS_MS.len() - 1);
         self.counts[at] = self.counts[at].saturating_add(1);
-        self.most_ms = self.most_ms.max(ms);
+        self.max_ms = self.max_ms.max(ms);
     }
 
     fn count(&self) -> u32 {
@@ -66,18 +66,18 @@ impl Histogram {
     }
 
     /// Returns the value that only one in `share` samples exceeds.
-    fn but_one_in(&self, share: u32) -> u32 {
-        self.all_but(self.count() / share)
+    fn exceeded_by_one_in(&self, share: u32) -> u32 {
+        self.exceeded_by_at_most(self.count() / share)
     }
 
     /// Returns the value that at most `allowed` samples exceed, rounded up to the upper bound of its bucket.
-    fn all_but(&self, allowed: u32) -> u32 {
+    fn exceeded_by_at_most(&self, allowed: u32) -> u32 {
         let mut above = 0u32;
-        for (at, (count, end)) in self.counts.iter().zip(ENDS_MS).enumerate().rev() {
+        for (at, (count, end)) in self.counts.iter().zip(BUCKET_BOUNDS_MS).enumerate().rev() {
             above = above.saturating_add(*count);
-            let end = if at + 1 == ENDS_MS.len() { u32::MAX } else { end };
+            let end = if at + 1 == BUCKET_BOUNDS_MS.len() { u32::MAX } else { end };
             if above > allowed {
-                return end.min(self.most_ms);
+                return end.min(self.max_ms);
             }
         }
         0
@@ -85,55 +85,57 @@ impl Histogram {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Slot {
-    begin_ms: i64,
-    of: [Histogram; 4],
+struct Window {
+    start_ms: i64,
+    histograms: [Histogram; 4],
 }
 
 /// One machine's latencies over the last two hours.
 #[derive(Clone, Debug, Default)]
-pub struct Gauge {
-    slots: VecDeque<Slot>,
+pub struct LatencyRecorder {
+    windows: VecDeque<Window>,
 }
 
-impl Gauge {
+impl LatencyRecorder {
     /// Records a sample. `now_ms` must not decrease.
-    pub fn add(&mut self, now_ms: i64, what: What, ms: i64) {
-        if self.slots.back().is_none_or(|slot| now_ms - slot.begin_ms >= SLOT_MS) {
-            self.slots.push_back(Slot { begin_ms: now_ms, ..Slot::default() });
+    pub fn record(&mut self, now_ms: i64, kind: LatencyKind, ms: i64) {
+        if self.windows.back().is_none_or(|window| now_ms - window.start_ms >= WINDOW_MS) {
+            self.windows.push_back(Window { start_ms: now_ms, ..Window::default() });
         }
-        while self.slots.len() > SLOTS {
-            self.slots.pop_front();
+        while self.windows.len() > WINDOW_COUNT {
+            self.windows.pop_front();
         }
-        if let Some(slot) = self.slots.back_mut() {
-            slot.of[what as usize].add(u32::try_from(ms.max(0)).unwrap_or(u32::MAX));
+        if let Some(window) = self.windows.back_mut() {
+            window.histograms[kind as usize].add(u32::try_from(ms.max(0)).unwrap_or(u32::MAX));
         }
     }
 
     /// Returns a summary of the recorded samples.
     #[must_use]
-    pub fn margins(&self, now_ms: i64) -> Margins {
+    pub fn stats(&self, now_ms: i64) -> LatencyStats {
         let mut all = [const { None }; 4];
-        for slot in self.slots.iter().filter(|slot| now_ms - slot.begin_ms < (SLOTS as i64) * SLOT_MS) {
-            for (sum, one) in all.iter_mut().zip(&slot.of) {
+        for window in
+            self.windows.iter().filter(|window| now_ms - window.start_ms < (WINDOW_COUNT as i64) * WINDOW_MS)
+        {
+            for (sum, histogram) in all.iter_mut().zip(&window.histograms) {
                 let sum = sum.get_or_insert_with(Histogram::default);
-                sum.most_ms = sum.most_ms.max(one.most_ms);
+                sum.max_ms = sum.max_ms.max(histogram.max_ms);
                 sum.counts
                     .iter_mut()
-                    .zip(one.counts)
+                    .zip(histogram.counts)
                     .for_each(|(sum, count)| *sum = sum.saturating_add(count));
             }
         }
-        let [stall, sync, trip, greet] = all.map(Option::unwrap_or_default);
-        let first = self.slots.front().map_or(now_ms, |slot| slot.begin_ms);
-        Margins {
+        let [stall, sync, trip, handshake] = all.map(Option::unwrap_or_default);
+        let first = self.windows.front().map_or(now_ms, |window| window.start_ms);
+        LatencyStats {
             seconds: u32::try_from((now_ms - first).max(0) / 1000).unwrap_or(u32::MAX),
-            stall_max_ms: stall.most_ms,
-            stall_third_ms: stall.all_but(RARE),
-            stall_p999_ms: stall.but_one_in(1000),
-            sync_p99_ms: (sync.count() > 0).then(|| sync.but_one_in(100)),
-            greet_p90_ms: (greet.count() > 0).then(|| greet.but_one_in(10)),
-            trip_p99_ms: (trip.count() >= TRIPS).then(|| trip.but_one_in(100)),
+            stall_max_ms: stall.max_ms,
+            stall_third_ms: stall.exceeded_by_at_most(TOLERATED_STALLS),
+            stall_p999_ms: stall.exceeded_by_one_in(1000),
+            sync_p99_ms: (sync.count() > 0).then(|| sync.exceeded_by_one_in(100)),
+            handshake_p90_ms: (handshake.count() > 0).then(|| handshake.exceeded_by_one_in(10)),
+            trip_p99_ms: (trip.count() >= MIN_ROUND_TRIPS).then(|| trip.exceeded_by_one_in(100)),
         }
     }
 }
@@ -141,7 +143,7 @@ impl Gauge {
 /// A summary of a machine's latencies over the measured period. `None` means that there are too few samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Margins {
+pub struct LatencyStats {
     /// The length of the measured period.
     pub seconds: u32,
     pub stall_max_ms: u32,
@@ -149,58 +151,62 @@ pub struct Margins {
     pub stall_third_ms: u32,
     pub stall_p999_ms: u32,
     pub sync_p99_ms: Option<u32>,
-    pub greet_p90_ms: Option<u32>,
+    #[serde(rename = "greet_p90_ms")]
+    pub handshake_p90_ms: Option<u32>,
     pub trip_p99_ms: Option<u32>,
 }
 
 /// A measurement that exceeds the limit of a profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Excess {
-    pub what: &'static str,
+pub struct LimitViolation {
+    pub measurement: &'static str,
     pub ms: u32,
     pub limit_ms: u32,
 }
 
-impl Margins {
+impl LatencyStats {
     /// Returns the measurements that exceed the limits of `profile`.
     #[must_use]
-    pub fn excesses(&self, profile: Profile) -> Vec<Excess> {
+    pub fn violations(&self, profile: Profile) -> Vec<LimitViolation> {
         let shortest = u32::try_from(profile.timings().election_min_ms).unwrap_or(u32::MAX);
         [
             ("the third-longest stall", Some(self.stall_third_ms), 1),
             ("the p99.9 stall", Some(self.stall_p999_ms), 3),
             ("the p99 disk write", self.sync_p99_ms, 10),
-            ("the p90 TLS handshake", self.greet_p90_ms, 15),
+            ("the p90 TLS handshake", self.handshake_p90_ms, 15),
             ("the p99 round trip to the master", self.trip_p99_ms, 20),
         ]
         .into_iter()
-        .filter_map(|(what, ms, times)| {
-            let (ms, limit_ms) = (ms?, shortest / times);
-            (ms > limit_ms).then_some(Excess { what, ms, limit_ms })
+        .filter_map(|(measurement, ms, divisor)| {
+            let (ms, limit_ms) = (ms?, shortest / divisor);
+            (ms > limit_ms).then_some(LimitViolation { measurement, ms, limit_ms })
         })
         .collect()
     }
 
     /// Returns the fastest profile whose limits are met, or the slowest profile if there is none.
     #[must_use]
-    pub fn choice(&self) -> Profile {
-        Profile::ALL.into_iter().find(|profile| self.excesses(*profile).is_empty()).unwrap_or(Profile::Metro)
+    pub fn recommended_profile(&self) -> Profile {
+        Profile::ALL
+            .into_iter()
+            .find(|profile| self.violations(*profile).is_empty())
+            .unwrap_or(Profile::Metro)
     }
 
     /// Returns the profile for a cluster that is created now, while the machine is still idle.
     #[must_use]
-    pub fn first_choice(&self) -> Profile {
-        self.twice().choice()
+    pub fn initial_profile(&self) -> Profile {
+        self.doubled().recommended_profile()
     }
 
     /// Returns a copy with all latencies doubled.
-    fn twice(&self) -> Margins {
-        Margins {
+    fn doubled(&self) -> LatencyStats {
+        LatencyStats {
             stall_max_ms: self.stall_max_ms.saturating_mul(2),
             stall_third_ms: self.stall_third_ms.saturating_mul(2),
             stall_p999_ms: self.stall_p999_ms.saturating_mul(2),
             sync_p99_ms: self.sync_p99_ms.map(|ms| ms.saturating_mul(2)),
-            greet_p90_ms: self.greet_p90_ms.map(|ms| ms.saturating_mul(2)),
+            handshake_p90_ms: self.handshake_p90_ms.map(|ms| ms.saturating_mul(2)),
             trip_p99_ms: self.trip_p99_ms.map(|ms| ms.saturating_mul(2)),
             ..*self
         }
@@ -209,12 +215,17 @@ impl Margins {
     /// Describes the measurements that exceed the limits of `profile`. Returns `None` if all are within the
     /// limits.
     #[must_use]
-    pub fn against(&self, profile: Profile) -> Option<String> {
-        let words: Vec<String> = self
-            .excesses(profile)
+    pub fn describe_violations(&self, profile: Profile) -> Option<String> {
+        let descriptions: Vec<String> = self
+            .violations(profile)
             .iter()
-            .map(|excess| format!("{} took {} ms (limit {} ms)", excess.what, excess.ms, excess.limit_ms))
+            .map(|violation| {
+                format!(
+                    "{} took {} ms (limit {} ms)",
+                    violation.measurement, violation.ms, violation.limit_ms
+                )
+            })
             .collect();
-        (!words.is_empty()).then(|| words.join("; "))
+        (!descriptions.is_empty()).then(|| descriptions.join("; "))
     }
 }

@@ -1,7 +1,7 @@
 //! The commands that can be written to the Raft log.
 
 use crate::database::{self, Entry};
-use crate::profile::Change;
+use crate::profile::ProfileChange;
 use crate::state::{history, roles};
 use crate::update;
 use elpis_node_api::{NodeId, Role};
@@ -10,7 +10,7 @@ use std::fmt;
 
 /// The format version of every encoded [`Command`] and of the state snapshot. New variants and fields may
 /// only be appended.
-pub const FORMAT: u16 = 1;
+pub const FORMAT_VERSION: u16 = 1;
 
 /// A string that must not reach a log or an error message.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,14 +106,14 @@ pub enum Command {
     /// Adds or removes a virtual IP, such as `10.0.0.50`.
     Address { address: String, keep: bool },
     /// A change to the rollout of an update.
-    Update(update::Entry),
+    Update(update::RolloutEntry),
     /// A change to the timing profile.
-    Profile(Change),
+    Profile(ProfileChange),
     /// A change to node roles or probers. Written only if every member's version supports it.
-    Roles(roles::Change),
+    Roles(roles::RoleChange),
     /// A change to the history database that the nodes run. Written only if every member's version supports
     /// it.
-    History(history::Change),
+    History(history::HistoryChange),
 }
 
 impl fmt::Display for Command {
@@ -151,7 +151,7 @@ impl fmt::Display for Command {
             Command::OpenJoin { code, .. } => write!(f, "open join code {code}"),
             Command::BurnJoin { code, .. } => write!(f, "burn join code {code}"),
             Command::Audit { who, what, .. } => write!(f, "audit: {who}: {what}"),
-            Command::FailoverSeen(seen) => write!(f, "failover of node {} recorded", seen.node),
+            Command::FailoverSeen(failover) => write!(f, "failover of node {} recorded", failover.node),
             Command::Batch(commands) => {
                 f.write_str("batch:")?;
                 commands.iter().try_for_each(|command| write!(f, " [{command}]"))
@@ -184,7 +184,7 @@ pub struct Failover {
 
 /// The effect of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// The command changed the state.
     Done,
     /// The state already matched the command.
@@ -194,12 +194,12 @@ pub enum Applied {
     /// The number of listed shards that changed. The preconditions of the others no longer held.
     Shards(u32),
     /// One outcome for each command of a batch.
-    Batch(Vec<Applied>),
+    Batch(Vec<ApplyOutcome>),
 }
 
 /// The reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum Refused {
+pub enum CommandError {
     #[error("cluster {0} already exists; join it, or start this node with an empty data directory")]
     AlreadyInitialised(String),
     #[error("node {0} is not a member; list the members with `elpis cluster status`")]
@@ -225,7 +225,7 @@ pub enum Refused {
     #[error("the cluster has {0} nodes, the maximum that this version supports; remove one first")]
     TooManyNodes(usize),
     #[error("database group: {0}")]
-    Database(database::Refused),
+    Database(database::GroupError),
     #[error(
         "join code {0} is not valid: it expired, was already used or had too many failed attempts; \
          create a new one with add-node"
@@ -236,9 +236,11 @@ pub enum Refused {
     #[error("batches cannot be nested")]
     NestedBatch,
     #[error("node {0} is up again, so it does not need to be declared lost")]
-    StillLives(NodeId),
+    #[serde(rename = "StillLives")]
+    StillLive(NodeId),
     #[error("{0:?} is not a valid virtual IP; use an IPv4 host address such as 10.0.0.50")]
-    NoAddress(String),
+    #[serde(rename = "NoAddress")]
+    InvalidAddress(String),
     #[error("the cluster has {0} virtual IPs, the maximum that this version supports; remove one first")]
     TooManyAddresses(usize),
     #[error("{address} is the address of node {node}; a virtual IP must be an unused address")]
@@ -246,7 +248,7 @@ pub enum Refused {
     #[error("virtual IP {0} does not exist; list the virtual IPs with `elpis cluster status`")]
     UnknownAddress(String),
     #[error(transparent)]
-    Update(update::Refused),
+    Update(update::RolloutError),
     #[error("{0} is a virtual IP, which moves between nodes; give this node its own address")]
     VirtualAddress(String),
     #[error("no other online node has the role {}; enable it on another node first", .0.as_str())]
@@ -255,5 +257,6 @@ pub enum Refused {
         "fewer than two other nodes are online with a complete copy of the database, so node {0} must \
          keep its copy"
     )]
-    FewCopies(NodeId),
+    #[serde(rename = "FewCopies")]
+    TooFewCopies(NodeId),
 }

@@ -4,7 +4,7 @@
 //! entries, so the first entry is written only after all members have reported a sufficient
 //! [`elpis_node_api::COMPATIBILITY_LEVEL`].
 
-use super::{Applied, ClusterState, Command, MANAGED, NodeState, Refused};
+use super::{ApplyOutcome, ClusterState, Command, CommandError, MANAGED, NodeState};
 use crate::database::{self, Entry, Group};
 use elpis_node_api::{Database, DatabaseKind, NodeId};
 use serde::{Deserialize, Serialize};
@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// The lowest compatibility level that supports these entries.
-pub const LEVEL: u16 = 2;
+pub const MIN_HISTORY_LEVEL: u16 = 2;
 /// The number of nodes that hold a copy.
-const COPIES: usize = 2;
+const HISTORY_COPIES: usize = 2;
 
 /// The agreed state of the history database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,27 +22,30 @@ pub struct History {
     pub group: Group,
     /// Whether an operator has disabled the history database. Its servers stop, but their files are kept.
     #[serde(default)]
-    pub rests: bool,
+    #[serde(rename = "rests")]
+    pub disabled: bool,
 }
 
 /// A Raft entry that changes the history database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum HistoryChange {
     /// Enables the history database. This node becomes the primary, with its existing files or new ones.
-    Begin {
+    #[serde(rename = "Begin")]
+    Enable {
         primary: NodeId,
     },
     /// Disables the history database.
-    Rest,
+    #[serde(rename = "Rest")]
+    Disable,
     Group(Entry),
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for HistoryChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Begin { primary } => write!(f, "history database, first on node {primary}"),
-            Change::Rest => f.write_str("no history database"),
-            Change::Group(entry) => write!(f, "history database group: {entry:?}"),
+            HistoryChange::Enable { primary } => write!(f, "history database, first on node {primary}"),
+            HistoryChange::Disable => f.write_str("no history database"),
+            HistoryChange::Group(entry) => write!(f, "history database group: {entry:?}"),
         }
     }
 }
@@ -50,10 +53,10 @@ impl fmt::Display for Change {
 impl Command {
     /// Returns the command that applies `entry` to the given database group.
     #[must_use]
-    pub fn group(of: DatabaseKind, entry: Entry) -> Command {
-        match of {
+    pub fn group(kind: DatabaseKind, entry: Entry) -> Command {
+        match kind {
             DatabaseKind::Main => Command::Database(entry),
-            DatabaseKind::History => Command::History(Change::Group(entry)),
+            DatabaseKind::History => Command::History(HistoryChange::Group(entry)),
         }
     }
 }
@@ -70,20 +73,20 @@ impl ClusterState {
 
     /// Returns whether the database is disabled, in which case its servers must stop.
     #[must_use]
-    pub fn rests(&self, kind: DatabaseKind) -> bool {
-        kind == DatabaseKind::History && self.history.as_ref().is_some_and(|history| history.rests)
+    pub fn is_database_disabled(&self, kind: DatabaseKind) -> bool {
+        kind == DatabaseKind::History && self.history.as_ref().is_some_and(|history| history.disabled)
     }
 
     /// Returns the history database as the services see it. Each node fills in the address and the account.
     pub(super) fn history_map(&self) -> Option<Database> {
-        let history = self.history.as_ref().filter(|history| !history.rests)?;
+        let history = self.history.as_ref().filter(|history| !history.disabled)?;
         Some(Database {
             epoch: history.group.epoch,
             url: String::new(),
             user: String::new(),
             password: String::new(),
             mode: MANAGED.to_owned(),
-            ready: history.group.is_made(),
+            ready: history.group.is_initialized(),
             primary: history.group.primary,
         })
     }
@@ -91,25 +94,25 @@ impl ClusterState {
     /// Returns whether this node should have no copy of the history database. A node that already has a copy
     /// keeps it. `disks` holds the nodes with a dedicated history disk.
     #[must_use]
-    pub fn lacks_history(&self, node: NodeId, disks: &BTreeSet<NodeId>) -> bool {
+    pub fn is_excluded_from_history(&self, node: NodeId, disks: &BTreeSet<NodeId>) -> bool {
         let Some(history) = &self.history else { return true };
-        let holds = |id: &NodeId| self.keeps_copies(*id);
-        let members: BTreeSet<NodeId> = history.group.members.keys().copied().filter(holds).collect();
+        let may_hold = |id: &NodeId| self.may_hold_copy(*id);
+        let members: BTreeSet<NodeId> = history.group.members.keys().copied().filter(may_hold).collect();
         !members.contains(&node)
-            && (members.len() >= COPIES || self.history_place(&members, disks) != Some(node))
+            && (members.len() >= HISTORY_COPIES || self.best_history_node(&members, disks) != Some(node))
     }
 
-    fn keeps_copies(&self, id: NodeId) -> bool {
+    fn may_hold_copy(&self, id: NodeId) -> bool {
         let stays = self.nodes.get(&id).is_some_and(|node| node.state != NodeState::Removed);
-        stays && !self.roles.bare.contains(&id)
+        stays && !self.roles.no_copy_nodes.contains(&id)
     }
 
     /// Returns the best node for an additional copy: one with a dedicated disk, or else one whose main
     /// database has less work.
-    fn history_place(&self, taken: &BTreeSet<NodeId>, disks: &BTreeSet<NodeId>) -> Option<NodeId> {
+    fn best_history_node(&self, taken: &BTreeSet<NodeId>, disks: &BTreeSet<NodeId>) -> Option<NodeId> {
         let group = self.group.as_ref()?;
         let free = self.members().filter(|(id, node)| {
-            node.live() && !node.gate_address.is_empty() && self.keeps_copies(*id) && !taken.contains(id)
+            node.is_live() && !node.gate_address.is_empty() && self.may_hold_copy(*id) && !taken.contains(id)
         });
         // Break ties by the highest ID, because the first nodes of a cluster tend to have more work.
         let rank = |(id, node): &(NodeId, &super::Node)| {
@@ -121,52 +124,58 @@ impl ClusterState {
     /// Returns the node that would be the primary if the history database were enabled now. The previous
     /// primary is preferred, because it has the files.
     #[must_use]
-    pub fn history_begins_on(&self, disks: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let here = |id: &NodeId| self.live(*id) && self.keeps_copies(*id);
+    pub fn initial_history_primary(&self, disks: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let is_available = |id: &NodeId| self.is_live(*id) && self.may_hold_copy(*id);
         let last = self.history.as_ref().map(|history| &history.group);
         let verified = |group: &Group| {
-            let whole = group.members.iter().filter(|(_, member)| member.verified).map(|(id, _)| *id);
-            std::iter::once(group.primary).chain(whole).find(here)
+            let verified_nodes =
+                group.members.iter().filter(|(_, member)| member.verified).map(|(id, _)| *id);
+            std::iter::once(group.primary).chain(verified_nodes).find(is_available)
         };
-        last.and_then(verified).or_else(|| self.history_place(&BTreeSet::new(), disks))
+        last.and_then(verified).or_else(|| self.best_history_node(&BTreeSet::new(), disks))
     }
 
-    pub(super) fn change_history(&mut self, change: &Change) -> Result<Applied, Refused> {
-        let not_fit = Refused::Database(database::Refused::NotFit);
+    pub(super) fn apply_history_change(
+        &mut self,
+        change: &HistoryChange,
+    ) -> Result<ApplyOutcome, CommandError> {
+        let not_eligible = CommandError::Database(database::GroupError::NotEligible);
         match (change, &mut self.history) {
-            (Change::Begin { primary }, before) => {
+            (HistoryChange::Enable { primary }, before) => {
                 // A group cannot continue if its primary was removed and no candidate can replace it.
                 let lost = |history: &History| {
-                    let leader = self.nodes.get(&history.group.primary);
-                    leader.is_none_or(|node| node.state == NodeState::Removed)
-                        && history.group.heirs().is_empty()
+                    let primary_node = self.nodes.get(&history.group.primary);
+                    primary_node.is_none_or(|node| node.state == NodeState::Removed)
+                        && history.group.failover_candidates().is_empty()
                 };
-                if before.as_ref().is_some_and(|history| !history.rests && !lost(history)) {
-                    return Ok(Applied::Unchanged);
+                if before.as_ref().is_some_and(|history| !history.disabled && !lost(history)) {
+                    return Ok(ApplyOutcome::Unchanged);
                 }
-                if !self.nodes.get(primary).is_some_and(super::Node::live) {
-                    return Err(Refused::NotLive(*primary));
+                if !self.nodes.get(primary).is_some_and(super::Node::is_live) {
+                    return Err(CommandError::NotLive(*primary));
                 }
                 let mut group = Group::new(*primary);
                 if let Some(before) = before {
                     // Start above any epoch that a server of the previous group has seen.
                     group.epoch = before.group.epoch + 2;
                 }
-                *before = Some(History { group, rests: false });
-                Ok(Applied::Done)
+                *before = Some(History { group, disabled: false });
+                Ok(ApplyOutcome::Done)
             }
-            (Change::Rest, None) => Ok(Applied::Unchanged),
-            (Change::Rest, Some(history)) => Ok(match std::mem::replace(&mut history.rests, true) {
-                true => Applied::Unchanged,
-                false => Applied::Done,
-            }),
-            (Change::Group(Entry::Formed { .. } | Entry::Adopt { .. }), _) => Err(not_fit),
-            (Change::Group(entry), Some(history)) if !history.rests => {
+            (HistoryChange::Disable, None) => Ok(ApplyOutcome::Unchanged),
+            (HistoryChange::Disable, Some(history)) => {
+                Ok(match std::mem::replace(&mut history.disabled, true) {
+                    true => ApplyOutcome::Unchanged,
+                    false => ApplyOutcome::Done,
+                })
+            }
+            (HistoryChange::Group(Entry::Formed { .. } | Entry::Adopt { .. }), _) => Err(not_eligible),
+            (HistoryChange::Group(entry), Some(history)) if !history.disabled => {
                 let before = history.group.clone();
-                history.group.apply(entry).map_err(Refused::Database)?;
-                Ok(if history.group == before { Applied::Unchanged } else { Applied::Done })
+                history.group.apply(entry).map_err(CommandError::Database)?;
+                Ok(if history.group == before { ApplyOutcome::Unchanged } else { ApplyOutcome::Done })
             }
-            (Change::Group(_), _) => Err(not_fit),
+            (HistoryChange::Group(_), _) => Err(not_eligible),
         }
     }
 }
@@ -175,11 +184,11 @@ impl ClusterState {
 mod tests {
     use super::*;
     use crate::database::Member;
-    use crate::state::testing::live;
+    use crate::state::testing::live_cluster;
 
     /// Returns nodes 2, 3 and 4. Node 2 is the primary of the main database, and node 3 is in its ack set.
-    fn three() -> ClusterState {
-        let mut state = live(3);
+    fn three_nodes() -> ClusterState {
+        let mut state = live_cluster(3);
         let mut group = Group::new(2);
         group.members = [2, 3, 4].map(|node| (node, Member { verified: true })).into();
         group.ack_set = [3].into();
@@ -190,67 +199,68 @@ mod tests {
         state
     }
 
-    fn begin(primary: NodeId) -> Command {
-        Command::History(Change::Begin { primary })
+    fn enable(primary: NodeId) -> Command {
+        Command::History(HistoryChange::Enable { primary })
     }
 
     #[test]
-    fn it_begins_where_the_main_database_has_least_to_do_and_another_node_follows() {
-        let mut state = three();
+    fn starts_on_least_busy_node_and_adds_second_copy() {
+        let mut state = three_nodes();
         let none = BTreeSet::new();
-        assert_eq!(state.history_begins_on(&none), Some(4));
-        assert_eq!(state.history_begins_on(&[2].into()), Some(2), "node 2 has a dedicated disk");
-        assert!([2, 3, 4].into_iter().all(|node| state.lacks_history(node, &none)));
-        state.apply(300, &begin(4)).unwrap();
-        let lacks = |state: &ClusterState| [2, 3, 4].map(|node| state.lacks_history(node, &none));
-        assert_eq!(lacks(&state), [true, false, false]);
-        assert_eq!(state.apply(301, &begin(3)), Ok(Applied::Unchanged));
+        assert_eq!(state.initial_history_primary(&none), Some(4));
+        assert_eq!(state.initial_history_primary(&[2].into()), Some(2), "node 2 has a dedicated disk");
+        assert!([2, 3, 4].into_iter().all(|node| state.is_excluded_from_history(node, &none)));
+        state.apply(300, &enable(4)).unwrap();
+        let excluded =
+            |state: &ClusterState| [2, 3, 4].map(|node| state.is_excluded_from_history(node, &none));
+        assert_eq!(excluded(&state), [true, false, false]);
+        assert_eq!(state.apply(301, &enable(3)), Ok(ApplyOutcome::Unchanged));
         let joined = Command::group(DatabaseKind::History, Entry::Joined { node: 3 });
         state.apply(302, &joined).unwrap();
         // A node that is temporarily offline keeps its place, but a removed node does not.
-        let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
-        state.apply(303, &over).unwrap();
-        assert_eq!(lacks(&state), [true, false, false]);
+        let expire = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
+        state.apply(303, &expire).unwrap();
+        assert_eq!(excluded(&state), [true, false, false]);
         state.apply(304, &Command::Remove { node: 3 }).unwrap();
-        assert_eq!(lacks(&state), [false, true, false]);
-        assert_eq!(live(1).history_begins_on(&none), None, "the database is external");
+        assert_eq!(excluded(&state), [false, true, false]);
+        assert_eq!(live_cluster(1).initial_history_primary(&none), None, "the database is external");
     }
 
     #[test]
-    fn it_rests_and_goes_on_where_its_files_are() {
-        let mut state = three();
-        assert_eq!(state.apply(300, &Command::History(Change::Rest)), Ok(Applied::Unchanged));
+    fn resumes_on_node_with_files_after_being_disabled() {
+        let mut state = three_nodes();
+        assert_eq!(state.apply(300, &Command::History(HistoryChange::Disable)), Ok(ApplyOutcome::Unchanged));
         assert!(state.map().history.is_none());
-        state.apply(301, &begin(3)).unwrap();
-        let seen = state.map().history.unwrap();
-        assert_eq!((seen.epoch, seen.primary, seen.ready), (1, 3, false));
-        let made = Command::group(DatabaseKind::History, Entry::Verified { epoch: 1, node: 3 });
-        state.apply(302, &made).unwrap();
+        state.apply(301, &enable(3)).unwrap();
+        let database = state.map().history.unwrap();
+        assert_eq!((database.epoch, database.primary, database.ready), (1, 3, false));
+        let verified = Command::group(DatabaseKind::History, Entry::Verified { epoch: 1, node: 3 });
+        state.apply(302, &verified).unwrap();
         assert!(state.map().history.unwrap().ready);
-        state.apply(303, &Command::History(Change::Rest)).unwrap();
-        assert!(state.rests(DatabaseKind::History) && state.map().history.is_none());
-        assert!(state.apply(304, &made).is_err(), "entries are rejected while the database is disabled");
-        assert_eq!(state.history_begins_on(&[4].into()), Some(3));
-        state.apply(305, &begin(3)).unwrap();
+        state.apply(303, &Command::History(HistoryChange::Disable)).unwrap();
+        assert!(state.is_database_disabled(DatabaseKind::History) && state.map().history.is_none());
+        assert!(state.apply(304, &verified).is_err(), "entries are rejected while the database is disabled");
+        assert_eq!(state.initial_history_primary(&[4].into()), Some(3));
+        state.apply(305, &enable(3)).unwrap();
         assert!(
             state.history.as_ref().unwrap().group.epoch > 2,
             "no server can mistake the new group for the previous one"
         );
         // No candidate can replace the lost primary, so a new group is needed.
-        let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
-        state.apply(306, &over).unwrap();
-        assert_eq!(state.apply(307, &begin(4)), Ok(Applied::Unchanged), "the primary may still return");
+        let expire = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
+        state.apply(306, &expire).unwrap();
+        assert_eq!(state.apply(307, &enable(4)), Ok(ApplyOutcome::Unchanged), "the primary may still return");
         state.apply(308, &Command::Remove { node: 3 }).unwrap();
-        assert_eq!(state.apply(309, &begin(4)), Ok(Applied::Done));
+        assert_eq!(state.apply(309, &enable(4)), Ok(ApplyOutcome::Done));
     }
 
     #[test]
-    fn a_state_without_one_is_as_before() {
-        let mut state = three();
+    fn state_without_history_serializes_as_before() {
+        let mut state = three_nodes();
         let text = serde_json::to_string(&state).unwrap();
         assert!(!text.contains("\"history\""), "an older version can read the state");
         assert_eq!(serde_json::from_str::<ClusterState>(&text).unwrap(), state);
-        state.apply(300, &begin(4)).unwrap();
+        state.apply(300, &enable(4)).unwrap();
         let text = serde_json::to_string(&state).unwrap();
         assert_eq!(serde_json::from_str::<ClusterState>(&text).unwrap(), state);
     }

@@ -14,7 +14,8 @@ pub struct Shard {
     /// The epoch of the current ownership.
     pub epoch: u64,
     /// The highest epoch ever assigned to an owner or reserved for a move.
-    pub named: u64,
+    #[serde(rename = "named")]
+    pub max_epoch: u64,
     /// The target of the move in progress, whose epoch is `max_epoch`.
     pub to: Option<NodeId>,
 }
@@ -28,7 +29,7 @@ pub struct Shards(Arc<Vec<Shard>>);
 impl Shards {
     /// Returns whether both share the same allocation, which is a fast proof that they are equal.
     #[must_use]
-    pub fn shared(&self, other: &Shards) -> bool {
+    pub fn ptr_eq(&self, other: &Shards) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
@@ -53,14 +54,14 @@ impl DerefMut for Shards {
 }
 
 impl Serialize for Shards {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(serializer)
     }
 }
 
 impl<'a> Deserialize<'a> for Shards {
-    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Shards, D::Error> {
-        let shards: Vec<Shard> = Vec::deserialize(from)?;
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Shards, D::Error> {
+        let shards: Vec<Shard> = Vec::deserialize(deserializer)?;
         if shards.len() != SHARDS {
             return Err(D::Error::custom(format!("expected {SHARDS} shards, found {}", shards.len())));
         }

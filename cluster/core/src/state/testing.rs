@@ -1,7 +1,7 @@
 //! Cluster states for tests in this crate and in the crates that depend on it.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc)] // test helpers only
 
-use super::{Applied, ClusterState, Command};
+use super::{ApplyOutcome, ClusterState, Command};
 use elpis_node_api::NodeId;
 
 /// Returns the command that admits the node named `n<id>`.
@@ -19,19 +19,19 @@ pub fn admit(id: NodeId) -> Command {
 }
 
 /// Returns a state with `nodes` admitted nodes, with IDs from 2, that are not up yet.
-pub fn admitted(nodes: u64) -> ClusterState {
+pub fn admitted_cluster(nodes: u64) -> ClusterState {
     let mut state = ClusterState::new();
     state.apply(1, &Command::InitCluster { uuid: "u".into(), name: "c".into() }).unwrap();
     for id in 2..2 + nodes {
-        assert_eq!(state.apply(id, &admit(id)), Ok(Applied::Admitted(id)));
+        assert_eq!(state.apply(id, &admit(id)), Ok(ApplyOutcome::Admitted(id)));
     }
     state
 }
 
 /// Returns a state with `nodes` live nodes, with IDs from 2, that own no shards. Log indexes up to 199 are in
 /// use.
-pub fn live(nodes: u64) -> ClusterState {
-    let mut state = admitted(nodes);
+pub fn live_cluster(nodes: u64) -> ClusterState {
+    let mut state = admitted_cluster(nodes);
     for id in 2..2 + nodes {
         state.apply(100 + id, &Command::NodeUp { node: id, session: 1 }).unwrap();
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The maximum length of a stored reason, in characters.
-pub const MAX_WORDS: usize = 400;
+pub const MAX_REASON_CHARS: usize = 400;
 
 /// An image that nodes are updated with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,44 +19,49 @@ pub struct Image {
 /// The progress of a node's update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Step {
+pub enum UpdateStep {
     /// The node may fetch the image, but do nothing else.
-    Waits,
+    #[serde(rename = "waits")]
+    Waiting,
     /// The node is writing the image next to the running version.
-    Writes,
+    #[serde(rename = "writes")]
+    Writing,
     /// The node is being drained.
-    Drains,
+    #[serde(rename = "drains")]
+    Draining,
     /// The node is restarting.
-    Restarts,
+    #[serde(rename = "restarts")]
+    Restarting,
     /// The node has resumed its work and is being observed.
-    Settles,
+    #[serde(rename = "settles")]
+    Settling,
     Done,
 }
 
-impl Step {
+impl UpdateStep {
     /// Returns a human-readable description of the step.
     #[must_use]
-    pub fn words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
-            Step::Waits => "waiting",
-            Step::Writes => "writing the image",
-            Step::Drains => "draining",
-            Step::Restarts => "restarting",
-            Step::Settles => "online, being observed",
-            Step::Done => "done",
+            UpdateStep::Waiting => "waiting",
+            UpdateStep::Writing => "writing the image",
+            UpdateStep::Draining => "draining",
+            UpdateStep::Restarting => "restarting",
+            UpdateStep::Settling => "online, being observed",
+            UpdateStep::Done => "done",
         }
     }
 }
 
 /// The update of one node within a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turn {
+pub struct NodeUpdate {
     pub node: NodeId,
     /// The version that the node ran before the update.
     pub from: String,
     /// Whether the node was already drained before the rollout. If so, it stays drained.
     pub drained: bool,
-    pub step: Step,
+    pub step: UpdateStep,
     /// The cluster time at which this step began, in Unix milliseconds.
     pub since_ms: i64,
 }
@@ -68,7 +73,7 @@ pub struct Rollout {
     /// The node that had the image first. The other nodes fetch it from there.
     pub holder: NodeId,
     /// The node updates, in order.
-    pub turns: Vec<Turn>,
+    pub turns: Vec<NodeUpdate>,
     /// Whether the operator accepted that monitoring pauses if the cluster cannot tolerate a node failure.
     pub with_pause: bool,
     /// How long each node is observed on its new version before the next node is updated.
@@ -83,19 +88,20 @@ pub struct Rollout {
 
 /// A Raft entry that changes the rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Entry {
+pub enum RolloutEntry {
     Begin {
         image: Image,
         holder: NodeId,
-        turns: Vec<Turn>,
+        turns: Vec<NodeUpdate>,
         with_pause: bool,
         watch_ms: i64,
         at_ms: i64,
     },
     /// Advances the node to this step from the preceding one.
-    Go {
+    #[serde(rename = "Go")]
+    Advance {
         node: NodeId,
-        step: Step,
+        step: UpdateStep,
         at_ms: i64,
     },
     /// All nodes have been updated.
@@ -108,45 +114,50 @@ pub enum Entry {
     },
 }
 
-impl fmt::Display for Entry {
+impl fmt::Display for RolloutEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Entry::Begin { image, turns, .. } => {
+            RolloutEntry::Begin { image, turns, .. } => {
                 write!(f, "update of {} nodes to {}", turns.len(), image.version)
             }
-            Entry::Go { node, step, .. } => write!(f, "update: node {node} {}", step.words()),
-            Entry::End { .. } => f.write_str("update done"),
-            Entry::Stop { why, .. } => write!(f, "update stopped: {why}"),
+            RolloutEntry::Advance { node, step, .. } => {
+                write!(f, "update: node {node} {}", step.description())
+            }
+            RolloutEntry::End { .. } => f.write_str("update done"),
+            RolloutEntry::Stop { why, .. } => write!(f, "update stopped: {why}"),
         }
     }
 }
 
 /// The reason why an entry was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refused {
+pub enum RolloutError {
     #[error("an update to {0} is in progress: stop it first with `elpis update stop`")]
-    GoesOn(String),
+    #[serde(rename = "GoesOn")]
+    InProgress(String),
     #[error("no update is in progress")]
-    Nothing,
+    #[serde(rename = "Nothing")]
+    NotInProgress,
     #[error("there are no nodes to update")]
-    Nobody,
+    #[serde(rename = "Nobody")]
+    NoNodes,
 }
 
 impl Rollout {
     #[must_use]
-    pub fn goes_on(&self) -> bool {
+    pub fn is_in_progress(&self) -> bool {
         self.ended_ms.is_none()
     }
 
     /// Returns the update of the current node: the first one that is not done.
     #[must_use]
-    pub fn current(&self) -> Option<&Turn> {
-        self.turns.iter().find(|turn| turn.step != Step::Done)
+    pub fn current(&self) -> Option<&NodeUpdate> {
+        self.turns.iter().find(|turn| turn.step != UpdateStep::Done)
     }
 
     /// Returns when the latest step of any node began.
     #[must_use]
-    pub fn moved_ms(&self) -> i64 {
+    pub fn last_progress_ms(&self) -> i64 {
         self.turns.iter().map(|turn| turn.since_ms).max().unwrap_or(self.begun_ms)
     }
 
@@ -156,17 +167,23 @@ impl Rollout {
     /// # Errors
     /// If the entry starts a rollout without nodes or while another is in progress, or if it needs a rollout
     /// and none is in progress.
-    pub fn apply(rollout: &mut Option<Rollout>, entry: &Entry) -> Result<bool, Refused> {
-        let going = rollout.as_mut().filter(|rollout| rollout.goes_on());
-        match (entry, going) {
-            (Entry::Begin { .. }, Some(going)) => Err(Refused::GoesOn(going.image.version.clone())),
-            (Entry::Begin { turns, .. }, None) if turns.is_empty() => Err(Refused::Nobody),
-            (Entry::Begin { image, holder, turns, with_pause, watch_ms, at_ms }, None) => {
-                let waits = |turn: &Turn| Turn { step: Step::Waits, since_ms: *at_ms, ..turn.clone() };
+    pub fn apply(rollout: &mut Option<Rollout>, entry: &RolloutEntry) -> Result<bool, RolloutError> {
+        let running = rollout.as_mut().filter(|rollout| rollout.is_in_progress());
+        match (entry, running) {
+            (RolloutEntry::Begin { .. }, Some(running)) => {
+                Err(RolloutError::InProgress(running.image.version.clone()))
+            }
+            (RolloutEntry::Begin { turns, .. }, None) if turns.is_empty() => Err(RolloutError::NoNodes),
+            (RolloutEntry::Begin { image, holder, turns, with_pause, watch_ms, at_ms }, None) => {
+                let reset = |turn: &NodeUpdate| NodeUpdate {
+                    step: UpdateStep::Waiting,
+                    since_ms: *at_ms,
+                    ..turn.clone()
+                };
                 *rollout = Some(Rollout {
                     image: image.clone(),
                     holder: *holder,
-                    turns: turns.iter().map(waits).collect(),
+                    turns: turns.iter().map(reset).collect(),
                     with_pause: *with_pause,
                     watch_ms: *watch_ms,
                     begun_ms: *at_ms,
@@ -175,9 +192,9 @@ impl Rollout {
                 });
                 Ok(true)
             }
-            (_, None) => Err(Refused::Nothing),
-            (Entry::Go { node, step, at_ms }, Some(going)) => {
-                let turn = going.turns.iter_mut().find(|turn| turn.step != Step::Done);
+            (_, None) => Err(RolloutError::NotInProgress),
+            (RolloutEntry::Advance { node, step, at_ms }, Some(running)) => {
+                let turn = running.turns.iter_mut().find(|turn| turn.step != UpdateStep::Done);
                 // Only the current node may advance, and only by one step.
                 let Some(turn) = turn.filter(|turn| turn.node == *node && turn.step as u8 + 1 == *step as u8)
                 else {
@@ -186,14 +203,14 @@ impl Rollout {
                 (turn.step, turn.since_ms) = (*step, *at_ms);
                 Ok(true)
             }
-            (Entry::End { at_ms }, Some(going)) if going.current().is_none() => {
-                going.ended_ms = Some(*at_ms);
+            (RolloutEntry::End { at_ms }, Some(running)) if running.current().is_none() => {
+                running.ended_ms = Some(*at_ms);
                 Ok(true)
             }
-            (Entry::End { .. }, Some(_)) => Ok(false),
-            (Entry::Stop { why, at_ms }, Some(going)) => {
-                going.ended_ms = Some(*at_ms);
-                going.stopped = Some(why.chars().take(MAX_WORDS).collect());
+            (RolloutEntry::End { .. }, Some(_)) => Ok(false),
+            (RolloutEntry::Stop { why, at_ms }, Some(running)) => {
+                running.ended_ms = Some(*at_ms);
+                running.stopped = Some(why.chars().take(MAX_REASON_CHARS).collect());
                 Ok(true)
             }
         }
@@ -204,16 +221,16 @@ impl Rollout {
 mod tests {
     use super::*;
 
-    fn begin(nodes: &[NodeId]) -> Entry {
-        let turn = |node: &NodeId| Turn {
+    fn begin(nodes: &[NodeId]) -> RolloutEntry {
+        let turn = |node: &NodeId| NodeUpdate {
             node: *node,
             from: "1".into(),
             drained: false,
-            step: Step::Done,
+            step: UpdateStep::Done,
             since_ms: 0,
         };
         let image = Image { version: "2".into(), sha256: "ab".into(), bytes: 9 };
-        Entry::Begin {
+        RolloutEntry::Begin {
             image,
             holder: 2,
             turns: nodes.iter().map(turn).collect(),
@@ -224,35 +241,47 @@ mod tests {
     }
 
     #[test]
-    fn one_node_after_the_other_and_one_step_after_the_other() {
+    fn advances_one_node_and_one_step_at_a_time() {
         let mut rollout = None;
-        assert_eq!(Rollout::apply(&mut rollout, &begin(&[])), Err(Refused::Nobody));
+        assert_eq!(Rollout::apply(&mut rollout, &begin(&[])), Err(RolloutError::NoNodes));
         assert_eq!(Rollout::apply(&mut rollout, &begin(&[3, 2])), Ok(true));
-        assert_eq!(Rollout::apply(&mut rollout, &begin(&[3])), Err(Refused::GoesOn("2".into())));
-        let go = |rollout: &mut _, node, step| Rollout::apply(rollout, &Entry::Go { node, step, at_ms: 7 });
-        assert_eq!(go(&mut rollout, 2, Step::Writes), Ok(false), "node 2 is not the current node");
-        assert_eq!(go(&mut rollout, 3, Step::Drains), Ok(false), "a step is skipped");
+        assert_eq!(Rollout::apply(&mut rollout, &begin(&[3])), Err(RolloutError::InProgress("2".into())));
+        let advance = |rollout: &mut _, node, step| {
+            Rollout::apply(rollout, &RolloutEntry::Advance { node, step, at_ms: 7 })
+        };
+        assert_eq!(
+            advance(&mut rollout, 2, UpdateStep::Writing),
+            Ok(false),
+            "node 2 is not the current node"
+        );
+        assert_eq!(advance(&mut rollout, 3, UpdateStep::Draining), Ok(false), "a step is skipped");
         for node in [3, 2] {
-            assert_eq!(Rollout::apply(&mut rollout, &Entry::End { at_ms: 8 }), Ok(false));
-            for step in [Step::Writes, Step::Drains, Step::Restarts, Step::Settles, Step::Done] {
-                assert_eq!(go(&mut rollout, node, step), Ok(true), "{node} {step:?}");
-                assert_eq!(go(&mut rollout, node, step), Ok(false), "the entry is repeated");
+            assert_eq!(Rollout::apply(&mut rollout, &RolloutEntry::End { at_ms: 8 }), Ok(false));
+            for step in [
+                UpdateStep::Writing,
+                UpdateStep::Draining,
+                UpdateStep::Restarting,
+                UpdateStep::Settling,
+                UpdateStep::Done,
+            ] {
+                assert_eq!(advance(&mut rollout, node, step), Ok(true), "{node} {step:?}");
+                assert_eq!(advance(&mut rollout, node, step), Ok(false), "the entry is repeated");
             }
         }
-        assert_eq!(Rollout::apply(&mut rollout, &Entry::End { at_ms: 8 }), Ok(true));
-        assert_eq!(go(&mut rollout, 2, Step::Done), Err(Refused::Nothing));
+        assert_eq!(Rollout::apply(&mut rollout, &RolloutEntry::End { at_ms: 8 }), Ok(true));
+        assert_eq!(advance(&mut rollout, 2, UpdateStep::Done), Err(RolloutError::NotInProgress));
         assert!(rollout.unwrap().stopped.is_none());
     }
 
     #[test]
-    fn what_stopped_is_over_and_another_may_begin() {
+    fn new_rollout_can_start_after_stop() {
         let mut rollout = None;
-        let stop = Entry::Stop { why: "x".repeat(1_000), at_ms: 6 };
-        assert_eq!(Rollout::apply(&mut rollout, &stop), Err(Refused::Nothing));
+        let stop = RolloutEntry::Stop { why: "x".repeat(1_000), at_ms: 6 };
+        assert_eq!(Rollout::apply(&mut rollout, &stop), Err(RolloutError::NotInProgress));
         Rollout::apply(&mut rollout, &begin(&[2])).unwrap();
         assert_eq!(Rollout::apply(&mut rollout, &stop), Ok(true));
         let stopped = rollout.clone().unwrap();
-        assert_eq!((stopped.ended_ms, stopped.stopped.unwrap().len()), (Some(6), MAX_WORDS));
+        assert_eq!((stopped.ended_ms, stopped.stopped.unwrap().len()), (Some(6), MAX_REASON_CHARS));
         assert_eq!(Rollout::apply(&mut rollout, &begin(&[2])), Ok(true));
     }
 }

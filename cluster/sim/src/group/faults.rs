@@ -1,36 +1,36 @@
 //! Fault injection and recovery for the database group simulator.
 
 use super::{NODES, Node, Sim, id};
-use elpis_cluster::database::{Entry, Memory, Planner, Room};
+use elpis_cluster::database::{DiskLevel, Entry, Planner, SupervisorState};
 
 /// Maximum time until a short-lived new primary crashes.
-const FALLS_WITHIN_MS: u64 = 1_500;
+const MAX_CRASH_DELAY_MS: u64 = 1_500;
 
 impl Sim {
-    pub(super) fn depose(&mut self) {
-        let node = self.any();
+    pub(super) fn replace_leader(&mut self) {
+        let node = self.random_node();
         if self.nodes[node].up {
             (self.leader, self.planner) = (node, Planner::default());
             self.term += 1;
             self.reports.clear();
-            self.told.clear();
-            self.note(|| format!("node {} is the leader of term {}", id(node), self.term));
+            self.pending_reports.clear();
+            self.trace(|| format!("node {} is the leader of term {}", id(node), self.term));
         }
     }
 
-    pub(super) fn fault(&mut self) {
-        let node = self.any();
+    pub(super) fn inject_fault(&mut self) {
+        let node = self.random_node();
         let kind = self.rng.between(0, 18);
-        self.note(|| format!("fault {kind} on node {}", id(node)));
+        self.trace(|| format!("fault {kind} on node {}", id(node)));
         match kind {
             0 | 1 => self.servers.kill(node),
             2 => self.servers.terminate(node),
             3 => self.servers.pause(node, true),
             4 | 5 => self.servers.pause(node, false),
             6 => {
-                self.lose_machine(node);
+                self.crash_machine(node);
             }
-            7 | 8 => self.back(),
+            7 | 8 => self.restore_nodes(),
             9 => {
                 // The session of a dead node expires eventually.
                 for node in 0..NODES {
@@ -38,85 +38,88 @@ impl Sim {
                 }
             }
             10 => {
-                let other = self.any();
+                let other = self.random_node();
                 if other != node {
                     self.servers.cut(node, other, true);
                 }
             }
             11 => self.heal_links(),
-            12 => self.depose(),
+            12 => self.replace_leader(),
             14 | 15 => {
                 // An operator requests a switchover.
                 let epoch = self.group.epoch + 1;
-                if self.group.heirs().contains(&id(node)) {
-                    let ordered = self.group.apply(&Entry::FailoverStart { epoch, prefer: Some(id(node)) });
-                    self.note(|| format!("switchover to {}: {ordered:?}", id(node)));
+                if self.group.failover_candidates().contains(&id(node)) {
+                    let result = self.group.apply(&Entry::FailoverStart { epoch, prefer: Some(id(node)) });
+                    self.trace(|| format!("switchover to {}: {result:?}", id(node)));
                 }
             }
             16..=18 => {
-                let rooms = [Room::Enough, Room::Low, Room::Critical, Room::Full];
-                let room = self.rng.between(0, 3);
-                self.nodes[node].room = rooms[usize::try_from(room).unwrap_or(0)];
+                let levels = [DiskLevel::Enough, DiskLevel::Low, DiskLevel::Critical, DiskLevel::Full];
+                let level = self.rng.between(0, 3);
+                self.nodes[node].disk_level = levels[usize::try_from(level).unwrap_or(0)];
             }
             _ => {
                 if self.nodes[node].up {
                     // Only the supervisor restarts. It loses its in-memory state while its server keeps
                     // running.
-                    self.forget(node);
+                    self.restart_supervisor(node);
                 }
             }
         }
         if !self.nodes[self.leader].up {
-            self.depose();
+            self.replace_leader();
         }
     }
 
     /// Schedules a crash for one in four new primaries.
-    pub(super) fn may_fall(&mut self, node: usize) {
-        if !self.calm && self.rng.chance(25) {
-            let after = self.rng.between(0, FALLS_WITHIN_MS);
-            self.falls = Some((self.now_ms + i64::try_from(after).unwrap_or(0), node));
+    pub(super) fn maybe_schedule_crash(&mut self, node: usize) {
+        if !self.faults_disabled && self.rng.chance(25) {
+            let after = self.rng.between(0, MAX_CRASH_DELAY_MS);
+            self.scheduled_crash = Some((self.now_ms + i64::try_from(after).unwrap_or(0), node));
         }
     }
 
     /// Crashes the new primary when that is due. The whole machine fails and its session expires immediately,
     /// because a server that crashes alone before its fence is acknowledged is simply restarted, and after
     /// the acknowledgement every node has all rows.
-    pub(super) fn fall(&mut self) {
-        let Some((_, node)) = self.falls.take_if(|(at_ms, _)| *at_ms <= self.now_ms) else { return };
-        if self.lose_machine(node) {
-            self.note(|| format!("new primary {} crashed", id(node)));
+    pub(super) fn run_scheduled_crash(&mut self) {
+        let Some((_, node)) = self.scheduled_crash.take_if(|(at_ms, _)| *at_ms <= self.now_ms) else {
+            return;
+        };
+        if self.crash_machine(node) {
+            self.trace(|| format!("new primary {} crashed", id(node)));
             self.nodes[node].live = false;
         }
         while !self.nodes[self.leader].up {
-            self.depose();
+            self.replace_leader();
         }
     }
 
     /// Crashes a whole machine. Only one is down at a time, so that the quorum is preserved.
-    fn lose_machine(&mut self, node: usize) -> bool {
-        let all = (0..NODES).all(|one| self.nodes[one].up);
-        if all {
+    fn crash_machine(&mut self, node: usize) -> bool {
+        let all_up = (0..NODES).all(|one| self.nodes[one].up);
+        if all_up {
             self.servers.kill(node);
-            self.forget(node);
+            self.restart_supervisor(node);
             self.nodes[node].up = false;
         }
-        all
+        all_up
     }
 
     /// Restarts a supervisor, keeping only its persisted state.
-    fn forget(&mut self, node: usize) {
-        let Node { instance, newest, room, ref memory, .. } = self.nodes[node];
-        let memory = Memory {
+    fn restart_supervisor(&mut self, node: usize) {
+        let Node { instance, newest, disk_level: level, ref memory, .. } = self.nodes[node];
+        let memory = SupervisorState {
             instance: memory.instance,
-            follows: memory.follows,
-            whole: memory.whole,
-            ..Memory::default()
+            follow_count: memory.follow_count,
+            complete: memory.complete,
+            ..SupervisorState::default()
         };
-        self.nodes[node] = Node { instance, newest, room, memory, up: true, live: true, ..Node::default() };
+        self.nodes[node] =
+            Node { instance, newest, disk_level: level, memory, up: true, live: true, ..Node::default() };
     }
 
-    pub(super) fn back(&mut self) {
+    pub(super) fn restore_nodes(&mut self) {
         for node in 0..NODES {
             self.nodes[node].up = true;
             self.nodes[node].live = true;
@@ -132,13 +135,13 @@ impl Sim {
     }
 
     pub(super) fn heal(&mut self) {
-        self.note(|| "healing".to_owned());
-        (self.calm, self.falls) = (true, None);
-        self.back();
+        self.trace(|| "healing".to_owned());
+        (self.faults_disabled, self.scheduled_crash) = (true, None);
+        self.restore_nodes();
         self.heal_links();
         for node in 0..NODES {
             self.servers.pause(node, false);
-            self.nodes[node].room = Room::Enough;
+            self.nodes[node].disk_level = DiskLevel::Enough;
         }
     }
 }

@@ -1,8 +1,8 @@
 //! A supervisor's observations and actions on its MariaDB model.
 
-use super::{OWN, Sim, id, place};
+use super::{SUPERVISOR_ROW_BASE, Sim, id, node_index};
 use crate::mariadb::{Outcome, Role};
-use elpis_cluster::database::{Action, Local, supervise};
+use elpis_cluster::database::{Action, ServerStatus, supervise};
 use elpis_cluster::mutants;
 
 /// Returns the `server_id` of a replica, under which nothing is written. A primary's transactions use the
@@ -12,26 +12,26 @@ fn replica_id(node: usize) -> u32 {
 }
 
 impl Sim {
-    pub(super) fn local(&self, node: usize) -> Local {
-        let server = self.servers.at(node);
-        let primary = self.servers.at(place(self.group.primary));
-        Local {
+    pub(super) fn observe(&self, node: usize) -> ServerStatus {
+        let server = self.servers.get(node);
+        let primary = self.servers.get(node_index(self.group.primary));
+        ServerStatus {
             up: server.up,
-            answers: server.up && server.answers(),
+            responsive: server.up && server.is_responsive(),
             instance: self.nodes[node].instance,
-            writes: server.answers() && !server.read_only && !server.stuck(),
-            hangs: server.stuck(),
+            writable: server.is_responsive() && !server.read_only && !server.stuck(),
+            commits_stuck: server.stuck(),
             read_only: server.read_only,
             semi_master: server.semi_master,
             source: server.source.map(id),
             io: server.io,
             sql: server.sql,
-            connected: self.servers.connected(node),
+            connected: self.servers.is_connected(node),
             acks: server.semi_slave,
             broken: server.up
-                && (server.error.is_some() || (server.source.is_some() && !server.same_as(primary))),
-            same: server.same_as(primary),
-            room: self.nodes[node].room,
+                && (server.error.is_some() || (server.source.is_some() && !server.is_prefix_of(primary))),
+            rows_match: server.is_prefix_of(primary),
+            disk_level: self.nodes[node].disk_level,
             io_seq: server.io_pos(),
             applied_seq: server.slave_pos(),
             binlog_seq: server.binlog_pos().map_or(0, |event| event.seq),
@@ -43,7 +43,7 @@ impl Sim {
         if !self.nodes[node].up {
             return;
         }
-        if let Some((row, action)) = self.nodes[node].waits.clone() {
+        if let Some((row, action)) = self.nodes[node].pending_row.clone() {
             match self.servers.outcome(row) {
                 Outcome::Hangs => {}
                 Outcome::Acknowledged => {
@@ -53,25 +53,25 @@ impl Sim {
                         Action::Heartbeat { without } => (memory.dropped, memory.synced) = (without, true),
                         _ => {}
                     }
-                    self.nodes[node].waits = None;
+                    self.nodes[node].pending_row = None;
                 }
-                Outcome::Unknown | Outcome::Refused => self.nodes[node].waits = None,
+                Outcome::Unknown | Outcome::Refused => self.nodes[node].pending_row = None,
             }
         }
-        let Some(order) = self.nodes[node].order.clone() else { return };
-        let local = self.local(node);
-        let Some(action) = supervise(&order, &local, &mut self.nodes[node].memory) else { return };
-        self.act(node, action);
+        let Some(command) = self.nodes[node].command.clone() else { return };
+        let local = self.observe(node);
+        let Some(action) = supervise(&command, &local, &mut self.nodes[node].memory) else { return };
+        self.execute(node, action);
     }
 
-    pub(super) fn act(&mut self, node: usize, action: Action) {
-        self.note(|| format!("node {}: {action:?}", id(node)));
+    pub(super) fn execute(&mut self, node: usize, action: Action) {
+        self.trace(|| format!("node {}: {action:?}", id(node)));
         match action {
             Action::Start { master } => {
                 self.nodes[node].instance += 1;
-                self.nodes[node].waits = None;
+                self.nodes[node].pending_row = None;
                 let role = if master { Role::Master } else { Role::Slave };
-                self.servers.refuse(node, &[]);
+                self.servers.block_replicas(node, &[]);
                 self.servers.start(node, role, replica_id(node));
             }
             Action::Kill => self.servers.kill(node),
@@ -90,9 +90,9 @@ impl Sim {
             Action::Follow { primary, acks } => {
                 self.servers.stop_slave(node);
                 self.servers.set_semi_slave(node, acks);
-                let demote = self.servers.at(node).source.is_none();
+                let demote = self.servers.get(node).source.is_none();
                 self.servers.set_id(node, replica_id(node));
-                self.servers.follow(node, place(primary), demote);
+                self.servers.follow(node, node_index(primary), demote);
             }
             Action::StartSql => self.servers.start_sql(node),
             Action::SetAcks { on } => {
@@ -101,18 +101,18 @@ impl Sim {
                 self.servers.start_io(node);
             }
             Action::SetSemiMaster { on } => {
-                self.nodes[node].waits = None;
+                self.nodes[node].pending_row = None;
                 self.servers.set_semi_master(node, on);
             }
             Action::WriteFence { .. } | Action::Heartbeat { .. } => {
                 if let Action::WriteFence { epoch } = action {
                     self.servers.set_id(node, u32::try_from(epoch).unwrap_or(u32::MAX));
                 }
-                if self.nodes[node].waits.is_none() || self.rng.chance(20) {
+                if self.nodes[node].pending_row.is_none() || self.rng.chance(20) {
                     self.rows += 1;
-                    let row = OWN + self.rows;
+                    let row = SUPERVISOR_ROW_BASE + self.rows;
                     self.servers.insert_as_admin(node, row);
-                    self.nodes[node].waits = Some((row, action));
+                    self.nodes[node].pending_row = Some((row, action));
                 }
             }
             Action::Open { epoch } => {
@@ -127,7 +127,7 @@ impl Sim {
                 }
                 self.nodes[node].memory.leading = Some(epoch);
                 if epoch == self.group.epoch && id(node) == self.group.primary {
-                    self.nothing_lost("at the start");
+                    self.check_no_lost_rows("at the start");
                 }
             }
             Action::Close => {
@@ -136,12 +136,12 @@ impl Sim {
                 }
             }
             Action::Block { nodes } => {
-                let nodes: Vec<usize> = nodes.into_iter().map(place).collect();
-                self.servers.refuse(node, &nodes);
+                let nodes: Vec<usize> = nodes.into_iter().map(node_index).collect();
+                self.servers.block_replicas(node, &nodes);
             }
             Action::Rebuild { primary } => {
-                let source = place(primary);
-                if self.servers.at(source).answers() {
+                let source = node_index(primary);
+                if self.servers.get(source).is_responsive() {
                     self.report.rebuilt += 1;
                     self.nodes[node].instance += 1;
                     self.servers.rebuild(node, source);
@@ -150,9 +150,9 @@ impl Sim {
         }
     }
 
-    pub(super) fn nothing_lost(&mut self, when: &str) {
-        let primary = place(self.group.primary);
-        let rows = self.servers.at(primary).rows();
+    pub(super) fn check_no_lost_rows(&mut self, when: &str) {
+        let primary = node_index(self.group.primary);
+        let rows = self.servers.get(primary).rows();
         let lost: Vec<u64> = self.servers.acknowledged().filter(|row| !rows.contains(row)).collect();
         if !lost.is_empty() {
             let epoch = self.group.epoch;

@@ -6,32 +6,36 @@ mod model;
 mod real;
 mod scripts;
 
-use scripts::{SCRIPTS, Trio};
+use scripts::{SCRIPTS, ServerGroup};
 
 /// Number of three-server groups that run in parallel. They mostly wait.
-const TRIOS: usize = 3;
+const PARALLEL_GROUPS: usize = 3;
 
 #[test]
-fn the_twin_answers_as_the_servers_do() {
-    let first = match real::Real::new() {
+fn model_matches_real_servers() {
+    let first = match real::RealServers::new() {
         Ok(real) => real,
         Err(why) => {
             println!("SKIPPED model_matches_real_servers: {why}");
             return;
         }
     };
-    let others = (1..TRIOS).map(|_| real::Real::new().unwrap());
-    let trios: Vec<real::Real> = std::iter::once(first).chain(others).collect();
+    let others = (1..PARALLEL_GROUPS).map(|_| real::RealServers::new().unwrap());
+    let groups: Vec<real::RealServers> = std::iter::once(first).chain(others).collect();
     std::thread::scope(|scope| {
-        for (turn, mut real) in trios.into_iter().enumerate() {
+        for (index, mut real) in groups.into_iter().enumerate() {
             scope.spawn(move || {
-                for (name, script) in SCRIPTS.iter().skip(turn).step_by(TRIOS) {
-                    let mut twin = model::Twin::new();
-                    script(&mut twin);
-                    real.fresh();
+                for (name, script) in SCRIPTS.iter().skip(index).step_by(PARALLEL_GROUPS) {
+                    let mut model = model::ModelServers::new();
+                    script(&mut model);
+                    real.reset();
                     script(&mut real);
-                    assert_eq!(twin.seen(), real.seen(), "{name}: model on the left, MariaDB on the right");
-                    println!("{name}: {}", real.seen().join("; "));
+                    assert_eq!(
+                        model.observations(),
+                        real.observations(),
+                        "{name}: model on the left, MariaDB on the right"
+                    );
+                    println!("{name}: {}", real.observations().join("; "));
                 }
             });
         }

@@ -21,7 +21,7 @@ fn seeds_hold() {
 }
 
 #[test]
-fn a_seed_replays_to_the_same_trace() {
+fn same_seed_gives_same_trace() {
     let (first, again, other) =
         (elpis_sim::run(7, false), elpis_sim::run(7, false), elpis_sim::run(8, false));
     assert_eq!(first.trace, again.trace);

@@ -2,9 +2,9 @@ use super::*;
 use crate::database::Group;
 use crate::state::{Command, History, Secret};
 
-fn request() -> Request {
-    Request {
-        protocol: PROTOCOL,
+fn request() -> JoinRequest {
+    JoinRequest {
+        protocol: PROTOCOL_VERSION,
         version: "0.1.0".to_owned(),
         uuid: "u9".to_owned(),
         name: "n9".to_owned(),
@@ -16,7 +16,7 @@ fn request() -> Request {
         reasons: Vec::new(),
         profiles: true,
         roles: true,
-        level: elpis_node_api::LEVEL,
+        level: elpis_node_api::COMPATIBILITY_LEVEL,
     }
 }
 
@@ -37,30 +37,31 @@ fn state() -> ClusterState {
     state
 }
 
-fn judge(request: &Request, spki: &str, tries: u32, unreachable: Option<&str>) -> Vec<String> {
+fn run_checks(request: &JoinRequest, spki: &str, tries: u32, unreachable: Option<&str>) -> Vec<String> {
     let code = JoinCode { verifier: Secret::default(), expires_ms: 2_000_000, tries, replaces: None };
     let unreachable = unreachable.map(str::to_owned);
-    let found = Found { request, spki, code: &code, now_ms: 1_000_000, unreachable, leader: true };
-    reasons(&state(), &found)
+    let input =
+        AdmissionInput { request, spki, code: &code, now_ms: 1_000_000, unreachable, has_leader: true };
+    reasons(&state(), &input)
 }
 
 #[test]
-fn a_sound_request_has_nothing_against_it() {
-    assert_eq!(judge(&request(), "key9", 5, None), Vec::<String>::new());
+fn accepts_valid_request() {
+    assert_eq!(run_checks(&request(), "key9", 5, None), Vec::<String>::new());
 }
 
 #[test]
-fn everything_wrong_is_said_at_once() {
-    let bad = Request {
-        protocol: PROTOCOL + 1,
+fn reports_all_failed_checks_together() {
+    let bad = JoinRequest {
+        protocol: PROTOCOL_VERSION + 1,
         name: "n2".to_owned(),
         address: "10.0.0.2:2".to_owned(),
-        wall_ms: 1_000_000 + SKEW_MS + 1000,
+        wall_ms: 1_000_000 + MAX_CLOCK_SKEW_MS + 1000,
         reasons: vec!["own port taken".to_owned()],
         ..request()
     };
-    let reasons = judge(&bad, "key9", 0, Some("cannot be reached"));
-    let wanted = [
+    let reasons = run_checks(&bad, "key9", 0, Some("cannot be reached"));
+    let expected = [
         "own port taken",
         "already used",
         "name n2",
@@ -69,90 +70,93 @@ fn everything_wrong_is_said_at_once() {
         "protocol",
         "cannot be reached",
     ];
-    assert_eq!(reasons.len(), wanted.len(), "{reasons:?}");
-    for (reason, wanted) in reasons.iter().zip(wanted) {
-        assert!(reason.contains(wanted), "{reason:?} does not contain {wanted:?}");
+    assert_eq!(reasons.len(), expected.len(), "{reasons:?}");
+    for (reason, expected) in reasons.iter().zip(expected) {
+        assert!(reason.contains(expected), "{reason:?} does not contain {expected:?}");
     }
 }
 
 #[test]
-fn a_program_that_could_not_read_the_log_stays_out() {
+fn rejects_version_that_cannot_read_the_log() {
     let code = JoinCode { verifier: Secret::default(), expires_ms: 2_000_000, tries: 5, replaces: None };
-    let old = Request { roles: false, level: 1, ..request() };
-    let found = Found {
+    let old = JoinRequest { roles: false, level: 1, ..request() };
+    let input = AdmissionInput {
         request: &old,
         spki: "key9",
         code: &code,
         now_ms: 1_000_000,
         unreachable: None,
-        leader: true,
+        has_leader: true,
     };
     let mut state = state();
     assert_eq!(
-        reasons(&state, &found),
+        reasons(&state, &input),
         Vec::<String>::new(),
         "the log has no entry yet that an old version cannot read"
     );
     state.roles.step = 1;
-    let said = reasons(&state, &found);
-    assert!(said.len() == 1 && said[0].contains("too old to support node roles"), "{said:?}");
+    let errors = reasons(&state, &input);
+    assert!(errors.len() == 1 && errors[0].contains("too old to support node roles"), "{errors:?}");
     state.roles.step = 0;
-    state.history = Some(History { group: Group::new(2), rests: true });
-    let said = reasons(&state, &found);
-    assert!(said.len() == 1 && said[0].contains("too old to support the history database"), "{said:?}");
+    state.history = Some(History { group: Group::new(2), disabled: true });
+    let errors = reasons(&state, &input);
+    assert!(errors.len() == 1 && errors[0].contains("too old to support the history database"), "{errors:?}");
 }
 
 #[test]
-fn odd_names_and_addresses_are_refused() {
+fn rejects_invalid_names_and_addresses() {
     for name in ["", "a b", "7", "é", &"x".repeat(65)] {
         assert_eq!(
-            judge(&Request { name: name.to_owned(), ..request() }, "key9", 5, None).len(),
+            run_checks(&JoinRequest { name: name.to_owned(), ..request() }, "key9", 5, None).len(),
             1,
             "{name}"
         );
     }
     for address in ["", "host", "host:0", "host:99999", &format!("{}:1", "x".repeat(200))] {
-        let bad = Request { address: address.to_owned(), ..request() };
-        assert_eq!(judge(&bad, "key9", 5, None).len(), 1, "{address}");
+        let bad = JoinRequest { address: address.to_owned(), ..request() };
+        assert_eq!(run_checks(&bad, "key9", 5, None).len(), 1, "{address}");
     }
-    assert_eq!(judge(&Request { wall_ms: i64::MIN, ..request() }, "key9", 5, None).len(), 1);
+    assert_eq!(run_checks(&JoinRequest { wall_ms: i64::MIN, ..request() }, "key9", 5, None).len(), 1);
 }
 
 #[test]
-fn a_node_that_lost_the_answer_may_ask_again_and_no_other() {
-    let same = Request { name: "n2".to_owned(), address: "10.0.0.2:1".to_owned(), ..request() };
-    assert_eq!(judge(&same, "key2", 0, None), Vec::<String>::new());
-    assert!(!judge(&same, "key9", 0, None).is_empty(), "a different key is not a retry");
-    assert!(!judge(&request(), "key2", 0, None).is_empty(), "a different name and address are not a retry");
+fn allows_retry_only_for_the_admitted_node() {
+    let same = JoinRequest { name: "n2".to_owned(), address: "10.0.0.2:1".to_owned(), ..request() };
+    assert_eq!(run_checks(&same, "key2", 0, None), Vec::<String>::new());
+    assert!(!run_checks(&same, "key9", 0, None).is_empty(), "a different key is not a retry");
+    assert!(
+        !run_checks(&request(), "key2", 0, None).is_empty(),
+        "a different name and address are not a retry"
+    );
 }
 
 #[test]
-fn a_place_is_taken_with_name_and_addresses_once_its_node_is_dead() {
+fn replacement_reuses_name_and_addresses_of_dead_node() {
     let code = JoinCode { verifier: Secret::default(), expires_ms: 2_000_000, tries: 5, replaces: Some(2) };
-    let judge = |state: &ClusterState, spki: &str| {
-        let request = Request { name: "n2".into(), address: "10.0.0.2:1".into(), ..request() };
-        let found = Found {
+    let run_checks = |state: &ClusterState, spki: &str| {
+        let request = JoinRequest { name: "n2".into(), address: "10.0.0.2:1".into(), ..request() };
+        let input = AdmissionInput {
             request: &request,
             spki,
             code: &code,
             now_ms: 1_000_000,
             unreachable: None,
-            leader: true,
+            has_leader: true,
         };
-        reasons(state, &found)
+        reasons(state, &input)
     };
     let mut state = state();
-    let over = Command::LeaseOver { node: 2, session: 1, at_ms: 0, reason: String::new() };
-    for command in [Command::NodeUp { node: 2, session: 1 }, over] {
+    let lease_over = Command::LeaseOver { node: 2, session: 1, at_ms: 0, reason: String::new() };
+    for command in [Command::NodeUp { node: 2, session: 1 }, lease_over] {
         state.apply(3, &command).unwrap();
     }
-    assert_eq!(judge(&state, "key9"), Vec::<String>::new());
-    assert_eq!(judge(&state, "key2").len(), 1, "a replacement needs its own key");
+    assert_eq!(run_checks(&state, "key9"), Vec::<String>::new());
+    assert_eq!(run_checks(&state, "key2").len(), 1, "a replacement needs its own key");
     state.apply(3, &Command::Database(crate::database::Entry::Formed { primary: 2 })).unwrap();
-    assert!(judge(&state, "key9")[0].contains("still the database primary"));
+    assert!(run_checks(&state, "key9")[0].contains("still the database primary"));
     state.group = None;
     state.apply(4, &Command::NodeUp { node: 2, session: 2 }).unwrap();
-    assert!(judge(&state, "key9")[0].contains("n2 is up"));
+    assert!(run_checks(&state, "key9")[0].contains("n2 is up"));
     state.apply(5, &Command::Remove { node: 2 }).unwrap();
-    assert!(judge(&state, "key9")[0].contains("no longer a member"));
+    assert!(run_checks(&state, "key9")[0].contains("no longer a member"));
 }

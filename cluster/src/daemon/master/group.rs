@@ -3,9 +3,12 @@
 
 use super::propose;
 use crate::daemon::member::Member;
-use crate::daemon::messages::{GroupKnowledge, GroupOrder, GroupReport, POKE};
-use crate::daemon::{Agent, locked};
-use crate::database::{Applied, Disks, Entry, Group, Moved, Order, Planner, Report, Wait, applied, waits};
+use crate::daemon::messages::{GroupCommand, GroupReport, POKE, ReplicaInfo};
+use crate::daemon::{Daemon, lock};
+use crate::database::{
+    AppliedPositions, BlockedFailover, Disks, Entry, Group, MemberReport, Planner, PrimaryChange,
+    SupervisorCommand, applied_positions, blocked_failover,
+};
 use crate::raft_node::RaftView;
 use crate::state::{ClusterState, Command, NodeState};
 use elpis_node_api::{DatabaseKind, NodeId};
@@ -16,11 +19,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Timeout for asking a node to renew immediately.
-const POKE_LIMIT: Duration = Duration::from_millis(400);
+const POKE_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The master's state for one database group, valid for one term.
 #[derive(Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct GroupCoordinator {
     inner: Mutex<Inner>,
     /// Whether a Raft entry is in flight.
     proposing: AtomicBool,
@@ -30,73 +33,73 @@ pub(super) struct Standing {
 struct Inner {
     term: u64,
     planner: Planner,
-    reports: BTreeMap<NodeId, Report>,
+    reports: BTreeMap<NodeId, MemberReport>,
     disks: BTreeMap<NodeId, Disks>,
     round: u64,
-    orders: BTreeMap<NodeId, Order>,
+    orders: BTreeMap<NodeId, SupervisorCommand>,
     /// Positions that the members have applied.
-    applied: Applied,
+    applied: AppliedPositions,
     /// The change of primary in progress, as observed by this master.
-    moving: Option<Moving>,
+    primary_change: Option<PendingChange>,
 }
 
 #[derive(Clone, Debug)]
-struct Moving {
-    began_boot_ms: i64,
-    line: Moved,
+struct PendingChange {
+    started_boot_ms: i64,
+    record: PrimaryChange,
     promoted: bool,
 }
 
-impl Standing {
+impl GroupCoordinator {
     /// Clears the state; called when this node is not the master.
-    pub(super) fn forget(&self) {
-        *locked(&self.inner) = Inner::default();
+    pub(super) fn reset(&self) {
+        *lock(&self.inner) = Inner::default();
     }
 
     /// Returns the latest report and the replication lag of each node.
-    pub(super) fn reports(&self, now_ms: i64) -> BTreeMap<NodeId, GroupKnowledge> {
-        let inner = locked(&self.inner);
-        let know = |node: &NodeId, report: &Report| GroupKnowledge {
+    pub(super) fn reports(&self, now_ms: i64) -> BTreeMap<NodeId, ReplicaInfo> {
+        let inner = lock(&self.inner);
+        let replica_info = |node: &NodeId, report: &MemberReport| ReplicaInfo {
             lag_ms: inner.planner.lag_ms(report, now_ms),
             disks: inner.disks.get(node).cloned().unwrap_or_default(),
             report: report.clone(),
         };
-        inner.reports.iter().map(|(node, report)| (*node, know(node, report))).collect()
+        inner.reports.iter().map(|(node, report)| (*node, replica_info(node, report))).collect()
     }
 
     /// Stores a node's report.
-    pub(super) fn heard(&self, term: u64, node: NodeId, told: GroupReport) {
-        let mut inner = locked(&self.inner);
-        inner.in_term(term);
-        inner.reports.insert(node, told.report);
-        inner.disks.insert(node, told.disks);
+    pub(super) fn record_report(&self, term: u64, node: NodeId, group_report: GroupReport) {
+        let mut inner = lock(&self.inner);
+        inner.enter_term(term);
+        inner.reports.insert(node, group_report.report);
+        inner.disks.insert(node, group_report.disks);
     }
 
     /// Returns the missing nodes that the group is waiting for, if any.
-    pub(super) fn waits(&self, state: &ClusterState) -> Option<Wait> {
-        let inner = locked(&self.inner);
+    pub(super) fn waiting_for(&self, state: &ClusterState) -> Option<BlockedFailover> {
+        let inner = lock(&self.inner);
         let group = state.group.as_ref()?;
         // A newly elected master may not have reports from all nodes yet.
-        waits(group, &state.live_nodes(), &inner.reports)
+        blocked_failover(group, &state.live_nodes(), &inner.reports)
     }
 
     /// Returns the nodes that have a dedicated disk for `what`.
-    fn with_disk(&self, what: &str) -> BTreeSet<NodeId> {
-        let inner = locked(&self.inner);
+    fn nodes_with_disk(&self, what: &str) -> BTreeSet<NodeId> {
+        let inner = lock(&self.inner);
         let with = inner.disks.iter().filter(|(_, disks)| disks.disks.iter().any(|disk| disk.what == what));
         with.map(|(node, _)| *node).collect()
     }
 
     /// Returns the current command for a node.
-    pub(super) fn order(&self, node: NodeId) -> Option<GroupOrder> {
-        let inner = locked(&self.inner);
+    pub(super) fn command_for(&self, node: NodeId) -> Option<GroupCommand> {
+        let inner = lock(&self.inner);
         let order = inner.orders.get(&node)?.clone();
-        Some(GroupOrder { round: inner.round, order, applied: Some(inner.applied.clone()) })
+        Some(GroupCommand { round: inner.round, order, applied: Some(inner.applied.clone()) })
     }
 }
 
 impl Inner {
-    fn in_term(&mut self, term: u64) {
+    fn enter_term(&mut self, term: u64) {
         if self.term != term {
             *self = Inner { term, ..Inner::default() };
         }
@@ -105,7 +108,7 @@ impl Inner {
 
 /// The current time on both clocks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Now {
+pub(super) struct Timestamps {
     pub(super) boot_ms: i64,
     /// Cluster time in Unix milliseconds.
     pub(super) cluster_ms: i64,
@@ -113,134 +116,141 @@ pub(super) struct Now {
 
 /// Runs the planner on the latest reports, and immediately notifies the nodes whose command changed.
 pub(super) fn plan(
-    agent: &Arc<Agent>,
+    daemon: &Arc<Daemon>,
     member: &Arc<Member>,
     view: &RaftView,
     state: &ClusterState,
     kind: DatabaseKind,
-    now: Now,
+    now: Timestamps,
 ) {
     let Some(group) = state.group_of(kind) else { return };
-    let standing = member.leading.groups.of(kind);
+    let coordinator = member.master.groups.get(kind);
     let own_disks = match kind {
         DatabaseKind::Main => BTreeSet::new(),
-        DatabaseKind::History => member.leading.groups.main.with_disk("history"),
+        DatabaseKind::History => member.master.groups.main.nodes_with_disk("history"),
     };
-    let (entry, changed, said, plan_why) = {
-        let mut inner = locked(&standing.inner);
-        inner.in_term(view.term);
+    let (entry, changed, event, plan_reason) = {
+        let mut inner = lock(&coordinator.inner);
+        inner.enter_term(view.term);
         let live = state.live_nodes();
         inner.reports.retain(|node, _| live.contains(node));
         inner.disks.retain(|node, _| live.contains(node));
         let removed = |node| state.nodes.get(&node).is_none_or(|node| node.state == NodeState::Removed);
         let gone = |node| match kind {
-            DatabaseKind::Main => removed(node) || state.sheds_copy(node),
-            DatabaseKind::History => removed(node) || state.lacks_history(node, &own_disks),
+            DatabaseKind::Main => removed(node) || state.may_drop_copy(node),
+            DatabaseKind::History => removed(node) || state.is_excluded_from_history(node, &own_disks),
         };
-        inner.applied = applied(group, &inner.reports);
+        inner.applied = applied_positions(group, &inner.reports);
         let Inner { planner, reports, .. } = &mut *inner;
-        let plan = match state.rests(kind) {
-            true => planner.rest(reports),
+        let plan = match state.is_database_disabled(kind) {
+            true => planner.stop_all(reports),
             false => planner.plan(group, &live, reports, member.id(), gone, now.boot_ms),
         };
-        let differs = |(node, order): &(&NodeId, &Order)| {
+        let differs = |(node, order): &(&NodeId, &SupervisorCommand)| {
             inner.orders.get(node).is_none_or(|before| discriminant(before) != discriminant(*order))
         };
-        let changed: Vec<NodeId> = plan.orders.iter().filter(differs).map(|(node, _)| *node).collect();
-        (inner.round, inner.orders) = (plan.round, plan.orders);
-        let said = inner.follow_move(group, plan.why, now);
-        (plan.entry, changed, said, plan.why)
+        let changed: Vec<NodeId> = plan.commands.iter().filter(differs).map(|(node, _)| *node).collect();
+        (inner.round, inner.orders) = (plan.round, plan.commands);
+        let event = inner.track_primary_change(group, plan.failover_reason, now);
+        (plan.entry, changed, event, plan.failover_reason)
     };
     let name =
         |node: NodeId| state.nodes.get(&node).map_or_else(|| node.to_string(), |node| node.name.clone());
-    let what = kind.words();
-    let said = match said {
-        Some(Said::Began) => {
-            let why = if plan_why.is_empty() { "requested by an operator" } else { plan_why };
+    let what = kind.display_name();
+    let event = match event {
+        Some(PrimaryChangeEvent::Started) => {
+            let why = if plan_reason.is_empty() { "requested by an operator" } else { plan_reason };
             let text = format!("replacing {} as primary of the {what}: {why}", name(group.primary));
-            agent.note(None, "database", &text);
+            daemon.record_event(None, "database", &text);
             None
         }
-        Some(Said::Opened(line)) => {
+        Some(PrimaryChangeEvent::Completed(record)) => {
             let text = format!(
                 "{} is now primary of the {what}, epoch {}: promoted after {} ms, accepting \
                  connections after {} ms",
-                name(line.to),
-                line.epoch,
-                line.promoted_ms,
-                line.opened_ms
+                name(record.to),
+                record.epoch,
+                record.promoted_ms,
+                record.opened_ms
             );
-            agent.note(None, "database", &text);
-            Some(Entry::Moved(line))
+            daemon.record_event(None, "database", &text);
+            Some(Entry::Moved(record))
         }
         None => None,
     };
-    let entry = said.or(entry);
+    let entry = event.or(entry);
     for node in changed {
-        poke(agent, member, node);
+        poke(daemon, member, node);
     }
     if let Some(entry) = entry
-        && !standing.proposing.swap(true, Ordering::SeqCst)
+        && !coordinator.proposing.swap(true, Ordering::SeqCst)
     {
         let routine = matches!(entry, Entry::Verified { .. } | Entry::Joined { .. });
         if !routine {
             tracing::info!(?entry, what, "proposing a database group change");
         }
         let entry = Command::group(kind, entry);
-        propose(agent, member, view.term, entry, move |leading| &leading.groups.of(kind).proposing);
+        propose(daemon, member, view.term, entry, move |leading| &leading.groups.get(kind).proposing);
     }
 }
 
-enum Said {
-    Began,
-    Opened(Moved),
+enum PrimaryChangeEvent {
+    Started,
+    Completed(PrimaryChange),
 }
 
 impl Inner {
     /// Tracks a change of primary. Returns an event when the change starts, and another with the record to
     /// store when it completes.
-    fn follow_move(&mut self, group: &Group, why: &str, now: Now) -> Option<Said> {
-        let begins = (!why.is_empty() || group.failing_over) && self.moving.is_none();
-        if begins {
+    fn track_primary_change(
+        &mut self,
+        group: &Group,
+        why: &str,
+        now: Timestamps,
+    ) -> Option<PrimaryChangeEvent> {
+        let starts = (!why.is_empty() || group.failing_over) && self.primary_change.is_none();
+        if starts {
             let reason = if why.is_empty() { "requested by an operator" } else { why };
-            let line = Moved {
+            let record = PrimaryChange {
                 epoch: group.epoch + 1,
                 from: group.primary,
                 at_ms: now.cluster_ms,
                 reason: reason.to_owned(),
-                ..Moved::default()
+                ..PrimaryChange::default()
             };
-            self.moving = Some(Moving { began_boot_ms: now.boot_ms, line, promoted: false });
-            return Some(Said::Began);
+            self.primary_change =
+                Some(PendingChange { started_boot_ms: now.boot_ms, record, promoted: false });
+            return Some(PrimaryChangeEvent::Started);
         }
-        let moving = self.moving.as_mut()?;
+        let primary_change = self.primary_change.as_mut()?;
         if group.adopting.is_some() {
-            "requested by an operator, without the lost nodes".clone_into(&mut moving.line.reason);
+            "requested by an operator, without the lost nodes".clone_into(&mut primary_change.record.reason);
         }
-        if group.failing_over || group.epoch < moving.line.epoch {
+        if group.failing_over || group.epoch < primary_change.record.epoch {
             return None;
         }
-        let passed = now.boot_ms - moving.began_boot_ms;
-        if !moving.promoted {
-            (moving.promoted, moving.line.promoted_ms, moving.line.to) = (true, passed, group.primary);
+        let elapsed_ms = now.boot_ms - primary_change.started_boot_ms;
+        if !primary_change.promoted {
+            (primary_change.promoted, primary_change.record.promoted_ms, primary_change.record.to) =
+                (true, elapsed_ms, group.primary);
         }
-        let opened = |report: &Report| report.memory.leading == Some(group.epoch);
+        let opened = |report: &MemberReport| report.memory.leading == Some(group.epoch);
         if !self.reports.get(&group.primary).is_some_and(opened) {
             return None;
         }
-        let mut line = self.moving.take()?.line;
-        (line.epoch, line.opened_ms) = (group.epoch, passed);
-        Some(Said::Opened(line))
+        let mut record = self.primary_change.take()?.record;
+        (record.epoch, record.opened_ms) = (group.epoch, elapsed_ms);
+        Some(PrimaryChangeEvent::Completed(record))
     }
 }
 
-fn poke(agent: &Agent, member: &Arc<Member>, node: NodeId) {
+fn poke(daemon: &Daemon, member: &Arc<Member>, node: NodeId) {
     let member = Arc::clone(member);
-    agent.tasks.spawn(async move {
+    daemon.tasks.spawn(async move {
         if node == member.id() {
             member.renew_now.notify_one();
         } else {
-            let called = tokio::time::timeout(POKE_LIMIT, member.node.call(node, POKE, Vec::new())).await;
+            let called = tokio::time::timeout(POKE_TIMEOUT, member.node.call(node, POKE, Vec::new())).await;
             if !matches!(called, Ok(Ok(_))) {
                 tracing::debug!(
                     node,

@@ -31,60 +31,69 @@ fn hello(role: Role, incarnation: Option<u64>) -> Hello {
     Hello { version: VERSION, role, pid: 0, incarnation }
 }
 
-fn beat(incarnation: u64, unfit: &str) -> Heartbeat {
-    Heartbeat { version: VERSION, incarnation, unfit: unfit.to_owned(), ..Heartbeat::default() }
+fn beat(incarnation: u64, error: &str) -> Heartbeat {
+    Heartbeat { version: VERSION, incarnation, unfit: error.to_owned(), ..Heartbeat::default() }
 }
 
 #[test]
-fn a_new_process_supersedes_and_the_old_one_is_sent_away() {
+fn new_process_supersedes_and_kills_the_old_one() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[ROLE]);
     let (old, new) = (Sleeper::new(), Sleeper::new());
-    assert_eq!(table.hello(&hello(ROLE, None), old.process(), 0), Ok(1));
+    assert_eq!(table.register(&hello(ROLE, None), old.process(), 0), Ok(1));
     assert_eq!(
-        table.hello(&hello(ROLE, None), old.process(), 50),
+        table.register(&hello(ROLE, None), old.process(), 50),
         Ok(1),
         "a repeated registration keeps its incarnation"
     );
-    assert_eq!(table.hello(&hello(ROLE, None), new.process(), 100), Ok(2));
-    assert!(matches!(table.beat(ROLE, &beat(1, ""), 200), Err(Unwanted::Superseded(_))));
-    assert!(matches!(table.hello(&hello(ROLE, Some(1)), old.process(), 200), Err(Unwanted::Superseded(_))));
-    table.beat(ROLE, &beat(2, ""), 2000).unwrap();
+    assert_eq!(table.register(&hello(ROLE, None), new.process(), 100), Ok(2));
+    assert!(matches!(table.record_heartbeat(ROLE, &beat(1, ""), 200), Err(RegistryError::Superseded(_))));
+    assert!(matches!(
+        table.register(&hello(ROLE, Some(1)), old.process(), 200),
+        Err(RegistryError::Superseded(_))
+    ));
+    table.record_heartbeat(ROLE, &beat(2, ""), 2000).unwrap();
     assert_eq!(table.tick(false, 2100).0, vec![]);
-    table.beat(ROLE, &beat(2, ""), 2101).unwrap();
+    table.record_heartbeat(ROLE, &beat(2, ""), 2101).unwrap();
     assert_eq!(table.tick(false, 2101).0, vec![old.process()], "killed after the 2 s grace period");
-    assert!(matches!(table.hello(&hello(Role::Console, None), new.process(), 0), Err(Unwanted::NoRole(_))));
+    assert!(matches!(
+        table.register(&hello(Role::Console, None), new.process(), 0),
+        Err(RegistryError::RoleNotEnabled(_))
+    ));
 }
 
 #[test]
-fn after_a_restart_of_the_node_agent_the_incarnation_stays() {
+fn incarnation_survives_daemon_restart() {
     let folder = tempfile::tempdir().unwrap();
     let sleeper = Sleeper::new();
-    assert_eq!(registry(&folder, &[ROLE]).hello(&hello(ROLE, None), sleeper.process(), 0), Ok(1));
+    assert_eq!(registry(&folder, &[ROLE]).register(&hello(ROLE, None), sleeper.process(), 0), Ok(1));
     let mut table = registry(&folder, &[ROLE]);
-    assert!(matches!(table.beat(ROLE, &beat(1, ""), 1), Err(Unwanted::Unknown(_))));
-    assert_eq!(table.hello(&hello(ROLE, Some(1)), sleeper.process(), 1), Ok(1));
+    assert!(matches!(table.record_heartbeat(ROLE, &beat(1, ""), 1), Err(RegistryError::NotRegistered(_))));
+    assert_eq!(table.register(&hello(ROLE, Some(1)), sleeper.process(), 1), Ok(1));
     // A second process cannot register with the same incarnation.
     let other = Sleeper::new();
-    assert!(matches!(table.hello(&hello(ROLE, Some(1)), other.process(), 1), Err(Unwanted::Superseded(_))));
+    assert!(matches!(
+        table.register(&hello(ROLE, Some(1)), other.process(), 1),
+        Err(RegistryError::Superseded(_))
+    ));
     // After the counter file is lost, the counter is raised to the running process's incarnation.
     std::fs::remove_file(folder.path().join("incarnations.json")).unwrap();
     let mut table = registry(&folder, &[ROLE]);
-    assert_eq!(table.hello(&hello(ROLE, Some(41)), sleeper.process(), 1), Ok(41));
-    assert_eq!(table.hello(&hello(ROLE, None), other.process(), 1), Ok(42));
+    assert_eq!(table.register(&hello(ROLE, Some(41)), sleeper.process(), 1), Ok(41));
+    assert_eq!(table.register(&hello(ROLE, None), other.process(), 1), Ok(42));
 }
 
 #[test]
-fn a_silent_process_is_hung_killed_and_then_down() {
+fn process_without_heartbeat_is_hung_then_killed_then_down() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[DATA]);
     let state = |table: &Registry, now| table.services(now)["data-server"].clone();
     assert_eq!(state(&table, 10), "starting");
     let mut sleeper = Sleeper::new();
     let process = sleeper.process();
-    table.hello(&hello(DATA, None), process.clone(), 1000).unwrap();
+    table.register(&hello(DATA, None), process.clone(), 1000).unwrap();
     assert_eq!(state(&table, 1001), "starting");
-    table.beat(DATA, &beat(1, ""), 1500).unwrap();
+    table.record_heartbeat(DATA, &beat(1, ""), 1500).unwrap();
     assert_eq!(state(&table, 1501), "up");
     assert_eq!(table.tick(false, 3500).0, vec![]);
     assert_eq!(table.tick(true, 3500).0, vec![process.clone()], "the timeout is shorter during a move");
@@ -92,103 +101,112 @@ fn a_silent_process_is_hung_killed_and_then_down() {
     assert_eq!(state(&table, 3501), "hung");
     process.kill();
     sleeper.0.wait().unwrap();
-    let (kill, happened) = table.tick(false, 3600);
-    assert_eq!((kill.len(), happened[0].kind), (0, "ended"));
+    let (kill, events) = table.tick(false, 3600);
+    assert_eq!((kill.len(), events[0].kind), (0, "ended"));
     assert_eq!(state(&table, 3601), "down");
-    assert_eq!(table.duties(3601).cannot_judge, "data-server is down");
+    assert_eq!(table.capabilities(3601).cannot_evaluate, "data-server is down");
 }
 
 /// Checks which capability the node loses when each service fails.
 #[test]
-fn a_network_server_takes_no_shards_with_it() {
+fn network_server_failure_does_not_affect_shard_ownership() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[DATA, ROLE, Role::DbGate]);
     let sleepers = [Sleeper::new(), Sleeper::new(), Sleeper::new()];
     for (role, sleeper) in [DATA, ROLE, Role::DbGate].into_iter().zip(&sleepers) {
-        table.hello(&hello(role, None), sleeper.process(), 0).unwrap();
-        table.beat(role, &beat(1, ""), 1).unwrap();
+        table.register(&hello(role, None), sleeper.process(), 0).unwrap();
+        table.record_heartbeat(role, &beat(1, ""), 1).unwrap();
     }
-    assert_eq!(table.duties(2), Duties { level: elpis_node_api::LEVEL, ..Duties::default() });
-    for (role, why, judge, probe) in [
+    assert_eq!(
+        table.capabilities(2),
+        Capabilities { level: elpis_node_api::COMPATIBILITY_LEVEL, ..Capabilities::default() }
+    );
+    for (role, why, evaluate, probe) in [
         (ROLE, "no raw sockets", "", "network-server: no raw sockets"),
         (DATA, "disk", "data-server: disk", ""),
         (Role::DbGate, "closed", "db-gate: closed", ""),
     ] {
-        table.beat(role, &beat(1, why), 3).unwrap();
-        let duties = table.duties(4);
-        assert_eq!((duties.cannot_judge.as_str(), duties.cannot_probe.as_str()), (judge, probe));
-        table.beat(role, &beat(1, ""), 5).unwrap();
+        table.record_heartbeat(role, &beat(1, why), 3).unwrap();
+        let capabilities = table.capabilities(4);
+        assert_eq!(
+            (capabilities.cannot_evaluate.as_str(), capabilities.cannot_probe.as_str()),
+            (evaluate, probe)
+        );
+        table.record_heartbeat(role, &beat(1, ""), 5).unwrap();
     }
     // Roles that are not enabled on the node.
-    let duties = registry(&folder, &[Role::Console]).duties(6);
-    assert!(duties.no_judge && duties.cannot_judge.is_empty(), "{duties:?}");
-    assert_eq!(duties.cannot_probe, "network-server is not enabled on this node");
+    let capabilities = registry(&folder, &[Role::Console]).capabilities(6);
+    assert!(capabilities.no_data_server && capabilities.cannot_evaluate.is_empty(), "{capabilities:?}");
+    assert_eq!(capabilities.cannot_probe, "network-server is not enabled on this node");
 }
 
 #[test]
-fn unfitness_is_what_the_servers_say() {
+fn health_follows_service_heartbeats() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[ROLE, Role::Console]);
     let sleeper = Sleeper::new();
-    table.hello(&hello(ROLE, None), sleeper.process(), 0).unwrap();
-    for (at, unfit, expected) in
+    table.register(&hello(ROLE, None), sleeper.process(), 0).unwrap();
+    for (at, error, expected) in
         [(500, "", ""), (1000, "no database", "network-server: no database"), (1500, "", "")]
     {
-        table.beat(ROLE, &beat(1, unfit), at).unwrap();
+        table.record_heartbeat(ROLE, &beat(1, error), at).unwrap();
         table.tick(false, at);
-        assert_eq!(table.duties(at).cannot_probe, expected, "at {at}");
+        assert_eq!(table.capabilities(at).cannot_probe, expected, "at {at}");
     }
 }
 
 #[test]
-fn a_node_without_a_worker_is_fit() {
+fn node_without_worker_is_healthy() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[ROLE, Role::Worker]);
     let (server, worker) = (Sleeper::new(), Sleeper::new());
-    table.hello(&hello(ROLE, None), server.process(), 0).unwrap();
-    table.beat(ROLE, &beat(1, ""), 20_000).unwrap();
+    table.register(&hello(ROLE, None), server.process(), 0).unwrap();
+    table.record_heartbeat(ROLE, &beat(1, ""), 20_000).unwrap();
     assert_eq!(table.services(20_000)["worker"], "down");
-    assert_eq!((table.duties(20_000).cannot_probe.as_str(), table.works(Role::Worker, 20_000)), ("", false));
-    table.hello(&hello(Role::Worker, None), worker.process(), 20_000).unwrap();
-    for (unfit, works) in [("", true), ("no database", false)] {
-        table.beat(Role::Worker, &beat(1, unfit), 20_001).unwrap();
+    assert_eq!(
+        (table.capabilities(20_000).cannot_probe.as_str(), table.is_healthy(Role::Worker, 20_000)),
+        ("", false)
+    );
+    table.register(&hello(Role::Worker, None), worker.process(), 20_000).unwrap();
+    for (error, works) in [("", true), ("no database", false)] {
+        table.record_heartbeat(Role::Worker, &beat(1, error), 20_001).unwrap();
         assert_eq!(
-            (table.duties(20_001).cannot_probe.as_str(), table.works(Role::Worker, 20_001)),
+            (table.capabilities(20_001).cannot_probe.as_str(), table.is_healthy(Role::Worker, 20_001)),
             ("", works)
         );
     }
     // An older command line does not enable the worker role.
-    assert!(!registry(&folder, &[ROLE]).works(Role::Worker, 1));
+    assert!(!registry(&folder, &[ROLE]).is_healthy(Role::Worker, 1));
 }
 
 #[test]
-fn a_role_that_keeps_ending_makes_unfit() {
+fn crash_loop_makes_node_unhealthy() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[ROLE]);
     for round in 0..3 {
         let sleeper = Sleeper::new();
-        let incarnation = table.hello(&hello(ROLE, None), sleeper.process(), round * 1000).unwrap();
-        table.beat(ROLE, &beat(incarnation, ""), round * 1000 + 1).unwrap();
+        let incarnation = table.register(&hello(ROLE, None), sleeper.process(), round * 1000).unwrap();
+        table.record_heartbeat(ROLE, &beat(incarnation, ""), round * 1000 + 1).unwrap();
         drop(sleeper);
         table.tick(false, round * 1000 + 2);
     }
     let sleeper = Sleeper::new();
-    table.hello(&hello(ROLE, None), sleeper.process(), 3000).unwrap();
+    table.register(&hello(ROLE, None), sleeper.process(), 3000).unwrap();
     for at in (3000..14_000).step_by(500) {
-        table.beat(ROLE, &beat(4, ""), at).unwrap();
+        table.record_heartbeat(ROLE, &beat(4, ""), at).unwrap();
         table.tick(false, at);
-        let why = table.duties(at).cannot_probe;
+        let why = table.capabilities(at).cannot_probe;
         assert_eq!(why.is_empty(), at >= 13_000, "at {at}: {why}");
     }
 }
 
 #[test]
-fn a_move_is_acknowledged_when_whoever_judges_the_shard_has() {
+fn move_is_acknowledged_once_the_data_server_releases() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[Role::TentacleServer, DATA, ROLE]);
     let sleepers = [Sleeper::new(), Sleeper::new()];
     for (role, sleeper) in [DATA, ROLE].into_iter().zip(&sleepers) {
-        table.hello(&hello(role, None), sleeper.process(), 0).unwrap();
+        table.register(&hello(role, None), sleeper.process(), 0).unwrap();
     }
     let release = |role, shards: &[(u16, u64)]| Released {
         version: VERSION,
@@ -197,36 +215,36 @@ fn a_move_is_acknowledged_when_whoever_judges_the_shard_has() {
         shards: shards.to_vec(),
     };
     // A source has no shards to release.
-    table.released(&release(ROLE, &[(7, 3), (9, 5), (5000, 1)])).unwrap();
+    table.record_released(&release(ROLE, &[(7, 3), (9, 5), (5000, 1)])).unwrap();
     assert_eq!(
         table.acknowledged(&[(7, 3), (9, 5)]),
         vec![],
         "a release by the network server does not count"
     );
-    table.released(&release(DATA, &[(7, 3), (9, 4)])).unwrap();
+    table.record_released(&release(DATA, &[(7, 3), (9, 4)])).unwrap();
     assert_eq!(table.acknowledged(&[(7, 3), (9, 5)]), vec![(7, 3)]);
     // A release is never revoked, so it survives a restart of the process.
-    let again = Sleeper::new();
-    table.hello(&hello(DATA, None), again.process(), 10).unwrap();
+    let restarted = Sleeper::new();
+    table.register(&hello(DATA, None), restarted.process(), 10).unwrap();
     assert_eq!(table.acknowledged(&[(7, 3)]), vec![(7, 3)]);
     assert_eq!(table.acknowledged(&[(7, 4)]), vec![]);
 }
 
 #[test]
-fn loads_are_summed_and_told_until_heard() {
+fn loads_are_summed_and_resent_until_received() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = registry(&folder, &[Role::DataServer, ROLE]);
     let sleeper = Sleeper::new();
     for (role, load) in [(Role::DataServer, 1.5), (ROLE, 2.0)] {
-        table.hello(&hello(role, None), sleeper.process(), 0).unwrap();
+        table.register(&hello(role, None), sleeper.process(), 0).unwrap();
         let loaded =
             Heartbeat { load: vec![(7, load), (8, f32::NAN), (9, -1.0), (5000, 1.0)], ..beat(1, "") };
-        table.beat(role, &loaded, 1).unwrap();
+        table.record_heartbeat(role, &loaded, 1).unwrap();
     }
-    let loads = table.loads();
+    let loads = table.pending_loads();
     assert_eq!(loads, vec![(7, 3.5)]);
-    table.loads_heard(&loads);
-    assert_eq!(table.loads(), vec![]);
-    table.all_loads_unheard();
-    assert_eq!(table.loads(), vec![(7, 3.5)], "loads are reported again to a new master");
+    table.mark_loads_reported(&loads);
+    assert_eq!(table.pending_loads(), vec![]);
+    table.mark_all_loads_unreported();
+    assert_eq!(table.pending_loads(), vec![(7, 3.5)], "loads are reported again to a new master");
 }

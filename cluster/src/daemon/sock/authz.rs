@@ -1,15 +1,15 @@
 //! Authorizes requests on `node.sock` by the peer's user ID. Performs no I/O.
 
-use super::response::No;
+use super::response::HttpError;
 use elpis_node_api::Role;
 use hyper::{Method, StatusCode};
 use std::collections::BTreeMap;
 
 /// Paths that every service may use.
-const SERVERS: [&str; 7] =
+const SERVICE_PATHS: [&str; 7] =
     ["/v1/backup", "/v1/hello", "/v1/watch", "/v1/heartbeat", "/v1/released", "/v1/traffic", "/v1/event"];
 /// Additional paths that the console may use on behalf of signed-in users.
-const CONSOLE: [&str; 17] = [
+const CONSOLE_PATHS: [&str; 17] = [
     "/metrics",
     "/v1/audit",
     "/v1/status",
@@ -30,57 +30,58 @@ const CONSOLE: [&str; 17] = [
 ];
 
 /// Additional paths that the worker needs for self-monitoring.
-const WORKER: [&str; 2] = ["/v1/status", "/v1/worker-state"];
+const WORKER_PATHS: [&str; 2] = ["/v1/status", "/v1/worker-state"];
 
 /// Trust level of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum PeerTrust {
     /// Root or the daemon's own user. If the services have no dedicated users, any peer that can open the
     /// socket.
-    All,
+    Full,
     /// The dedicated user of a service.
-    Server(Role),
-    Stranger,
+    Service(Role),
+    Untrusted,
 }
 
-impl Standing {
+impl PeerTrust {
     /// Returns the trust level of `uid`. `users` maps the services' user IDs to their roles, and is empty if
     /// they have no dedicated users.
-    pub(super) fn of(uid: u32, own: u32, users: &BTreeMap<u32, Role>) -> Standing {
-        if uid == 0 || uid == own || users.is_empty() {
-            return Standing::All;
+    pub(super) fn for_user(uid: u32, daemon_uid: u32, users: &BTreeMap<u32, Role>) -> PeerTrust {
+        if uid == 0 || uid == daemon_uid || users.is_empty() {
+            return PeerTrust::Full;
         }
-        users.get(&uid).map_or(Standing::Stranger, |role| Standing::Server(*role))
+        users.get(&uid).map_or(PeerTrust::Untrusted, |role| PeerTrust::Service(*role))
     }
 
     /// Fails unless the peer may make this request.
-    pub(super) fn may(self, method: &Method, path: &str) -> Result<(), No> {
-        let may = match self {
-            Standing::All => true,
-            Standing::Server(role) => {
-                SERVERS.contains(&path)
-                    || (role == Role::Console && CONSOLE.contains(&path))
-                    || (role == Role::Worker && WORKER.contains(&path))
+    pub(super) fn authorize(self, method: &Method, path: &str) -> Result<(), HttpError> {
+        let allowed = match self {
+            PeerTrust::Full => true,
+            PeerTrust::Service(role) => {
+                SERVICE_PATHS.contains(&path)
+                    || (role == Role::Console && CONSOLE_PATHS.contains(&path))
+                    || (role == Role::Worker && WORKER_PATHS.contains(&path))
             }
-            Standing::Stranger => false,
+            PeerTrust::Untrusted => false,
         };
         let who = match self {
-            Standing::Server(role) => format!("the {} user", role.as_str()),
+            PeerTrust::Service(role) => format!("the {} user", role.as_str()),
             _ => "this user".to_owned(),
         };
         let short: String = path.chars().take(64).collect();
-        may.then_some(())
-            .ok_or_else(|| No(StatusCode::FORBIDDEN, format!("{who} is not allowed to {method} {short}")))
+        allowed.then_some(()).ok_or_else(|| {
+            HttpError(StatusCode::FORBIDDEN, format!("{who} is not allowed to {method} {short}"))
+        })
     }
 
     /// Fails unless the peer may act as this role.
-    pub(super) fn speaks_for(self, role: Role) -> Result<(), No> {
+    pub(super) fn authorize_role(self, role: Role) -> Result<(), HttpError> {
         match self {
-            Standing::All => Ok(()),
-            Standing::Server(own) if own == role => Ok(()),
+            PeerTrust::Full => Ok(()),
+            PeerTrust::Service(own) if own == role => Ok(()),
             _ => {
                 let why = format!("this user is not allowed to act as the {}", role.as_str());
-                Err(No(StatusCode::FORBIDDEN, why))
+                Err(HttpError(StatusCode::FORBIDDEN, why))
             }
         }
     }
@@ -91,14 +92,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_speaks_for_itself_and_only_the_console_orders() {
+    fn services_act_only_as_themselves_and_only_the_console_administers() {
         let users = [(701, Role::TentacleServer), (705, Role::Console), (708, Role::Worker)].into();
-        let of = |uid| Standing::of(uid, 700, &users);
-        assert_eq!((of(0), of(700)), (Standing::All, Standing::All));
-        assert_eq!(of(999), Standing::Stranger);
-        assert_eq!(Standing::of(999, 700, &BTreeMap::new()), Standing::All);
-        assert!(of(700).may(&Method::POST, "/v1/cluster/init").is_ok());
-        for (uid, path, may) in [
+        let trust = |uid| PeerTrust::for_user(uid, 700, &users);
+        assert_eq!((trust(0), trust(700)), (PeerTrust::Full, PeerTrust::Full));
+        assert_eq!(trust(999), PeerTrust::Untrusted);
+        assert_eq!(PeerTrust::for_user(999, 700, &BTreeMap::new()), PeerTrust::Full);
+        assert!(trust(700).authorize(&Method::POST, "/v1/cluster/init").is_ok());
+        for (uid, path, allowed) in [
             (701, "/v1/hello", true),
             (701, "/v1/watch", true),
             (701, "/v1/status", false),
@@ -117,10 +118,10 @@ mod tests {
             (701, "/v1/worker-state", false),
             (999, "/v1/hello", false),
         ] {
-            assert_eq!(of(uid).may(&Method::POST, path).is_ok(), may, "{uid} {path}");
+            assert_eq!(trust(uid).authorize(&Method::POST, path).is_ok(), allowed, "{uid} {path}");
         }
-        assert!(of(701).speaks_for(Role::TentacleServer).is_ok());
-        assert!(of(705).speaks_for(Role::DataServer).is_err());
-        assert!(of(999).speaks_for(Role::Console).is_err());
+        assert!(trust(701).authorize_role(Role::TentacleServer).is_ok());
+        assert!(trust(705).authorize_role(Role::DataServer).is_err());
+        assert!(trust(999).authorize_role(Role::Console).is_err());
     }
 }

@@ -1,10 +1,10 @@
 //! The watch stream: sends a line whenever the lease or map changes, and at least once per second.
 
-use super::response::{Body, No};
+use super::response::{Body, HttpError};
 use crate::daemon::member::Member;
-use crate::daemon::{Agent, locked};
+use crate::daemon::{Daemon, lock};
 use bytes::Bytes;
-use elpis_node_api::{Both, Role};
+use elpis_node_api::{PerDatabase, Role};
 use http_body_util::BodyExt;
 use hyper::Response;
 use hyper::body::Frame;
@@ -17,11 +17,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 /// Interval at which a line is sent even if nothing changed.
-const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Changes within this interval are coalesced into one line.
-const COALESCE: Duration = Duration::from_millis(10);
+const COALESCE_INTERVAL: Duration = Duration::from_millis(10);
 /// Time after which a client that reads no line is disconnected.
-const SLOW: Duration = Duration::from_secs(2);
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Lines(mpsc::Receiver<Bytes>);
 
@@ -39,23 +39,23 @@ impl hyper::body::Body for Lines {
 
 /// Opens the watch stream for a registered process.
 pub(super) fn open(
-    agent: &Arc<Agent>,
+    daemon: &Arc<Daemon>,
     member: Arc<Member>,
     role: Role,
     incarnation: u64,
-) -> Result<Response<Body>, No> {
-    locked(&agent.registry).wanted(role, incarnation)?;
+) -> Result<Response<Body>, HttpError> {
+    lock(&daemon.registry).ensure_current(role, incarnation)?;
     let (lines, body) = mpsc::channel(1);
-    let agent = Arc::clone(agent);
-    agent.tasks.clone().spawn(async move {
-        let stop = agent.stop.clone();
-        stop.run_until_cancelled(feed(agent, member, role, incarnation, lines)).await;
+    let daemon = Arc::clone(daemon);
+    daemon.tasks.clone().spawn(async move {
+        let stop = daemon.stop.clone();
+        stop.run_until_cancelled(stream_frames(daemon, member, role, incarnation, lines)).await;
     });
     Ok(Response::new(Lines(body).boxed()))
 }
 
-async fn feed(
-    agent: Arc<Agent>,
+async fn stream_frames(
+    daemon: Arc<Daemon>,
     member: Arc<Member>,
     role: Role,
     incarnation: u64,
@@ -63,32 +63,37 @@ async fn feed(
 ) {
     let mut leases = member.lease.subscribe();
     let mut states = member.node.state();
-    let gate = role == Role::DbGate;
-    let mut traffic = member.desk.main.traffic.subscribe();
-    let mut history = member.desk.history.traffic.subscribe();
-    let mut told = None;
+    let is_proxy = role == Role::DbGate;
+    let mut traffic = member.supervisors.main.traffic.subscribe();
+    let mut history = member.supervisors.history.traffic.subscribe();
+    let mut sent_revision = None;
     loop {
-        let began = Instant::now();
-        if locked(&agent.registry).wanted(role, incarnation).is_err() {
+        let started = Instant::now();
+        if lock(&daemon.registry).ensure_current(role, incarnation).is_err() {
             return;
         }
         states.borrow_and_update();
         // Read the map before the lease. A lease that is newer than the map is safe, as it only has more
         // recent timing.
         let (revision, map) = member.map(role);
-        let map = (told != Some(revision)).then_some(map);
+        let map = (sent_revision != Some(revision)).then_some(map);
         member.publish();
         let lease = *leases.borrow_and_update();
-        let order = Both {
-            main: traffic.borrow_and_update().clone().filter(|_| gate),
-            history: history.borrow_and_update().clone().filter(|_| gate),
+        let proxy_traffic = PerDatabase {
+            main: traffic.borrow_and_update().clone().filter(|_| is_proxy),
+            history: history.borrow_and_update().clone().filter(|_| is_proxy),
         };
-        let log = locked(&agent.logs).of(Some(role));
-        match timeout(SLOW, lines.send(Member::line(lease, map.as_deref(), log, order))).await {
-            Ok(Ok(())) => told = Some(revision),
+        let log = lock(&daemon.log_overrides).get(Some(role));
+        match timeout(
+            SEND_TIMEOUT,
+            lines.send(Member::encode_frame(lease, map.as_deref(), log, proxy_traffic)),
+        )
+        .await
+        {
+            Ok(Ok(())) => sent_revision = Some(revision),
             Ok(Err(_)) => return,
             Err(_) => {
-                agent.note(
+                daemon.record_event(
                     Some(role),
                     "slow",
                     "the service is not reading its watch stream; closing the stream",
@@ -98,14 +103,14 @@ async fn feed(
         }
         tokio::select! {
             () = lines.closed() => return,
-            () = tokio::time::sleep(SIGN_OF_LIFE) => {}
+            () = tokio::time::sleep(KEEPALIVE_INTERVAL) => {}
             changed = leases.changed() => if changed.is_err() { return },
             changed = states.changed() => if changed.is_err() { return },
-            changed = traffic.changed(), if gate => if changed.is_err() { return },
-            changed = history.changed(), if gate => if changed.is_err() { return },
+            changed = traffic.changed(), if is_proxy => if changed.is_err() { return },
+            changed = history.changed(), if is_proxy => if changed.is_err() { return },
         }
-        if !gate {
-            tokio::time::sleep_until(began + COALESCE).await;
+        if !is_proxy {
+            tokio::time::sleep_until(started + COALESCE_INTERVAL).await;
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Database section of the status: primary, replicas and accounts.
 
-use super::super::messages::Knowledge;
-use super::super::{WaitLine, adopt};
-use crate::database::Moved;
+use super::super::messages::MasterInfo;
+use super::super::{LostPrimaryStatus, adopt};
+use crate::database::PrimaryChange;
 use crate::state::{ClusterState, MANAGED};
 use elpis_node_api::{NodeId, Role};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A change of the database primary. Durations are milliseconds since the master started it; `at` is in Unix
 /// milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MovedLine {
+pub struct PrimaryChangeStatus {
     pub epoch: u64,
     pub from: String,
     pub to: String,
@@ -22,13 +22,15 @@ pub struct MovedLine {
 
 /// Status of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyLine {
+pub struct ReplicaStatus {
     /// `primary`, `replica`, `joining` (its data is missing or not verified yet) or `none`.
-    pub main: String,
+    #[serde(rename = "main")]
+    pub role: String,
     /// Replication lag: the age of the last applied transaction while more are pending; `None` if unknown.
     pub lag_ms: Option<u64>,
     /// Whether the server is in the ack set, so that it may acknowledge commits and counts in a failover.
-    pub in_s: bool,
+    #[serde(rename = "in_s")]
+    pub in_ack_set: bool,
     /// For a replica, whether it currently acknowledges commits. For the primary, whether its proxy accepts
     /// connections.
     pub works: bool,
@@ -38,7 +40,7 @@ pub struct CopyLine {
 
 /// Status of the cluster's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DatabaseLine {
+pub struct DatabaseStatus {
     /// `endpoint` for an external database. For a managed database: `single` (only the primary counts),
     /// `waiting` (replicas exist but are not yet proven complete) or `sync` (every commit is on two nodes).
     pub mode: String,
@@ -54,19 +56,19 @@ pub struct DatabaseLine {
     pub failing_over: bool,
     /// Set if there is no primary and the group is waiting for missing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits: Option<WaitLine>,
+    pub waits: Option<LostPrimaryStatus>,
     /// Changes of the primary, newest first.
     #[serde(default)]
-    pub moved: Vec<MovedLine>,
+    pub moved: Vec<PrimaryChangeStatus>,
     pub ready: bool,
     /// Whether the connection uses TLS, which slows down writes.
     pub tls: bool,
-    pub accounts: Accounts,
+    pub accounts: AccountCounts,
 }
 
 /// Number of existing and required database accounts across all nodes and roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Accounts {
+pub struct AccountCounts {
     pub made: usize,
     pub wanted: usize,
     /// Why the remaining accounts are missing and what to do; empty if nothing failed or there is no master.
@@ -76,15 +78,15 @@ pub struct Accounts {
 /// Builds the database status, including the account counts.
 pub(super) fn database(
     state: &ClusterState,
-    named: &elpis_node_api::Database,
-    known: Option<&Knowledge>,
-) -> DatabaseLine {
-    let made = state.members().filter(|(id, _)| state.accounts.get(id) == Some(&named.epoch)).count();
-    let (_, query) = named.url.split_once('?').unwrap_or_default();
-    let told = |what: &str| query.split('&').any(|one| one.to_ascii_lowercase().starts_with(what));
+    config: &elpis_node_api::Database,
+    info: Option<&MasterInfo>,
+) -> DatabaseStatus {
+    let made = state.members().filter(|(id, _)| state.accounts.get(id) == Some(&config.epoch)).count();
+    let (_, query) = config.url.split_once('?').unwrap_or_default();
+    let has_param = |what: &str| query.split('&').any(|one| one.to_ascii_lowercase().starts_with(what));
     let name = |id: &NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.clone());
-    let group = state.group.as_ref().filter(|_| named.mode == MANAGED);
-    let line = |moved: &Moved| MovedLine {
+    let group = state.group.as_ref().filter(|_| config.mode == MANAGED);
+    let change_status = |moved: &PrimaryChange| PrimaryChangeStatus {
         epoch: moved.epoch,
         from: name(&moved.from),
         to: name(&moved.to),
@@ -93,46 +95,46 @@ pub(super) fn database(
         opened_ms: moved.opened_ms,
         reason: moved.reason.clone(),
     };
-    DatabaseLine {
-        mode: group.map_or_else(|| named.mode.clone(), |group| group.mode.as_str().to_owned()),
-        url: named.url.clone(),
-        epoch: group.map_or(named.epoch, |group| group.epoch),
+    DatabaseStatus {
+        mode: group.map_or_else(|| config.mode.clone(), |group| group.mode.as_str().to_owned()),
+        url: config.url.clone(),
+        epoch: group.map_or(config.epoch, |group| group.epoch),
         primary: group.map(|group| name(&group.primary)),
         ack_set: group.map(|group| group.ack_set.iter().map(name).collect()).unwrap_or_default(),
         failing_over: group.is_some_and(|group| group.failing_over),
-        waits: known.and_then(|known| adopt::line(state, known)),
-        moved: group.map(|group| group.moved.iter().rev().map(line).collect()).unwrap_or_default(),
-        ready: named.ready,
-        tls: named.mode != MANAGED
-            && !(told("socket=") || told("ssl-mode=disabled") || told("sslmode=disabled")),
-        accounts: Accounts {
+        waits: info.and_then(|info| adopt::wait_status(state, info)),
+        moved: group.map(|group| group.moved.iter().rev().map(change_status).collect()).unwrap_or_default(),
+        ready: config.ready,
+        tls: config.mode != MANAGED
+            && !(has_param("socket=") || has_param("ssl-mode=disabled") || has_param("sslmode=disabled")),
+        accounts: AccountCounts {
             made: made * Role::with_account().count(),
             wanted: state.members().count() * Role::with_account().count(),
-            error: known.map(|known| known.accounts_error.clone()).unwrap_or_default(),
+            error: info.map(|info| info.accounts_error.clone()).unwrap_or_default(),
         },
     }
 }
 
 /// Returns the status of a node's database server, or `None` if the database is not managed.
-pub(super) fn copy(state: &ClusterState, known: &Knowledge, id: NodeId) -> Option<CopyLine> {
+pub(super) fn replica_status(state: &ClusterState, info: &MasterInfo, id: NodeId) -> Option<ReplicaStatus> {
     let group = state.group.as_ref()?;
-    let known = known.database.get(&id);
-    let report = known.map(|known| &known.report);
+    let info = info.database.get(&id);
+    let report = info.map(|info| &info.report);
     let local = report.map(|report| report.local.clone()).unwrap_or_default();
     let primary = group.primary == id;
-    let main = match group.members.get(&id) {
+    let role = match group.members.get(&id) {
         _ if primary => "primary",
         Some(member) if member.verified => "replica",
         Some(_) => "joining",
         None => "none",
     };
-    let leads = report.is_some_and(|report| report.memory.leading == Some(group.epoch));
+    let is_open = report.is_some_and(|report| report.memory.leading == Some(group.epoch));
     let acknowledges = local.up && local.connected && local.sql && local.acks && !local.broken;
-    Some(CopyLine {
-        main: main.to_owned(),
-        lag_ms: if primary { Some(0) } else { known.and_then(|known| known.lag_ms) },
-        in_s: group.ack_set.contains(&id),
-        works: if primary { leads && local.writes } else { acknowledges },
+    Some(ReplicaStatus {
+        role: role.to_owned(),
+        lag_ms: if primary { Some(0) } else { info.and_then(|info| info.lag_ms) },
+        in_ack_set: group.ack_set.contains(&id),
+        works: if primary { is_open && local.writable } else { acknowledges },
         position: local.received(),
     })
 }

@@ -1,7 +1,7 @@
 //! Disk section of the status, with the related warnings and metrics.
 
-use super::super::messages::Knowledge;
-use crate::database::{Disk, Disks, Room};
+use super::super::messages::MasterInfo;
+use crate::database::{Disk, DiskLevel, Disks};
 use crate::state::ClusterState;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// Usage of a node's database disk and its other disks, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct DiskLine {
+pub struct DiskStatus {
     /// `database`, `raft` or `spool`. A disk that serves several purposes is listed only once.
     pub what: String,
     /// Disk space level: `enough`, `low`, `critical` or `full`.
@@ -25,39 +25,39 @@ pub struct DiskLine {
     pub binlog_bytes: u64,
     pub binlog_held_bytes: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub others: Vec<DiskLine>,
+    pub others: Vec<DiskStatus>,
 }
 
 /// Returns the status of a node's disks, or `None` if the node has reported none.
-pub(super) fn line(state: &ClusterState, disks: &Disks) -> Option<DiskLine> {
+pub(super) fn disk_status(state: &ClusterState, disks: &Disks) -> Option<DiskStatus> {
     let (first, others) = disks.disks.split_first()?;
-    let plain = |disk: &Disk| DiskLine {
+    let basic = |disk: &Disk| DiskStatus {
         what: disk.what.clone(),
-        room: disk.room.as_str().to_owned(),
+        room: disk.level.as_str().to_owned(),
         free_bytes: disk.free,
         total_bytes: disk.total,
-        ..DiskLine::default()
+        ..DiskStatus::default()
     };
     let name = |id: &NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.clone());
-    Some(DiskLine {
+    Some(DiskStatus {
         reserve_bytes: disks.reserve,
         reserve_wanted_bytes: disks.reserve_wanted,
         binlog_bytes: disks.logs.bytes,
         binlog_held_bytes: disks.logs.held.iter().map(|(node, bytes)| (name(node), *bytes)).collect(),
-        others: others.iter().map(plain).collect(),
-        ..plain(first)
+        others: others.iter().map(basic).collect(),
+        ..basic(first)
     })
 }
 
 /// Returns warnings about the disks of all nodes.
-pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
+pub(super) fn warnings(state: &ClusterState, info: &MasterInfo) -> Vec<String> {
     let mut warnings = Vec::new();
     for (id, node) in state.members() {
-        let Some(known) = known.database.get(&id) else { continue };
-        let short = known.disks.disks.iter().filter(|disk| disk.room != Room::Enough);
-        warnings.extend(short.map(|disk| disk.words(&node.name)));
-        let Disks { reserve, reserve_wanted, .. } = known.disks;
-        if reserve == 0 && reserve_wanted > 0 && known.report.local.room >= Room::Critical {
+        let Some(info) = info.database.get(&id) else { continue };
+        let low = info.disks.disks.iter().filter(|disk| disk.level != DiskLevel::Enough);
+        warnings.extend(low.map(|disk| disk.describe(&node.name)));
+        let Disks { reserve, reserve_wanted, .. } = info.disks;
+        if reserve == 0 && reserve_wanted > 0 && info.report.local.disk_level >= DiskLevel::Critical {
             warnings.push(format!(
                 "the reserve file on the database disk of {} was released; it will be recreated when \
                  there is enough free space",
@@ -69,62 +69,64 @@ pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
 }
 
 /// Returns this node's disk metrics as (name, labels, value).
-pub(super) fn figures(state: &ClusterState, disks: &Disks) -> Vec<(&'static str, String, i64)> {
+pub(super) fn disk_metrics(state: &ClusterState, disks: &Disks) -> Vec<(&'static str, String, i64)> {
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    let mut figures = Vec::new();
+    let mut disk_metrics = Vec::new();
     for disk in &disks.disks {
         let labels = format!("{{disk=\"{}\"}}", disk.what);
-        figures.push(("disk_free_bytes", labels.clone(), number(disk.free)));
-        figures.push(("disk_bytes", labels.clone(), number(disk.total)));
-        figures.push(("disk_short", labels, disk.room as i64));
+        disk_metrics.push(("disk_free_bytes", labels.clone(), number(disk.free)));
+        disk_metrics.push(("disk_bytes", labels.clone(), number(disk.total)));
+        disk_metrics.push(("disk_short", labels, disk.level as i64));
     }
     if disks.disks.is_empty() {
-        return figures;
+        return disk_metrics;
     }
-    figures.push(("database_reserve_bytes", String::new(), number(disks.reserve)));
-    figures.push(("database_binlog_bytes", String::new(), number(disks.logs.bytes)));
+    disk_metrics.push(("database_reserve_bytes", String::new(), number(disks.reserve)));
+    disk_metrics.push(("database_binlog_bytes", String::new(), number(disks.logs.bytes)));
     for (node, held) in &disks.logs.held {
         let name = state.nodes.get(node).map_or_else(|| node.to_string(), |node| node.name.clone());
-        figures.push(("database_binlog_held_bytes", format!("{{member=\"{name}\"}}"), number(*held)));
+        disk_metrics.push(("database_binlog_held_bytes", format!("{{member=\"{name}\"}}"), number(*held)));
     }
-    figures
+    disk_metrics
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::messages::GroupKnowledge;
-    use crate::database::Logs;
+    use crate::daemon::messages::ReplicaInfo;
+    use crate::database::BinlogUsage;
 
     #[test]
-    fn a_short_disk_is_said_with_what_to_do() {
-        let state = crate::state::testing::live(3);
-        let disk = |what: &str, room, free| Disk { what: what.to_owned(), room, free, total: 40 << 30 };
-        let mut held = GroupKnowledge::default();
-        held.disks.disks = vec![disk("database", Room::Critical, 1 << 30), disk("raft", Room::Low, 7 << 30)];
-        held.disks.reserve_wanted = 256 << 20;
-        held.disks.logs = Logs { bytes: 9, held: BTreeMap::from([(3, 5)]) };
-        held.report.local.room = Room::Critical;
-        let known = Knowledge {
-            database: BTreeMap::from([(2, held.clone()), (3, GroupKnowledge::default())]),
-            ..Knowledge::default()
+    fn warns_about_low_disk_space_with_advice() {
+        let state = crate::state::testing::live_cluster(3);
+        let disk =
+            |what: &str, room, free| Disk { what: what.to_owned(), level: room, free, total: 40 << 30 };
+        let mut replica = ReplicaInfo::default();
+        replica.disks.disks =
+            vec![disk("database", DiskLevel::Critical, 1 << 30), disk("raft", DiskLevel::Low, 7 << 30)];
+        replica.disks.reserve_wanted = 256 << 20;
+        replica.disks.logs = BinlogUsage { bytes: 9, held: BTreeMap::from([(3, 5)]) };
+        replica.report.local.disk_level = DiskLevel::Critical;
+        let info = MasterInfo {
+            database: BTreeMap::from([(2, replica.clone()), (3, ReplicaInfo::default())]),
+            ..MasterInfo::default()
         };
-        let said = warnings(&state, &known);
-        assert_eq!(said.len(), 3, "{said:?}");
-        assert!(said[0].contains("n2") && said[0].contains("1.0 GiB of 40.0 GiB"), "{}", said[0]);
+        let messages = warnings(&state, &info);
+        assert_eq!(messages.len(), 3, "{messages:?}");
+        assert!(messages[0].contains("n2") && messages[0].contains("1.0 GiB of 40.0 GiB"), "{}", messages[0]);
         assert!(
-            said[0].contains("give it a larger disk")
-                && said[1].contains("raft")
-                && said[2].contains("reserve"),
-            "{said:?}"
+            messages[0].contains("give it a larger disk")
+                && messages[1].contains("raft")
+                && messages[2].contains("reserve"),
+            "{messages:?}"
         );
-        let line = line(&state, &held.disks).unwrap();
-        assert_eq!((line.room.as_str(), line.others[0].room.as_str()), ("critical", "low"));
-        assert_eq!(line.binlog_held_bytes, BTreeMap::from([("n3".to_owned(), 5)]));
-        let figures = figures(&state, &held.disks);
-        let of = |name: &str| figures.iter().find(|one| one.0 == name).map(|one| (one.1.as_str(), one.2));
-        assert_eq!(of("disk_free_bytes"), Some(("{disk=\"database\"}", 1 << 30)));
-        assert_eq!(of("database_binlog_held_bytes"), Some(("{member=\"n3\"}", 5)));
-        assert_eq!(super::line(&state, &Disks::default()), None);
+        let status = disk_status(&state, &replica.disks).unwrap();
+        assert_eq!((status.room.as_str(), status.others[0].room.as_str()), ("critical", "low"));
+        assert_eq!(status.binlog_held_bytes, BTreeMap::from([("n3".to_owned(), 5)]));
+        let metrics = disk_metrics(&state, &replica.disks);
+        let metric = |name: &str| metrics.iter().find(|one| one.0 == name).map(|one| (one.1.as_str(), one.2));
+        assert_eq!(metric("disk_free_bytes"), Some(("{disk=\"database\"}", 1 << 30)));
+        assert_eq!(metric("database_binlog_held_bytes"), Some(("{member=\"n3\"}", 5)));
+        assert_eq!(super::disk_status(&state, &Disks::default()), None);
     }
 }

@@ -1,89 +1,93 @@
 //! Computes the cluster's current fault tolerance.
 
-use super::super::Agent;
+use super::super::Daemon;
 use super::super::member::Member;
-use super::super::messages::Knowledge;
-use super::ask_leader;
-use super::database::copy;
-use crate::capabilities::Duties;
+use super::super::messages::MasterInfo;
+use super::database::replica_status;
+use super::query_master;
+use crate::capabilities::Capabilities;
 use crate::raft_node::RaftView;
 use crate::state::ClusterState;
 use elpis_node_api::{NodeId, Role};
 
 /// Returns how many arbitrary nodes can fail now without interrupting monitoring, and the reason for that
 /// limit.
-pub(in crate::daemon) fn can_lose(
+pub(in crate::daemon) fn fault_tolerance(
     state: &ClusterState,
     view: &RaftView,
-    known: Option<&Knowledge>,
+    info: Option<&MasterInfo>,
 ) -> (usize, String) {
-    let Some(known) = known else {
+    let Some(info) = info else {
         return (0, "no master: most voters are unreachable, or an election is in progress".to_owned());
     };
-    let live = |id: &NodeId| known.nodes.get(id).is_some_and(|node| node.lease_ms_left > 0);
+    let live = |id: &NodeId| info.nodes.get(id).is_some_and(|node| node.lease_ms_left > 0);
     let voters = view.voters.len();
     let up = view.voters.iter().filter(|id| live(id)).count();
     let majority = voters / 2 + 1;
     let spare = up.saturating_sub(majority);
-    let (workers, probers) = able(state, known, |(id, node)| live(id) && !node.draining);
+    let (owners, probers) = count_capable(state, info, |(id, node)| live(id) && !node.draining);
     // If no node runs checks, they do not limit the fault tolerance.
-    let least = if probers > 0 { workers.min(probers) } else { workers };
-    let can = spare.min(least.saturating_sub(1));
-    if let Some(why) = state.group.as_ref().and_then(|_| one_copy(state, known)).filter(|_| can > 0) {
+    let min_capable = if probers > 0 { owners.min(probers) } else { owners };
+    let tolerated = spare.min(min_capable.saturating_sub(1));
+    if let Some(why) = state.group.as_ref().and_then(|_| database_risk(state, info)).filter(|_| tolerated > 0)
+    {
         return (0, why);
     }
-    let can = if state.group.is_some() { can.min(1) } else { can };
-    let reason = if can == spare {
+    let tolerated = if state.group.is_some() { tolerated.min(1) } else { tolerated };
+    let reason = if tolerated == spare {
         format!("{up} of {voters} voters online, {majority} required")
     } else {
-        let nodes = if least == 1 { "1 node" } else { &format!("{least} nodes") };
-        match least == workers {
+        let nodes = if min_capable == 1 { "1 node" } else { &format!("{min_capable} nodes") };
+        match min_capable == owners {
             true => format!("only {nodes} can own shards: the others are draining or unhealthy"),
             false => format!("only {nodes} can run checks"),
         }
     };
-    (can, reason)
+    (tolerated, reason)
 }
 
 /// Returns how many of the selected nodes can own shards, and how many can run checks.
-fn able(
+fn count_capable(
     state: &ClusterState,
-    known: &Knowledge,
-    stays: impl Fn(&(NodeId, &crate::state::Node)) -> bool,
+    info: &MasterInfo,
+    is_selected: impl Fn(&(NodeId, &crate::state::Node)) -> bool,
 ) -> (usize, usize) {
-    let (mut fit, mut judges, mut probers) = (0, 0, 0);
-    for (id, _) in state.members().filter(stays) {
-        let Some(node) = known.nodes.get(&id) else { continue };
-        let duties = node.duties.clone().unwrap_or_else(|| Duties::of_older(&node.unfit));
-        let works = node.unfit.is_empty();
-        fit += usize::from(works);
-        judges += usize::from(works && !duties.no_judge && state.has_role(id, Role::DataServer));
-        probers += usize::from(duties.cannot_probe.is_empty() && state.has_role(id, Role::NetworkServer));
+    let (mut healthy, mut data_servers, mut probers) = (0, 0, 0);
+    for (id, _) in state.members().filter(is_selected) {
+        let Some(node) = info.nodes.get(&id) else { continue };
+        let capabilities =
+            node.capabilities.clone().unwrap_or_else(|| Capabilities::from_legacy(&node.unfit));
+        let is_healthy = node.unfit.is_empty();
+        healthy += usize::from(is_healthy);
+        data_servers +=
+            usize::from(is_healthy && !capabilities.no_data_server && state.has_role(id, Role::DataServer));
+        probers +=
+            usize::from(capabilities.cannot_probe.is_empty() && state.has_role(id, Role::NetworkServer));
     }
     // If no node has a data server, every healthy node owns shards.
-    (if judges == 0 { fit } else { judges }, probers)
+    (if data_servers == 0 { healthy } else { data_servers }, probers)
 }
 
 /// Queries the master and returns the reason why the database would not survive an arbitrary node failure, if
 /// any.
-pub(in crate::daemon) async fn one_copy_of(agent: &Agent, member: &Member) -> Option<String> {
-    match ask_leader(agent, member, &member.node.raft_view()).await {
-        Some(known) => one_copy(&member.state(), &known),
+pub(in crate::daemon) async fn query_database_risk(daemon: &Daemon, member: &Member) -> Option<String> {
+    match query_master(daemon, member, &member.node.raft_view()).await {
+        Some(info) => database_risk(&member.state(), &info),
         None => Some("the cluster has no master".to_owned()),
     }
 }
 
 /// Returns the reason why the database would not survive an arbitrary node failure, or `None` if it would.
-fn one_copy(state: &ClusterState, known: &Knowledge) -> Option<String> {
+fn database_risk(state: &ClusterState, info: &MasterInfo) -> Option<String> {
     let group = state.group.as_ref()?;
     let name = |id: &NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.clone());
     if group.failing_over {
         return Some(format!("the database primary {} is being replaced", name(&group.primary)));
     }
-    if group.heirs().is_empty() {
+    if group.failover_candidates().is_empty() {
         return Some(format!("only {} is guaranteed to have all data", name(&group.primary)));
     }
-    let works = |id: &NodeId| copy(state, known, *id).is_some_and(|copy| copy.works);
-    let bad = std::iter::once(&group.primary).chain(&group.ack_set).find(|id| !works(id))?;
+    let is_healthy = |id: &NodeId| replica_status(state, info, *id).is_some_and(|replica| replica.works);
+    let bad = std::iter::once(&group.primary).chain(&group.ack_set).find(|id| !is_healthy(id))?;
     Some(format!("the database on {} is not replicating or not responding", name(bad)))
 }

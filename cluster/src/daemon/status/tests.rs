@@ -1,57 +1,64 @@
 use super::*;
-use crate::daemon::messages::NodeKnowledge;
+use crate::daemon::messages::NodeInfo;
 use crate::state::Command;
 
-fn cluster() -> (ClusterState, RaftView, Knowledge) {
-    let mut state = crate::state::testing::live(3);
+fn cluster() -> (ClusterState, RaftView, MasterInfo) {
+    let mut state = crate::state::testing::live_cluster(3);
     let shards = (2..5u16).map(|id| (id, u64::from(id))).collect();
     state.apply(200, &Command::Assign { shards }).unwrap();
     let view = RaftView { term: 7, leader: Some(3), voters: vec![2, 3, 4], ..RaftView::default() };
-    let node = |left| NodeKnowledge { lease_ms_left: left, ..NodeKnowledge::default() };
+    let node = |left| NodeInfo { lease_ms_left: left, ..NodeInfo::default() };
     let nodes = BTreeMap::from([(2, node(900)), (3, node(500)), (4, node(0))]);
-    (state, view, Knowledge { leader: 3, nodes, ..Knowledge::default() })
+    (state, view, MasterInfo { leader: 3, nodes, ..MasterInfo::default() })
 }
 
 #[test]
 fn owned_counts_only_shards_under_a_live_lease() {
-    let (state, view, mut known) = cluster();
-    let status = of_cluster(&state, &view, Some(&known), Status::default());
-    assert_eq!((status.master.as_deref(), status.shards), (Some("n3"), Shards { total: SHARDS, owned: 2 }));
+    let (state, view, mut info) = cluster();
+    let status = build_status(&state, &view, Some(&info), Status::default());
+    assert_eq!(
+        (status.master.as_deref(), status.shards),
+        (Some("n3"), ShardCounts { total: SHARDS, owned: 2 })
+    );
     assert_eq!((status.can_lose, status.reason.as_str()), (0, "2 of 3 voters online, 2 required"));
-    known.nodes.get_mut(&4).unwrap().lease_ms_left = 100;
-    assert_eq!(of_cluster(&state, &view, Some(&known), Status::default()).can_lose, 1);
+    info.nodes.get_mut(&4).unwrap().lease_ms_left = 100;
+    assert_eq!(build_status(&state, &view, Some(&info), Status::default()).can_lose, 1);
     for id in [2, 3] {
-        known.nodes.get_mut(&id).unwrap().unfit = "disk".to_owned();
+        info.nodes.get_mut(&id).unwrap().unfit = "disk".to_owned();
     }
-    let status = of_cluster(&state, &view, Some(&known), Status::default());
+    let status = build_status(&state, &view, Some(&info), Status::default());
     assert_eq!((status.can_lose, status.reason.contains("only 1 node")), (0, true), "{}", status.reason);
 }
 
 #[test]
-fn who_runs_checks_counts_too_and_is_said() {
-    use crate::capabilities::Duties;
-    let (mut state, view, mut known) = cluster();
-    known.nodes.get_mut(&4).unwrap().lease_ms_left = 100;
-    let none = |why: &str| Some(Duties { cannot_probe: why.to_owned(), ..Duties::default() });
+fn fault_tolerance_considers_probers() {
+    use crate::capabilities::Capabilities;
+    let (mut state, view, mut info) = cluster();
+    info.nodes.get_mut(&4).unwrap().lease_ms_left = 100;
+    let with_probe_error =
+        |why: &str| Some(Capabilities { cannot_probe: why.to_owned(), ..Capabilities::default() });
     for (id, why) in [(2, ""), (3, ""), (4, "network-server is down")] {
-        known.nodes.get_mut(&id).unwrap().duties = none(why);
+        info.nodes.get_mut(&id).unwrap().capabilities = with_probe_error(why);
     }
-    let change = crate::state::roles::Change::Probers { shards: vec![(4, 2)] };
+    let change = crate::state::roles::RoleChange::Probers { shards: vec![(4, 2)] };
     state.apply(201, &Command::Roles(change)).unwrap();
-    let status = of_cluster(&state, &view, Some(&known), Status::default());
+    let status = build_status(&state, &view, Some(&info), Status::default());
     assert_eq!(status.can_lose, 1);
-    let line = |at: usize| {
+    let summary = |at: usize| {
         (status.nodes[at].shards, status.nodes[at].probes, status.nodes[at].cannot_probe.as_str())
     };
-    assert_eq!((line(0), line(1), line(2)), ((1, 2, ""), (1, 1, ""), (1, 0, "network-server is down")));
-    known.nodes.get_mut(&3).unwrap().duties = none("network-server is hung");
-    let status = of_cluster(&state, &view, Some(&known), Status::default());
+    assert_eq!(
+        (summary(0), summary(1), summary(2)),
+        ((1, 2, ""), (1, 1, ""), (1, 0, "network-server is down"))
+    );
+    info.nodes.get_mut(&3).unwrap().capabilities = with_probe_error("network-server is hung");
+    let status = build_status(&state, &view, Some(&info), Status::default());
     assert_eq!((status.can_lose, status.reason.as_str()), (0, "only 1 node can run checks"));
     // A node without a data server cannot take over from one that has one.
-    known.nodes.iter_mut().for_each(|(id, node)| {
-        node.duties = Some(Duties { no_judge: *id != 2, ..Duties::default() });
+    info.nodes.iter_mut().for_each(|(id, node)| {
+        node.capabilities = Some(Capabilities { no_data_server: *id != 2, ..Capabilities::default() });
     });
-    let status = of_cluster(&state, &view, Some(&known), Status::default());
+    let status = build_status(&state, &view, Some(&info), Status::default());
     assert_eq!(
         (status.can_lose, status.reason.contains("only 1 node can own shards")),
         (0, true),
@@ -61,44 +68,44 @@ fn who_runs_checks_counts_too_and_is_said() {
 }
 
 #[test]
-fn accounts_and_the_cost_of_tls_are_told() {
-    let (mut state, view, mut known) = cluster();
+fn warns_about_missing_accounts_and_tls() {
+    let (mut state, view, mut info) = cluster();
     let mut at = 300;
-    let mut line = |state: &mut ClusterState, known: &Knowledge, url: &str| {
+    let mut summary = |state: &mut ClusterState, info: &MasterInfo, url: &str| {
         at += 1;
         let (url, user, mode) = (url.to_owned(), String::new(), "endpoint".to_owned());
         let set = Command::SetDatabase { url, user, password: Default::default(), mode, ready: true };
         state.apply(at, &set).unwrap();
         let epoch = state.database.as_ref().map_or(0, |database| database.epoch);
         state.apply(at, &Command::AccountsMade { epoch, made: vec![2, 4], dropped: vec![] }).unwrap();
-        let status = of_cluster(state, &view, Some(known), Status::default());
+        let status = build_status(state, &view, Some(info), Status::default());
         (status.database.unwrap(), status.warnings)
     };
-    let (database, warnings) = line(&mut state, &known, "mysql://localhost/x?socket=/s");
+    let (database, warnings) = summary(&mut state, &info, "mysql://localhost/x?socket=/s");
     assert_eq!((database.accounts.made, database.accounts.wanted, database.tls), (8, 12, false));
     assert_eq!(warnings, [""; 0]);
-    known.accounts_error = "lacks CREATE USER".to_owned();
-    let (database, warnings) = line(&mut state, &known, "mysql://h/x?ssl-mode=DISABLED");
+    info.accounts_error = "lacks CREATE USER".to_owned();
+    let (database, warnings) = summary(&mut state, &info, "mysql://h/x?ssl-mode=DISABLED");
     assert_eq!((database.accounts.error.as_str(), database.tls), ("lacks CREATE USER", false));
     assert_eq!(warnings, ["only 8 of 12 database accounts have been created: lacks CREATE USER"]);
     for url in ["mysql://h/x", "mysql://h/x?ssl-mode=VERIFY_CA&ssl-ca=/ca"] {
-        let (database, warnings) = line(&mut state, &known, url);
+        let (database, warnings) = summary(&mut state, &info, url);
         assert!(database.tls && warnings[1].contains("40 ms"), "{warnings:?}");
     }
 }
 
 #[test]
-fn without_a_master_nothing_is_owned() {
+fn no_shards_are_owned_without_a_master() {
     let (state, view, _) = cluster();
-    let status = of_cluster(&state, &view, None, Status::default());
+    let status = build_status(&state, &view, None, Status::default());
     assert_eq!((status.master, status.shards.owned, status.can_lose), (None, 0, 0));
     assert_eq!(status.nodes.iter().map(|node| node.shards).sum::<usize>(), 3);
 }
 
 #[test]
-fn the_shape_that_scripts_rely_on() {
-    let (state, view, known) = cluster();
-    let status = serde_json::to_value(of_cluster(&state, &view, Some(&known), Status::default())).unwrap();
+fn json_has_the_fields_that_scripts_rely_on() {
+    let (state, view, info) = cluster();
+    let status = serde_json::to_value(build_status(&state, &view, Some(&info), Status::default())).unwrap();
     for field in [
         "cluster",
         "generation",

@@ -1,14 +1,14 @@
 //! Update section of the status.
 
-use crate::daemon::messages::Knowledge;
+use crate::daemon::messages::MasterInfo;
 use crate::state::ClusterState;
-use crate::update::{Rollout, Step};
+use crate::update::{Rollout, UpdateStep};
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// Status of the most recent update rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpdateLine {
+pub struct UpdateStatus {
     pub version: String,
     /// `going`, `done` or `stopped`.
     pub state: String,
@@ -20,12 +20,12 @@ pub struct UpdateLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<i64>,
     /// The nodes in update order.
-    pub nodes: Vec<UpdateNode>,
+    pub nodes: Vec<NodeUpdateStatus>,
 }
 
 /// Update progress of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpdateNode {
+pub struct NodeUpdateStatus {
     pub name: String,
     /// The node's version before the update.
     pub from: String,
@@ -35,37 +35,40 @@ pub struct UpdateNode {
     pub text: String,
 }
 
-impl UpdateLine {
+impl UpdateStatus {
     /// Returns a one-line summary.
     #[must_use]
     pub fn text(&self) -> String {
         let done = self.nodes.iter().filter(|node| node.step == "done").count();
-        let (all, version) = (self.nodes.len(), &self.version);
+        let (total, version) = (self.nodes.len(), &self.version);
         match (&self.why, self.state.as_str()) {
-            (Some(why), _) => format!("to {version} stopped, {done} of {all} nodes done: {why}"),
-            (None, "done") => format!("to {version} done, {all} nodes"),
+            (Some(why), _) => format!("to {version} stopped, {done} of {total} nodes done: {why}"),
+            (None, "done") => format!("to {version} done, {total} nodes"),
             _ => {
-                let now = self.nodes.iter().find(|node| node.step != "done");
-                let now = now.map(|node| format!(": {} {}", node.name, node.text)).unwrap_or_default();
-                format!("to {version}, {done} of {all} nodes done{now}")
+                let current = self.nodes.iter().find(|node| node.step != "done");
+                let current =
+                    current.map(|node| format!(": {} {}", node.name, node.text)).unwrap_or_default();
+                format!("to {version}, {done} of {total} nodes done{current}")
             }
         }
     }
 }
 
 /// Returns the status of the most recent rollout, with the activity that each node reports.
-pub(super) fn line(state: &ClusterState, known: Option<&Knowledge>) -> Option<UpdateLine> {
+pub(super) fn update_status(state: &ClusterState, info: Option<&MasterInfo>) -> Option<UpdateStatus> {
     let rollout = state.rollout.as_ref()?;
     let name = |id: NodeId| state.nodes.get(&id).map_or_else(|| id.to_string(), |node| node.name.clone());
-    let doing = |id: NodeId| {
-        let seen = known.and_then(|known| known.updates.get(&id));
-        seen.map(|seen| seen.doing.clone()).filter(|doing| !doing.is_empty() && rollout.goes_on())
+    let activity = |id: NodeId| {
+        let report = info.and_then(|info| info.updates.get(&id));
+        report
+            .map(|report| report.activity.clone())
+            .filter(|activity| !activity.is_empty() && rollout.is_in_progress())
     };
-    let step = |step: Step| {
+    let step = |step: UpdateStep| {
         let text = serde_json::to_value(step).unwrap_or_default();
         text.as_str().unwrap_or_default().to_owned()
     };
-    Some(UpdateLine {
+    Some(UpdateStatus {
         version: rollout.image.version.clone(),
         state: match rollout {
             Rollout { stopped: Some(_), .. } => "stopped",
@@ -79,11 +82,11 @@ pub(super) fn line(state: &ClusterState, known: Option<&Knowledge>) -> Option<Up
         nodes: rollout
             .turns
             .iter()
-            .map(|turn| UpdateNode {
+            .map(|turn| NodeUpdateStatus {
                 name: name(turn.node),
                 from: turn.from.clone(),
                 step: step(turn.step),
-                text: doing(turn.node).unwrap_or_else(|| turn.step.words().to_owned()),
+                text: activity(turn.node).unwrap_or_else(|| turn.step.description().to_owned()),
             })
             .collect(),
     })
@@ -94,23 +97,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn says_in_a_line_how_far_it_is() {
-        let node = |name: &str, step: &str, text: &str| UpdateNode {
+    fn summarizes_progress_in_one_line() {
+        let node = |name: &str, step: &str, text: &str| NodeUpdateStatus {
             name: name.into(),
             step: step.into(),
             text: text.into(),
-            ..UpdateNode::default()
+            ..NodeUpdateStatus::default()
         };
-        let mut line = UpdateLine {
+        let mut status = UpdateStatus {
             version: "2".into(),
             state: "going".into(),
             nodes: vec![node("n1", "done", "done"), node("n2", "restarts", "restarting")],
-            ..UpdateLine::default()
+            ..UpdateStatus::default()
         };
-        assert_eq!(line.text(), "to 2, 1 of 2 nodes done: n2 restarting");
-        (line.state, line.why) = ("stopped".into(), Some("no space".into()));
-        assert_eq!(line.text(), "to 2 stopped, 1 of 2 nodes done: no space");
-        (line.state, line.why) = ("done".into(), None);
-        assert_eq!(line.text(), "to 2 done, 2 nodes");
+        assert_eq!(status.text(), "to 2, 1 of 2 nodes done: n2 restarting");
+        (status.state, status.why) = ("stopped".into(), Some("no space".into()));
+        assert_eq!(status.text(), "to 2 stopped, 1 of 2 nodes done: no space");
+        (status.state, status.why) = ("done".into(), None);
+        assert_eq!(status.text(), "to 2 done, 2 nodes");
     }
 }

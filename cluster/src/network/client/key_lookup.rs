@@ -2,41 +2,47 @@
 
 use super::{Lane, Peers};
 use crate::identity::Peer;
-use crate::network::Kind;
-use crate::raft_node::{ASK, PIN, call_frame};
+use crate::network::FrameKind;
+use crate::raft_node::{PIN_CALL, RPC_TIMEOUT, call_frame};
 use crate::state::{MAX_NODES, NodeState};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Maximum number of members queried for a key, and the minimum interval between two lookups.
-const RELAYS: usize = 8;
-const RELAY_PAUSE: Duration = Duration::from_millis(200);
+const MAX_QUERIED_MEMBERS: usize = 8;
+const MIN_LOOKUP_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Peers {
     /// Queries the known members for the owner of a key. A node that was admitted while this one was offline
     /// may be the leader by now. Each response is trusted because its sender's key is pinned, and one that
     /// reports a removal overrides all others.
-    pub(crate) async fn learn(self: &Arc<Self>, spki: &str) -> Option<u64> {
+    pub(crate) async fn look_up_pin(self: &Arc<Self>, spki: &str) -> Option<u64> {
         {
-            let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_lookup = self.last_lookup.lock().unwrap_or_else(PoisonError::into_inner);
             // Rate limit, so that unknown peers cannot trigger unlimited lookups.
-            if asked.is_some_and(|at| at.elapsed() < RELAY_PAUSE) {
+            if last_lookup.is_some_and(|at| at.elapsed() < MIN_LOOKUP_INTERVAL) {
                 return None;
             }
-            *asked = Some(Instant::now());
+            *last_lookup = Some(Instant::now());
         }
         let mut known: Vec<u64> = {
             let state = self.state.borrow();
-            let place = self.identity.place.as_ref()?;
-            let at_join = place.peers.keys().copied().filter(|id| !state.nodes.contains_key(id));
-            state.members().map(|(id, _)| id).chain(at_join).filter(|id| *id != self.me.node).collect()
+            let enrollment = self.identity.enrollment.as_ref()?;
+            let at_join = enrollment.peers.keys().copied().filter(|id| !state.nodes.contains_key(id));
+            state
+                .members()
+                .map(|(id, _)| id)
+                .chain(at_join)
+                .filter(|id| *id != self.base_hello.node)
+                .collect()
         };
-        known.truncate(RELAYS);
-        let frame = call_frame(PIN, spki.as_bytes())?;
-        let asking = known.iter().map(|id| self.ask(*id, Lane::Call, Kind::Call, &frame, ASK));
+        known.truncate(MAX_QUERIED_MEMBERS);
+        let frame = call_frame(PIN_CALL, spki.as_bytes())?;
+        let requests =
+            known.iter().map(|id| self.request(*id, Lane::Call, FrameKind::Call, &frame, RPC_TIMEOUT));
         let mut found = None;
-        for answer in futures_util::future::join_all(asking).await.into_iter().flatten() {
-            match serde_json::from_slice::<Option<(u64, String, NodeState)>>(&answer) {
+        for response in futures_util::future::join_all(requests).await.into_iter().flatten() {
+            match serde_json::from_slice::<Option<(u64, String, NodeState)>>(&response) {
                 Ok(Some((_, _, NodeState::Removed))) => return None,
                 Ok(Some((id, address, _))) => found = Some((id, address)),
                 Ok(None) | Err(_) => {}
@@ -44,7 +50,7 @@ impl Peers {
         }
         let (id, address) = found?;
         if self.state.borrow().nodes.contains_key(&id) {
-            return self.pinned(spki);
+            return self.member_by_pin(spki);
         }
         tracing::info!(
             node = id,

@@ -4,95 +4,95 @@
 //! the network or CPU is slower than the request timeout, every request would open a new connection. Those
 //! handshakes cost both sides more than the responses do, so the nodes would never communicate again.
 
-use crate::network::{FRAME_MAX, Kind, NetError, read_frame, write_frame};
+use crate::network::{FrameKind, MAX_FRAME_BYTES, NetError, read_frame, write_frame};
 use std::future::Future;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-type Answer = std::io::Result<(Kind, Vec<u8>)>;
+type Response = std::io::Result<(FrameKind, Vec<u8>)>;
 
 #[derive(Debug, Default)]
 pub(super) enum Link<S> {
     #[default]
     None,
-    Making(JoinHandle<Result<S, NetError>>),
+    Connecting(JoinHandle<Result<S, NetError>>),
     /// A request was sent. The task returns the connection if it is still usable.
-    Asked(JoinHandle<Option<S>>),
+    InUse(JoinHandle<Option<S>>),
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Link<S> {
     /// Sends a request over the existing connection, or over a new one. Cancel-safe: after a cancellation,
     /// the response is still awaited for `grace`.
-    pub(super) async fn ask<M>(
+    pub(super) async fn request<M>(
         &mut self,
         node: u64,
-        kind: Kind,
+        kind: FrameKind,
         body: &[u8],
-        late: Duration,
-        make: impl Fn() -> M,
-    ) -> Result<(Kind, Vec<u8>), NetError>
+        grace: Duration,
+        connect: impl Fn() -> M,
+    ) -> Result<(FrameKind, Vec<u8>), NetError>
     where
         M: Future<Output = Result<S, NetError>> + Send + 'static,
     {
-        if let Some(stream) = self.kept().await {
-            match self.over(stream, kind, body, late).await {
-                Ok(answer) => return Ok(answer),
+        if let Some(stream) = self.take_connection().await {
+            match self.send_on(stream, kind, body, grace).await {
+                Ok(response) => return Ok(response),
                 // The member has probably restarted. Every request type on a persistent connection is safe to
                 // retry.
                 Err(error) => tracing::debug!(node, %error, "connection closed; reconnecting"),
             }
         }
-        if !matches!(self, Link::Making(_)) {
-            *self = Link::Making(tokio::spawn(make()));
+        if !matches!(self, Link::Connecting(_)) {
+            *self = Link::Connecting(tokio::spawn(connect()));
         }
-        let Link::Making(making) = self else { return Err(NetError::Timeout(node)) };
-        let made = making.await;
+        let Link::Connecting(connecting) = self else { return Err(NetError::Timeout(node)) };
+        let connected = connecting.await;
         *self = Link::None;
-        let stream = made.map_err(|_| NetError::Timeout(node))??;
-        let answer = self.over(stream, kind, body, late).await;
-        answer.map_err(|e| NetError::Unreachable { node, address: String::new(), why: e.to_string() })
+        let stream = connected.map_err(|_| NetError::Timeout(node))??;
+        let response = self.send_on(stream, kind, body, grace).await;
+        response.map_err(|e| NetError::Unreachable { node, address: String::new(), why: e.to_string() })
     }
 
     /// Returns the connection of the previous request, once its response has arrived.
-    async fn kept(&mut self) -> Option<S> {
-        let Link::Asked(before) = self else { return None };
-        let stream = before.await.ok().flatten();
+    async fn take_connection(&mut self) -> Option<S> {
+        let Link::InUse(previous) = self else { return None };
+        let stream = previous.await.ok().flatten();
         *self = Link::None;
         stream
     }
 
-    async fn over(&mut self, mut stream: S, kind: Kind, body: &[u8], late: Duration) -> Answer {
-        let (mut tell, told) = oneshot::channel();
+    async fn send_on(&mut self, mut stream: S, kind: FrameKind, body: &[u8], grace: Duration) -> Response {
+        let (mut response_tx, response_rx) = oneshot::channel();
         let body = body.to_vec();
-        *self = Link::Asked(tokio::spawn(async move {
+        *self = Link::InUse(tokio::spawn(async move {
             // The caller has cancelled. If the response still arrives in time, the connection can be reused.
-            let given_up = async {
-                tell.closed().await;
-                tokio::time::sleep(late).await;
+            let abandoned = async {
+                response_tx.closed().await;
+                tokio::time::sleep(grace).await;
             };
-            let answer = tokio::select! {
-                answer = exchange(&mut stream, kind, &body) => answer,
-                () = given_up => return None,
+            let response = tokio::select! {
+                response = exchange(&mut stream, kind, &body) => response,
+                () = abandoned => return None,
             };
-            let good = answer.is_ok();
+            let is_usable = response.is_ok();
             // The send fails only if the caller has cancelled and no longer needs the response.
-            let _ = tell.send(answer);
-            good.then_some(stream)
+            let _ = response_tx.send(response);
+            is_usable.then_some(stream)
         }));
-        told.await.unwrap_or_else(|_| Err(std::io::Error::other("the request was aborted")))
+        response_rx.await.unwrap_or_else(|_| Err(std::io::Error::other("the request was aborted")))
     }
 }
 
 /// Sends one request and reads its response.
 pub(super) async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
-    kind: Kind,
+    kind: FrameKind,
     body: &[u8],
-) -> Answer {
+) -> Response {
     write_frame(stream, kind, body).await?;
-    read_frame(stream, FRAME_MAX).await
+    read_frame(stream, MAX_FRAME_BYTES).await
 }
 
 #[cfg(test)]
@@ -103,36 +103,41 @@ mod tests {
     use tokio::io::{DuplexStream, duplex};
     use tokio::time::{sleep, timeout};
 
-    const PATIENCE: Duration = Duration::from_millis(100);
-    const LATE: Duration = Duration::from_secs(1);
+    const REQUEST_TIMEOUT: Duration = Duration::from_millis(100);
+    const GRACE: Duration = Duration::from_secs(1);
 
     /// A mock member that echoes requests. Each connection has a list of response delays in milliseconds.
     /// When no connection is left, the member is unreachable.
-    struct World {
+    struct Fixture {
         link: Link<DuplexStream>,
         connections: Arc<Mutex<VecDeque<Vec<u64>>>>,
     }
 
-    impl World {
-        fn new(connections: &[&[u64]]) -> World {
-            let connections = connections.iter().map(|pauses| pauses.to_vec()).collect();
-            World { link: Link::default(), connections: Arc::new(Mutex::new(connections)) }
+    impl Fixture {
+        fn new(connections: &[&[u64]]) -> Fixture {
+            let connections = connections.iter().map(|delays| delays.to_vec()).collect();
+            Fixture { link: Link::default(), connections: Arc::new(Mutex::new(connections)) }
         }
 
-        async fn ask(&mut self, text: &str) -> String {
+        async fn request(&mut self, text: &str) -> String {
             let connections = Arc::clone(&self.connections);
-            let make = || {
-                let pauses = connections.lock().unwrap().pop_front();
+            let connect = || {
+                let delays = connections.lock().unwrap().pop_front();
                 async move {
-                    let pauses = pauses.ok_or(NetError::Unknown(2))?;
+                    let delays = delays.ok_or(NetError::Unknown(2))?;
                     // Simulates the handshake.
                     sleep(Duration::from_millis(250)).await;
-                    let (here, there) = duplex(1 << 16);
-                    tokio::spawn(member(there, pauses));
-                    Ok(here)
+                    let (client, server) = duplex(1 << 16);
+                    tokio::spawn(echo_server(server, delays));
+                    Ok(client)
                 }
             };
-            match timeout(PATIENCE, self.link.ask(2, Kind::Call, text.as_bytes(), LATE, make)).await {
+            match timeout(
+                REQUEST_TIMEOUT,
+                self.link.request(2, FrameKind::Call, text.as_bytes(), GRACE, connect),
+            )
+            .await
+            {
                 Ok(Ok((_, body))) => String::from_utf8(body).unwrap(),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "timed out".to_owned(),
@@ -140,44 +145,44 @@ mod tests {
         }
     }
 
-    async fn member(mut stream: DuplexStream, pauses: Vec<u64>) {
-        for pause in pauses {
-            let Ok((_, body)) = read_frame(&mut stream, FRAME_MAX).await else { return };
-            sleep(Duration::from_millis(pause)).await;
-            if write_frame(&mut stream, Kind::Answer, &body).await.is_err() {
+    async fn echo_server(mut stream: DuplexStream, delays: Vec<u64>) {
+        for delay in delays {
+            let Ok((_, body)) = read_frame(&mut stream, MAX_FRAME_BYTES).await else { return };
+            sleep(Duration::from_millis(delay)).await;
+            if write_frame(&mut stream, FrameKind::Response, &body).await.is_err() {
                 return;
             }
         }
     }
 
     #[tokio::test]
-    async fn a_late_answer_costs_no_connection_and_is_nobody_elses() {
-        let mut world = World::new(&[&[0, 350].repeat(50)]);
-        let (mut answered, mut given_up) = (0, 0);
+    async fn late_response_keeps_connection_and_is_not_misdelivered() {
+        let mut fixture = Fixture::new(&[&[0, 350].repeat(50)]);
+        let (mut responses, mut timeouts) = (0, 0);
         for number in 0..200 {
             let text = number.to_string();
-            match world.ask(&text).await {
-                said if said == text => answered += 1,
-                said if said == "timed out" => given_up += 1,
-                said => panic!("request {text}: {said}"),
+            match fixture.request(&text).await {
+                response if response == text => responses += 1,
+                response if response == "timed out" => timeouts += 1,
+                response => panic!("request {text}: {response}"),
             }
-            if answered == 3 {
+            if responses == 3 {
                 break;
             }
         }
         // The handshake outlasts at least one request timeout, and each late response outlasts several.
-        assert!(answered == 3 && given_up >= 3, "{answered} responses, {given_up} timeouts");
+        assert!(responses == 3 && timeouts >= 3, "{responses} responses, {timeouts} timeouts");
     }
 
     #[tokio::test]
-    async fn who_does_not_answer_at_all_is_connected_to_anew() {
-        let mut world = World::new(&[&[600_000], &[0]]);
-        let (begin, mut asked) = (std::time::Instant::now(), 0);
-        while world.ask("a").await != "a" {
-            asked += 1;
-            assert!(asked < 300, "the link never reconnected");
+    async fn reconnects_to_unresponsive_member() {
+        let mut fixture = Fixture::new(&[&[600_000], &[0]]);
+        let (begin, mut attempts) = (std::time::Instant::now(), 0);
+        while fixture.request("a").await != "a" {
+            attempts += 1;
+            assert!(attempts < 300, "the link never reconnected");
         }
-        assert!(begin.elapsed() > LATE, "{:?}", begin.elapsed());
-        assert!(world.connections.lock().unwrap().is_empty());
+        assert!(begin.elapsed() > GRACE, "{:?}", begin.elapsed());
+        assert!(fixture.connections.lock().unwrap().is_empty());
     }
 }

@@ -2,25 +2,26 @@
 //! access.
 
 use crate::app::App;
-use elpis_node_api::atomic_file::{remove, write_whole};
-use elpis_tls::custom_cert::{AGENTS_PASSWORD, GIVEN};
+use elpis_node_api::atomic_file::{remove, write_atomic};
+use elpis_tls::custom_cert::{AGENT_PASSWORD_FILE, FILE_MODE};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(2);
+const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Keeps the password file in `dir` in sync with the cluster setting until shutdown.
-pub(crate) async fn keep_agents_password(app: &App, folder: &Path) {
-    let file = folder.join(AGENTS_PASSWORD);
+pub(crate) async fn sync_agents_password(app: &App, dir: &Path) {
+    let file = dir.join(AGENT_PASSWORD_FILE);
     let work = async {
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(SYNC_INTERVAL).await;
             let Ok(store) = app.db.store() else { continue };
-            let Ok(general) = store.general().await else { continue };
+            let Ok(general) = store.general_settings().await else { continue };
             let (file, password) = (file.clone(), general.agents_password);
-            let kept = tokio::task::spawn_blocking(move || keep(&file, password.expose())).await;
-            if let Ok(Err(error)) = kept {
+            let result =
+                tokio::task::spawn_blocking(move || write_if_changed(&file, password.expose())).await;
+            if let Ok(Err(error)) = result {
                 tracing::warn!(%error, "cannot write the agent password file for the Tentacle server");
             }
         }
@@ -28,19 +29,19 @@ pub(crate) async fn keep_agents_password(app: &App, folder: &Path) {
     app.stop.run_until_cancelled(work).await;
 }
 
-fn keep(file: &Path, password: &str) -> std::io::Result<()> {
-    let stands = match std::fs::read_to_string(file) {
+fn write_if_changed(file: &Path, password: &str) -> std::io::Result<()> {
+    let current = match std::fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        stands => stands?,
+        current => current?,
     };
     match password {
-        _ if stands == password => Ok(()),
+        _ if current == password => Ok(()),
         "" => remove(file),
         _ => {
-            if let Some(folder) = file.parent() {
-                std::fs::create_dir_all(folder)?;
+            if let Some(dir) = file.parent() {
+                std::fs::create_dir_all(dir)?;
             }
-            write_whole(file, password.as_bytes(), GIVEN)
+            write_atomic(file, password.as_bytes(), FILE_MODE)
         }
     }
 }

@@ -7,20 +7,20 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(5);
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Copies the custom certificate in `dir` to the database, and reports the active certificate's expiry to
 /// self-monitoring, until shutdown.
-pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
-    let file = folder.join(custom_cert::FILE);
+pub(crate) async fn sync_certificate(app: &App, dir: &Path) {
+    let file = dir.join(custom_cert::FILE_NAME);
     // The certificate last stored for this node. It is unknown at startup and assumed to be empty, so that a
     // certificate restored from a lost cluster's backup is not deleted.
-    let mut kept = Secret::default();
+    let mut stored = Secret::default();
     let work = async {
         loop {
-            let expires = app.shown.facts().0.ends;
+            let expires = app.cert_resolver.info().0.not_after;
             app.link.progress().update_metrics(|metrics| metrics.certificate_expires = Some(expires));
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(SYNC_INTERVAL).await;
             let path = file.clone();
             let pem = match tokio::task::spawn_blocking(move || custom_cert::read(&path)).await {
                 Ok(Ok(pem)) if custom_cert::parse(&pem).is_ok() => {
@@ -30,16 +30,16 @@ pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
                 // The TLS certificate resolver already reports an unreadable or invalid file.
                 _ => continue,
             };
-            if pem == kept {
+            if pem == stored {
                 continue;
             }
             let (node, new) = (&app.link.welcome().name, &pem);
-            let keeps =
-                app.db.write(|store, writer| async move { store.keep_certificate(&writer, node, new).await });
-            match keeps.await {
-                Ok(()) => kept = pem,
-                Err(refused) => {
-                    tracing::debug!(why = %refused.text, "cannot store the certificate in the database yet");
+            let write =
+                app.db.write(|store, writer| async move { store.save_certificate(&writer, node, new).await });
+            match write.await {
+                Ok(()) => stored = pem,
+                Err(error) => {
+                    tracing::debug!(why = %error.message, "cannot store the certificate in the database yet");
                 }
             }
         }

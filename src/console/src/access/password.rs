@@ -1,12 +1,12 @@
 //! Changing and resetting passwords, and removing the initial password file once that password is no longer
 //! valid.
 
-use super::sign_in::{ADMIN, Origin, checked, hashed, limited, redirect};
-use super::{Caller, Filled, Person};
-use crate::api::{Answer, read};
+use super::sign_in::{ADMIN_USER, PasswordOrigin, hash_password, rate_limited, redirect, verify_password};
+use super::{Caller, CsrfForm, SessionUser};
+use crate::api::{ApiResult, parse_body};
 use crate::app::App;
-use crate::error::Refused;
-use crate::pages::{self, Oops};
+use crate::error::ApiError;
+use crate::pages::{self, ErrorPage};
 use crate::query::Query;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -21,30 +21,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Minimum length of a new password, in characters. Length matters most, so there are no complexity rules.
-const SHORTEST: usize = 12;
-const LONGEST: usize = 128;
+const MIN_PASSWORD_CHARS: usize = 12;
+const MAX_PASSWORD_CHARS: usize = 128;
 /// Interval between comparisons of the initial password file with the stored hash.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The API error for a user who still has a generated password.
-pub(crate) const MUST_CHANGE: &str = "your password was generated and must be changed first: use POST /api/v1/password with {\"current\": \
+pub(crate) const MUST_CHANGE_MESSAGE: &str = "your password was generated and must be changed first: use POST /api/v1/password with {\"current\": \
  \"…\", \"new\": \"…\"}, or the console's Account page";
 
 /// Returns whether a user who must change their password may access `path`: only the password change, the
 /// session and signing out are allowed.
-pub(crate) fn opens_before_a_change(path: &str) -> bool {
+pub(crate) fn is_allowed_before_change(path: &str) -> bool {
     matches!(path, "/account" | "/sign-out" | "/api/v1/session" | "/api/v1/password")
 }
 
 /// Returns the reason why a new password is unacceptable, if any.
-fn flaw(new: &str, user: &str) -> Option<String> {
+fn validation_error(new: &str, user: &str) -> Option<String> {
     let length = new.chars().count();
     match () {
-        () if length < SHORTEST => {
-            Some(format!("The new password has {length} characters, but at least {SHORTEST} are required."))
-        }
-        () if length > LONGEST => {
-            Some(format!("The new password must not have more than {LONGEST} characters."))
+        () if length < MIN_PASSWORD_CHARS => Some(format!(
+            "The new password has {length} characters, but at least {MIN_PASSWORD_CHARS} are required."
+        )),
+        () if length > MAX_PASSWORD_CHARS => {
+            Some(format!("The new password must not have more than {MAX_PASSWORD_CHARS} characters."))
         }
         () if new.trim() != new => Some("The new password must not begin or end with a space.".to_owned()),
         () if new.to_lowercase().contains(&user.to_lowercase()) => {
@@ -56,154 +56,162 @@ fn flaw(new: &str, user: &str) -> Option<String> {
 
 /// Changes the signed-in user's password. Attempts are rate-limited so that a stolen session cannot be used
 /// to guess the current password.
-async fn change(
+async fn change_password(
     app: &App,
     caller: &Caller,
-    person: &Person,
+    user: &SessionUser,
     current: String,
     new: String,
-) -> Result<(), Refused> {
-    let whence = format!("change {}", person.name);
-    let changes = change_checked(app, caller, person, &current, new);
-    limited(app, &whence, &person.name, StatusCode::FORBIDDEN, changes).await
+) -> Result<(), ApiError> {
+    let limit_key = format!("change {}", user.name);
+    let attempt = verify_and_change(app, caller, user, &current, new);
+    rate_limited(app, &limit_key, &user.name, StatusCode::FORBIDDEN, attempt).await
 }
 
-async fn change_checked(
+async fn verify_and_change(
     app: &App,
     caller: &Caller,
-    person: &Person,
+    user: &SessionUser,
     current: &str,
     new: String,
-) -> Result<(), Refused> {
-    if let Some(why) = flaw(&new, &person.name) {
-        return Err(Refused::bad(why));
+) -> Result<(), ApiError> {
+    if let Some(why) = validation_error(&new, &user.name) {
+        return Err(ApiError::bad_request(why));
     }
     if new == current {
-        return Err(Refused::bad("The new password must be different from the current one."));
+        return Err(ApiError::bad_request("The new password must be different from the current one."));
     }
-    let known = caller.store(app)?.user(&person.name).await?;
-    let known = known.ok_or_else(|| Refused::missing("The user no longer exists."))?;
-    if !checked(app, current, known.password.expose()).await? {
-        return Err(Refused::new(StatusCode::FORBIDDEN, "The current password is incorrect."));
+    let account = caller.store(app)?.user(&user.name).await?;
+    let account = account.ok_or_else(|| ApiError::not_found("The user no longer exists."))?;
+    if !verify_password(app, current, account.password.expose()).await? {
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "The current password is incorrect."));
     }
-    set(app, caller, &person.name, new, Origin::Chosen, Some(person.token.hash())).await?;
-    tracing::warn!(user = %person.name, "user changed their password; all their other sessions were ended");
+    set_password(app, caller, &user.name, new, PasswordOrigin::Chosen, Some(user.token.hash())).await?;
+    tracing::warn!(user = %user.name, "user changed their password; all their other sessions were ended");
     Ok(())
 }
 
-async fn set(
+async fn set_password(
     app: &App,
     caller: &Caller,
     user: &str,
     new: String,
-    origin: Origin,
-    keep: Option<[u8; 32]>,
-) -> Result<(), Refused> {
-    let password = hashed(app, new, origin).await?;
-    caller.order(app, &SetPassword { user: user.to_owned(), password, keep }).await?;
-    app.sessions.forget_all_but(user, keep.as_ref());
+    origin: PasswordOrigin,
+    keep_session: Option<[u8; 32]>,
+) -> Result<(), ApiError> {
+    let password = hash_password(app, new, origin).await?;
+    caller.execute(app, &SetPassword { user: user.to_owned(), password, keep_session }).await?;
+    app.sessions.evict_user_except(user, keep_session.as_ref());
     Ok(())
 }
 
 /// Validates and returns the given password, or generates one if none was given.
-pub(crate) fn made_or_given(given: Option<String>, user: &str) -> Result<(String, Origin), Refused> {
+pub(crate) fn given_or_generated(
+    given: Option<String>,
+    user: &str,
+) -> Result<(String, PasswordOrigin), ApiError> {
     match given {
-        Some(given) => match flaw(&given, user) {
-            Some(why) => Err(Refused::bad(why)),
-            None => Ok((given, Origin::Chosen)),
+        Some(given) => match validation_error(&given, user) {
+            Some(why) => Err(ApiError::bad_request(why)),
+            None => Ok((given, PasswordOrigin::Chosen)),
         },
         None => {
-            let made = super::secrets::random().map_err(|error| Refused::internal(error.to_string()))?;
-            Ok((made, Origin::Made))
+            let generated =
+                super::secrets::random_hex().map_err(|error| ApiError::internal(error.to_string()))?;
+            Ok((generated, PasswordOrigin::Generated))
         }
     }
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Change {
+pub(crate) struct ChangePasswordForm {
     current: String,
     new: String,
     again: String,
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct AccountQuery {
     changed: Option<String>,
 }
 
-pub(crate) async fn page(view: pages::View, State(app): State<Arc<App>>, Query(ask): Query<Ask>) -> Response {
-    view.account("", ask.changed.is_some(), &app.metrics_token)
+pub(crate) async fn page(
+    view: pages::View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<AccountQuery>,
+) -> Response {
+    view.account_page("", query.changed.is_some(), &app.metrics_token)
 }
 
 pub(crate) async fn submit(
     view: pages::View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<Change>,
-) -> Result<Response, Oops> {
-    let done = match form.new == form.again {
-        true => change(&app, &view.caller, &view.person, form.current, form.new).await,
-        false => Err(Refused::bad("The new passwords do not match.")),
+    CsrfForm(form): CsrfForm<ChangePasswordForm>,
+) -> Result<Response, ErrorPage> {
+    let result = match form.new == form.again {
+        true => change_password(&app, &view.caller, &view.person, form.current, form.new).await,
+        false => Err(ApiError::bad_request("The new passwords do not match.")),
     };
-    Ok(match done {
+    Ok(match result {
         Ok(()) => redirect("/account?changed=1"),
-        Err(refused) => {
-            (refused.status, view.account(&refused.text, false, &app.metrics_token)).into_response()
+        Err(error) => {
+            (error.status, view.account_page(&error.message, false, &app.metrics_token)).into_response()
         }
     })
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Own {
+struct ChangePasswordRequest {
     current: String,
     new: String,
 }
 
 /// `POST /api/v1/password`: changes the password of the signed-in API client.
-pub(crate) async fn own(
+pub(crate) async fn api_change(
     caller: Caller,
     State(app): State<Arc<App>>,
-    Extension(person): Extension<Person>,
+    Extension(user): Extension<SessionUser>,
     body: Bytes,
-) -> Answer {
-    let own: Own = read(&body)?;
-    change(&app, &caller, &person, own.current, own.new).await?;
-    Ok(Json(json!({ "changed": person.name })).into_response())
+) -> ApiResult {
+    let request: ChangePasswordRequest = parse_body(&body)?;
+    change_password(&app, &caller, &user, request.current, request.new).await?;
+    Ok(Json(json!({ "changed": user.name })).into_response())
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Reset {
+struct ResetPasswordRequest {
     password: Option<String>,
 }
 
 /// `POST /api/v1/users/NAME/password`, on the local socket only: resets a lost password. Generates one if the
 /// body has none.
-pub(crate) async fn reset(
+pub(crate) async fn api_reset(
     caller: Caller,
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     body: Bytes,
-) -> Answer {
-    let reset: Reset = read(&body)?;
-    let mut said = json!({ "user": name });
-    let (password, origin) = made_or_given(reset.password, &name)?;
-    if origin == Origin::Made {
-        said["password"] = password.as_str().into();
+) -> ApiResult {
+    let request: ResetPasswordRequest = parse_body(&body)?;
+    let mut response = json!({ "user": name });
+    let (password, origin) = given_or_generated(request.password, &name)?;
+    if origin == PasswordOrigin::Generated {
+        response["password"] = password.as_str().into();
     }
-    set(&app, &caller, &name, password, origin, None).await?;
+    set_password(&app, &caller, &name, password, origin, None).await?;
     tracing::warn!(user = %name, "password reset on this machine; all of the user's sessions were ended");
-    Ok(Json(said).into_response())
+    Ok(Json(response).into_response())
 }
 
 /// Removes the initial password file once the password has been changed on any node.
-pub(crate) async fn retire_first(app: &App, file: &std::path::Path) {
-    let mut compared = None::<String>;
+pub(crate) async fn retire_initial_password(app: &App, file: &std::path::Path) {
+    let mut checked_hash = None::<String>;
     loop {
-        let Ok(first) = tokio::fs::read_to_string(file).await else { return };
-        match standing(app, first.trim(), &mut compared).await {
+        let Ok(initial) = tokio::fs::read_to_string(file).await else { return };
+        match is_current_password(app, initial.trim(), &mut checked_hash).await {
             Ok(true) => {}
-            Ok(false) => match removed(file.to_owned()).await {
+            Ok(false) => match remove_durably(file.to_owned()).await {
                 Ok(()) => {
                     tracing::info!(file = %file.display(), "the initial password is no longer valid; removed its file");
                 }
@@ -212,29 +220,33 @@ pub(crate) async fn retire_first(app: &App, file: &std::path::Path) {
                     return;
                 }
             },
-            Err(refused) => tracing::debug!(error = %refused.text, "cannot check the initial password"),
+            Err(error) => tracing::debug!(error = %error.message, "cannot check the initial password"),
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Removes the file durably. Otherwise the status screen could show the obsolete password again after a power
 /// failure.
-async fn removed(file: std::path::PathBuf) -> std::io::Result<()> {
+async fn remove_durably(file: std::path::PathBuf) -> std::io::Result<()> {
     tokio::task::spawn_blocking(move || atomic_file::remove(&file)).await?
 }
 
 /// Returns whether `initial` is still the administrator's password. Verification is CPU-intensive, so it runs
 /// only when the stored hash has changed.
-async fn standing(app: &App, first: &str, compared: &mut Option<String>) -> Result<bool, Refused> {
-    let Some(admin) = app.db.store()?.user(ADMIN).await? else { return Ok(true) };
+async fn is_current_password(
+    app: &App,
+    initial: &str,
+    checked_hash: &mut Option<String>,
+) -> Result<bool, ApiError> {
+    let Some(admin) = app.db.store()?.user(ADMIN_USER).await? else { return Ok(true) };
     let stored = admin.password.expose();
-    if compared.as_deref() == Some(stored) {
+    if checked_hash.as_deref() == Some(stored) {
         return Ok(true);
     }
-    let right = checked(app, first, stored).await?;
-    *compared = Some(stored.to_owned());
-    Ok(right)
+    let is_valid = verify_password(app, initial, stored).await?;
+    *checked_hash = Some(stored.to_owned());
+    Ok(is_valid)
 }
 
 #[cfg(test)]
@@ -242,17 +254,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_password_is_told_why() {
+    fn rejects_invalid_passwords_with_reason() {
         for (new, why) in [
             ("short", "5 characters"),
             ("pass word 12", ""),
             (" correct horse", "space"),
             ("the Admin's own", "user name"),
-            (&"x".repeat(LONGEST + 1), "more than"),
-            (&"ü".repeat(SHORTEST), ""),
+            (&"x".repeat(MAX_PASSWORD_CHARS + 1), "more than"),
+            (&"ü".repeat(MIN_PASSWORD_CHARS), ""),
         ] {
-            let flaw = flaw(new, "admin").unwrap_or_default();
-            assert_eq!((flaw.is_empty(), flaw.contains(why)), (why.is_empty(), true), "{new}: {flaw}");
+            let error = validation_error(new, "admin").unwrap_or_default();
+            assert_eq!((error.is_empty(), error.contains(why)), (why.is_empty(), true), "{new}: {error}");
         }
     }
 }

@@ -6,45 +6,45 @@ use std::sync::{Mutex, PoisonError};
 /// Length of the window in which failures are counted, in seconds.
 const WINDOW_S: i64 = 300;
 /// Maximum failures per client address within the window.
-const PER_ADDRESS: u32 = 10;
+const MAX_FAILURES_PER_ADDRESS: u32 = 10;
 /// Maximum failures per user name within the window, from any address. Higher than the per-address limit,
 /// because reaching it also locks out the legitimate user.
-const PER_NAME: u32 = 30;
+const MAX_FAILURES_PER_NAME: u32 = 30;
 /// Maximum number of counters. At the limit, expired counters are evicted first, then all of them.
-const ENTRIES: usize = 10_000;
+const MAX_ENTRIES: usize = 10_000;
 
 /// Failure counters for sign-in attempts.
 #[derive(Debug, Default)]
-pub(crate) struct Limiter {
+pub(crate) struct RateLimiter {
     failures: Mutex<HashMap<String, (i64, u32)>>,
 }
 
 fn keys(address: &str, name: &str) -> [(String, u32); 2] {
     let name: String = name.chars().take(150).collect();
-    [(format!("a {address}"), PER_ADDRESS), (format!("n {name}"), PER_NAME)]
+    [(format!("a {address}"), MAX_FAILURES_PER_ADDRESS), (format!("n {name}"), MAX_FAILURES_PER_NAME)]
 }
 
-impl Limiter {
+impl RateLimiter {
     /// Starts an attempt. It counts as a failure until [`record_success`](Self::record_success) is called, so
     /// that concurrent attempts cannot bypass the limit.
     ///
     /// # Errors
     /// If there were too many failures; the error is the number of seconds to wait.
-    pub(crate) fn begin(&self, address: &str, name: &str, now: i64) -> Result<(), i64> {
+    pub(crate) fn start_attempt(&self, address: &str, name: &str, now: i64) -> Result<(), i64> {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = keys(address, name);
-        for (key, most) in &keys {
+        for (key, max) in &keys {
             if let Some((since, n)) = failures.get(key)
                 && now - since < WINDOW_S
-                && n >= most
+                && n >= max
             {
                 return Err((WINDOW_S - (now - since)).max(1));
             }
         }
-        if failures.len() + 2 > ENTRIES {
+        if failures.len() + 2 > MAX_ENTRIES {
             failures.retain(|_, (since, _)| now - *since < WINDOW_S);
         }
-        if failures.len() + 2 > ENTRIES {
+        if failures.len() + 2 > MAX_ENTRIES {
             // Under a flood of addresses, clear the map to keep memory bounded. Each new address starts from
             // zero anyway.
             failures.clear();
@@ -61,17 +61,17 @@ impl Limiter {
 
     /// Uncounts an attempt that ended before the password was checked, so that a database failover does not
     /// lock users out.
-    pub(crate) fn said_nothing(&self, address: &str, name: &str) {
+    pub(crate) fn cancel_attempt(&self, address: &str, name: &str) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in keys(address, name) {
-            if let Some((_, tries)) = failures.get_mut(&key) {
-                *tries = tries.saturating_sub(1);
+            if let Some((_, count)) = failures.get_mut(&key) {
+                *count = count.saturating_sub(1);
             }
         }
     }
 
     /// Resets the counters after a correct password.
-    pub(crate) fn succeeded(&self, address: &str, name: &str) {
+    pub(crate) fn record_success(&self, address: &str, name: &str) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in keys(address, name) {
             failures.remove(&key);
@@ -84,38 +84,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tries_that_said_nothing_lock_nobody_out() {
-        let limiter = Limiter::default();
-        for _ in 0..PER_NAME * 2 {
-            assert_eq!(limiter.begin("1.2.3.4", "admin", 1000), Ok(()));
-            limiter.said_nothing("1.2.3.4", "admin");
+    fn cancelled_attempts_do_not_cause_lockout() {
+        let limiter = RateLimiter::default();
+        for _ in 0..MAX_FAILURES_PER_NAME * 2 {
+            assert_eq!(limiter.start_attempt("1.2.3.4", "admin", 1000), Ok(()));
+            limiter.cancel_attempt("1.2.3.4", "admin");
         }
-        limiter.said_nothing("1.2.3.4", "nobody");
+        limiter.cancel_attempt("1.2.3.4", "nobody");
     }
 
     #[test]
-    fn an_address_and_a_name_are_held_back_and_let_in_again() {
-        let limiter = Limiter::default();
-        for _ in 0..PER_ADDRESS {
-            assert_eq!(limiter.begin("1.2.3.4", "admin", 1000), Ok(()));
+    fn limits_by_address_and_name_until_reset() {
+        let limiter = RateLimiter::default();
+        for _ in 0..MAX_FAILURES_PER_ADDRESS {
+            assert_eq!(limiter.start_attempt("1.2.3.4", "admin", 1000), Ok(()));
         }
-        assert_eq!(limiter.begin("1.2.3.4", "other", 1010), Err(290));
-        assert_eq!(limiter.begin("1.2.3.5", "admin", 1010), Ok(()));
-        assert_eq!(limiter.begin("1.2.3.4", "admin", 1300), Ok(()));
-        for i in 0..PER_NAME {
-            let _ = limiter.begin(&format!("10.0.0.{i}"), "root", 2000);
+        assert_eq!(limiter.start_attempt("1.2.3.4", "other", 1010), Err(290));
+        assert_eq!(limiter.start_attempt("1.2.3.5", "admin", 1010), Ok(()));
+        assert_eq!(limiter.start_attempt("1.2.3.4", "admin", 1300), Ok(()));
+        for i in 0..MAX_FAILURES_PER_NAME {
+            let _ = limiter.start_attempt(&format!("10.0.0.{i}"), "root", 2000);
         }
-        assert_eq!(limiter.begin("10.0.1.1", "root", 2001), Err(299));
-        limiter.succeeded("10.0.1.1", "root");
-        assert_eq!(limiter.begin("10.0.1.1", "root", 2001), Ok(()));
+        assert_eq!(limiter.start_attempt("10.0.1.1", "root", 2001), Err(299));
+        limiter.record_success("10.0.1.1", "root");
+        assert_eq!(limiter.start_attempt("10.0.1.1", "root", 2001), Ok(()));
     }
 
     #[test]
     fn memory_is_bounded() {
-        let limiter = Limiter::default();
-        for i in 0..3 * ENTRIES {
-            let _ = limiter.begin(&i.to_string(), &i.to_string(), 5);
+        let limiter = RateLimiter::default();
+        for i in 0..3 * MAX_ENTRIES {
+            let _ = limiter.start_attempt(&i.to_string(), &i.to_string(), 5);
         }
-        assert!(limiter.failures.lock().unwrap().len() <= ENTRIES);
+        assert!(limiter.failures.lock().unwrap().len() <= MAX_ENTRIES);
     }
 }

@@ -8,11 +8,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Maximum number of bytes read from a secret file.
-const LONGEST: u64 = 4096;
+const MAX_FILE_BYTES: u64 = 4096;
 
 /// Returns the trimmed content of a file, creating it from `content` if it is missing. The flag is `true` if
 /// this call created it.
-pub(crate) fn read_or_make(path: &Path, content: impl FnOnce() -> Result<String>) -> Result<(String, bool)> {
+pub(crate) fn read_or_create(
+    path: &Path,
+    content: impl FnOnce() -> Result<String>,
+) -> Result<(String, bool)> {
     match read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         other => return other.map(|text| (text, false)),
@@ -20,12 +23,12 @@ pub(crate) fn read_or_make(path: &Path, content: impl FnOnce() -> Result<String>
     let text = content()?;
     // A hard link never replaces an existing file, so exactly one of several racing processes wins, and all
     // read its complete content.
-    let draft = path.with_extension(format!("draft-{}", std::process::id()));
-    let written = write(&draft, &text).and_then(|()| std::fs::hard_link(&draft, path));
-    let _ = std::fs::remove_file(&draft);
+    let temp_path = path.with_extension(format!("draft-{}", std::process::id()));
+    let written = write(&temp_path, &text).and_then(|()| std::fs::hard_link(&temp_path, path));
+    let _ = std::fs::remove_file(&temp_path);
     // Sync the directory: the secret is used and stored elsewhere after this, so the file must survive a
     // power failure.
-    let written = written.and_then(|()| elpis_node_api::atomic_file::sync_folder_of(path));
+    let written = written.and_then(|()| elpis_node_api::atomic_file::sync_parent_dir(path));
     match written {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok((read(path)?, false)),
         other => other.map(|()| (text, true)),
@@ -34,7 +37,7 @@ pub(crate) fn read_or_make(path: &Path, content: impl FnOnce() -> Result<String>
 
 fn read(path: &Path) -> Result<String> {
     let mut text = String::new();
-    std::fs::File::open(path)?.take(LONGEST).read_to_string(&mut text)?;
+    std::fs::File::open(path)?.take(MAX_FILE_BYTES).read_to_string(&mut text)?;
     let text = text.trim();
     if text.is_empty() {
         return Err(Error::new(
@@ -55,7 +58,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Returns 16 random bytes as a hex string.
-pub(crate) fn random() -> Result<String> {
+pub(crate) fn random_hex() -> Result<String> {
     let mut bytes = [0; 16];
     rand::fill(&mut bytes).map_err(|_| Error::other("the system's random number generator failed"))?;
     Ok(hex(&bytes))
@@ -67,14 +70,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_secret_is_made_once_and_for_its_owner() {
+    fn creates_secret_once_with_owner_only_access() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("s");
-        let (first, made) = read_or_make(&path, random).unwrap();
-        assert!(made && first.len() == 32);
-        assert_eq!(read_or_make(&path, random).unwrap(), (first, false));
+        let (first, created) = read_or_create(&path, random_hex).unwrap();
+        assert!(created && first.len() == 32);
+        assert_eq!(read_or_create(&path, random_hex).unwrap(), (first, false));
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         std::fs::write(&path, "\n").unwrap();
-        assert!(read_or_make(&path, random).is_err());
+        assert!(read_or_create(&path, random_hex).is_err());
     }
 }

@@ -1,9 +1,9 @@
 //! User sessions. A session token is 32 random bytes in a cookie. The database stores its SHA-256 hash, so
 //! every node can validate it.
 
-use super::sign_in::{Origin, origin};
+use super::sign_in::{PasswordOrigin, origin};
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use aws_lc_rs::{constant_time, digest, hmac, rand};
 use elpis_monitor::Role;
 use std::collections::HashMap;
@@ -14,18 +14,18 @@ use tokio::time::{Duration, Instant};
 pub(crate) const LIFETIME_S: i64 = 12 * 3600;
 /// How long a cached session is trusted without a database lookup. A sign-out on another node takes up to
 /// this long to apply here.
-const FRESH: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 /// How long a cached session stays valid while the database is unavailable, which is when operators need the
 /// cluster page.
-const WITHOUT_DATABASE: Duration = Duration::from_secs(3600);
+const OUTAGE_CACHE_TTL: Duration = Duration::from_secs(3600);
 /// Maximum number of cached sessions.
-const REMEMBERED: usize = 1_000;
+const MAX_CACHED_SESSIONS: usize = 1_000;
 
 /// The signed-in user of a session.
 #[derive(Clone, Debug)]
-pub(crate) struct Person {
+pub(crate) struct SessionUser {
     pub(crate) name: String,
-    pub(crate) token: Token,
+    pub(crate) token: SessionToken,
     /// Whether the password was generated. If so, the user can do nothing but change it.
     pub(crate) must_change: bool,
     pub(crate) role: Role,
@@ -33,28 +33,28 @@ pub(crate) struct Person {
 
 /// A session token, as stored in the browser's cookie.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Token([u8; 32]);
+pub(crate) struct SessionToken([u8; 32]);
 
-impl std::fmt::Debug for Token {
+impl std::fmt::Debug for SessionToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Token(..)")
     }
 }
 
-impl Token {
-    pub(crate) fn random() -> Result<Token, Refused> {
+impl SessionToken {
+    pub(crate) fn random() -> Result<SessionToken, ApiError> {
         let mut bytes = [0; 32];
         rand::fill(&mut bytes).map_err(|_| {
-            Refused::internal("the system's random number generator failed; restart this machine")
+            ApiError::internal("the system's random number generator failed; restart this machine")
         })?;
-        Ok(Token(bytes))
+        Ok(SessionToken(bytes))
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn to_hex(&self) -> String {
         hex(&self.0)
     }
 
-    pub(crate) fn from_text(text: &str) -> Option<Token> {
+    pub(crate) fn from_hex(text: &str) -> Option<SessionToken> {
         let mut bytes = [0; 32];
         if text.len() != 64 || !text.is_ascii() {
             return None;
@@ -62,7 +62,7 @@ impl Token {
         for (i, byte) in bytes.iter_mut().enumerate() {
             *byte = u8::from_str_radix(text.get(2 * i..2 * i + 2)?, 16).ok()?;
         }
-        Some(Token(bytes))
+        Some(SessionToken(bytes))
     }
 
     /// Returns the token's SHA-256 hash, as stored in the database.
@@ -73,25 +73,25 @@ impl Token {
     }
 
     /// Returns the CSRF token that forms must submit. Only pages served to this session contain it.
-    pub(crate) fn csrf(&self) -> String {
+    pub(crate) fn csrf_token(&self) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
         hex(hmac::sign(&key, b"elpis form").as_ref())
     }
 
     /// Returns a MAC of `value`, as proof that this session performed the action that `value` identifies.
-    pub(crate) fn seal(&self, what: u64) -> u64 {
+    pub(crate) fn sign(&self, value: u64) -> u64 {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
-        let tag = hmac::sign(&key, format!("elpis done {what}").as_bytes());
-        tag.as_ref().iter().take(8).fold(0, |seal, byte| seal << 8 | u64::from(*byte))
+        let tag = hmac::sign(&key, format!("elpis done {value}").as_bytes());
+        tag.as_ref().iter().take(8).fold(0, |mac, byte| mac << 8 | u64::from(*byte))
     }
 
-    pub(crate) fn is_csrf(&self, given: &str) -> bool {
-        same(self.csrf().as_bytes(), given.as_bytes())
+    pub(crate) fn is_valid_csrf(&self, given: &str) -> bool {
+        constant_time_eq(self.csrf_token().as_bytes(), given.as_bytes())
     }
 }
 
 /// Compares two byte strings in constant time.
-pub(crate) fn same(a: &[u8], b: &[u8]) -> bool {
+pub(crate) fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     constant_time::verify_slices_are_equal(a, b).is_ok()
 }
 
@@ -99,89 +99,91 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-struct Known {
+struct CachedSession {
     user: String,
     expires: i64,
     must_change: bool,
     role: Role,
-    seen: Instant,
+    cached_at: Instant,
 }
 
 /// A cache of the sessions that this process has read from the database.
 #[derive(Default)]
-pub(crate) struct Sessions {
-    known: Mutex<HashMap<[u8; 32], Known>>,
+pub(crate) struct SessionCache {
+    cached: Mutex<HashMap<[u8; 32], CachedSession>>,
 }
 
-impl Sessions {
-    fn known(&self, hash: &[u8; 32], now: i64, age: Duration) -> Option<(String, bool, Role)> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let one = known.get(hash)?;
-        (one.expires > now && one.seen.elapsed() < age).then(|| (one.user.clone(), one.must_change, one.role))
+impl SessionCache {
+    fn cached(&self, hash: &[u8; 32], now: i64, max_age: Duration) -> Option<(String, bool, Role)> {
+        let cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = cached.get(hash)?;
+        (entry.expires > now && entry.cached_at.elapsed() < max_age)
+            .then(|| (entry.user.clone(), entry.must_change, entry.role))
     }
 
-    pub(crate) fn remember(&self, hash: [u8; 32], user: &str, expires: i64, must_change: bool, role: Role) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= REMEMBERED {
-            known.retain(|_, one| one.seen.elapsed() < FRESH);
+    pub(crate) fn insert(&self, hash: [u8; 32], user: &str, expires: i64, must_change: bool, role: Role) {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        if cached.len() >= MAX_CACHED_SESSIONS {
+            cached.retain(|_, entry| entry.cached_at.elapsed() < CACHE_TTL);
         }
-        if known.len() >= REMEMBERED {
-            known.clear();
+        if cached.len() >= MAX_CACHED_SESSIONS {
+            cached.clear();
         }
-        let known_one = Known { user: user.to_owned(), expires, must_change, role, seen: Instant::now() };
-        known.insert(hash, known_one);
+        let session =
+            CachedSession { user: user.to_owned(), expires, must_change, role, cached_at: Instant::now() };
+        cached.insert(hash, session);
     }
 
     /// Evicts all sessions of `user` except the one with the hash `keep`.
-    pub(crate) fn forget_all_but(&self, user: &str, keep: Option<&[u8; 32]>) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|hash, one| one.user != user || Some(hash) == keep);
+    pub(crate) fn evict_user_except(&self, user: &str, keep: Option<&[u8; 32]>) {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.retain(|hash, entry| entry.user != user || Some(hash) == keep);
     }
 
-    pub(crate) fn forget(&self, hash: &[u8; 32]) {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(hash);
+    pub(crate) fn evict(&self, hash: &[u8; 32]) {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner).remove(hash);
     }
 }
 
 /// Converts the database's `is_admin` flag to a role.
 pub(crate) fn role(is_admin: bool) -> Role {
-    if is_admin { Role::Admin } else { Role::Reader }
+    if is_admin { Role::Admin } else { Role::Viewer }
 }
 
 /// Looks a session up in the database, bypassing the cache.
-pub(crate) async fn confirmed(app: &App, token: Token) -> Result<Option<Person>, Refused> {
+pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
     let found = app.db.store()?.session(&token.hash(), app.now()).await?;
-    Ok(found.map(|open| {
-        let must_change = origin(open.password.expose()) == Origin::Made;
-        Person { name: open.user, token, must_change, role: role(open.is_admin) }
+    Ok(found.map(|session| {
+        let must_change = origin(session.password.expose()) == PasswordOrigin::Generated;
+        SessionUser { name: session.user, token, must_change, role: role(session.is_admin) }
     }))
 }
 
 /// Returns the user of a valid session, from the cache if possible.
-pub(crate) async fn find(app: &App, token: Token) -> Result<Option<Person>, Refused> {
+pub(crate) async fn find(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
     let (hash, now) = (token.hash(), app.now());
     // Bypass the cache if a password change is pending: the user may have changed it on another node.
-    if let Some((name, false, role)) = app.sessions.known(&hash, now, FRESH) {
-        return Ok(Some(Person { name, token, must_change: false, role }));
+    if let Some((name, false, role)) = app.sessions.cached(&hash, now, CACHE_TTL) {
+        return Ok(Some(SessionUser { name, token, must_change: false, role }));
     }
-    let asked = match app.db.store() {
-        Ok(store) => store.session(&hash, now).await.map_err(Refused::from),
-        Err(refused) => Err(refused),
+    let result = match app.db.store() {
+        Ok(store) => store.session(&hash, now).await.map_err(ApiError::from),
+        Err(error) => Err(error),
     };
-    match asked {
-        Ok(Some(open)) => {
-            let must_change = origin(open.password.expose()) == Origin::Made;
-            let role = role(open.is_admin);
-            app.sessions.remember(hash, &open.user, open.expires, must_change, role);
-            Ok(Some(Person { name: open.user, token, must_change, role }))
+    match result {
+        Ok(Some(session)) => {
+            let must_change = origin(session.password.expose()) == PasswordOrigin::Generated;
+            let role = role(session.is_admin);
+            app.sessions.insert(hash, &session.user, session.expires, must_change, role);
+            Ok(Some(SessionUser { name: session.user, token, must_change, role }))
         }
         Ok(None) => {
-            app.sessions.forget(&hash);
+            app.sessions.evict(&hash);
             Ok(None)
         }
-        Err(refused) => match app.sessions.known(&hash, now, WITHOUT_DATABASE) {
-            Some((name, must_change, role)) => Ok(Some(Person { name, token, must_change, role })),
-            None => Err(refused),
+        Err(error) => match app.sessions.cached(&hash, now, OUTAGE_CACHE_TTL) {
+            Some((name, must_change, role)) => Ok(Some(SessionUser { name, token, must_change, role })),
+            None => Err(error),
         },
     }
 }
@@ -191,12 +193,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_survives_its_text_and_its_form_token_is_its_own() {
-        let (a, b) = (Token::random().unwrap(), Token::random().unwrap());
-        assert_eq!(Token::from_text(&a.text()), Some(a.clone()));
-        assert!(a.is_csrf(&a.csrf()) && !a.is_csrf(&b.csrf()) && !a.is_csrf(""));
+    fn token_round_trips_through_hex_and_has_unique_csrf_token() {
+        let (a, b) = (SessionToken::random().unwrap(), SessionToken::random().unwrap());
+        assert_eq!(SessionToken::from_hex(&a.to_hex()), Some(a.clone()));
+        assert!(
+            a.is_valid_csrf(&a.csrf_token()) && !a.is_valid_csrf(&b.csrf_token()) && !a.is_valid_csrf("")
+        );
         for bad in ["", "zz", &"é".repeat(32), &"x".repeat(64)] {
-            assert_eq!(Token::from_text(bad), None);
+            assert_eq!(SessionToken::from_hex(bad), None);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! API handlers that read the audit log and undo changes.
 
-use super::{Answer, json_text, touched};
+use super::{ApiResult, command_json, json_response};
 use crate::access::Caller;
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::query::Query;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -14,36 +14,42 @@ use serde_json::json;
 use std::sync::Arc;
 
 #[derive(Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct AuditQuery {
     user: Option<String>,
     before: Option<u64>,
     limit: Option<u32>,
 }
 
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Query(ask): Query<Ask>) -> Answer {
+pub(crate) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<AuditQuery>,
+) -> ApiResult {
     let filter = AuditFilter {
-        user: ask.user.unwrap_or_default(),
-        before: ask.before,
-        limit: ask.limit.unwrap_or(100),
+        user: query.user.unwrap_or_default(),
+        before: query.before,
+        limit: query.limit.unwrap_or(100),
         ..AuditFilter::default()
     };
     let rows = caller.store(&app)?.audit(&filter).await?;
-    Ok(json_text(&json!(rows)))
+    Ok(json_response(&json!(rows)))
 }
 
-fn row_id(text: &str) -> Result<u64, Refused> {
+fn parse_entry_id(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| {
-        Refused::bad(format!("{text:?} is not a valid audit entry ID; `elpis audit list` shows the IDs"))
+        ApiError::bad_request(format!(
+            "{text:?} is not a valid audit entry ID; `elpis audit list` shows the IDs"
+        ))
     })
 }
 
-pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {
-    Ok(json_text(&json!(caller.store(&app)?.audit_detail(row_id(&id)?).await?)))
+pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
+    Ok(json_response(&json!(caller.store(&app)?.audit_detail(parse_entry_id(&id)?).await?)))
 }
 
-pub(crate) async fn undo(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {
-    let done = caller.order(&app, &Undo(row_id(&id)?)).await?;
-    let mut answer = touched(&done);
-    answer["secrets_stay"] = (!done.done).into();
-    Ok(Json(answer).into_response())
+pub(crate) async fn undo(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
+    let result = caller.execute(&app, &Undo(parse_entry_id(&id)?)).await?;
+    let mut response = command_json(&result);
+    response["secrets_stay"] = (!result.output).into();
+    Ok(Json(response).into_response())
 }

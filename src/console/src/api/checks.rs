@@ -1,20 +1,20 @@
 //! API handlers that list and add network checks.
 
 use super::time_input::TimeInput;
-use super::{Answer, json_text, read};
+use super::{ApiResult, json_response, parse_body};
 use crate::access::Caller;
 use crate::app::App;
-use crate::error::Refused;
-use crate::operations::{Field, Place};
+use crate::error::ApiError;
+use crate::operations::{Field, ParamLocation};
 use crate::parse_check;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_monitor::setting::Typed;
+use elpis_monitor::setting::FieldType;
 use elpis_monitor::time::Unit;
-use elpis_monitor::{AgentId, Module, interval_of};
+use elpis_monitor::{AgentId, Module, effective_interval};
 use elpis_store::{AddChecks, AgentFilter, ModuleFilter, ModuleRow, NewCheck, ServerKind, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -22,24 +22,30 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// Maximum number of checks in one bulk request.
-const BULK: usize = 5_000;
+const MAX_BULK_CHECKS: usize = 5_000;
 
 /// Returns the parameters of the `check add` operation.
 pub(crate) fn fields() -> Vec<Field> {
-    let field = |name, typed, required, help| Field { name, help, place: Place::Body, typed, required };
+    let field = |name, field_type, required, help| Field {
+        name,
+        help,
+        location: ParamLocation::Body,
+        field_type,
+        required,
+    };
     vec![
-        field("check", Typed::Text, true, "Check definition, such as ping 10.0.0.1 or tcp mail:25"),
+        field("check", FieldType::Text, true, "Check definition, such as ping 10.0.0.1 or tcp mail:25"),
         field(
             "agent",
-            Typed::Text,
+            FieldType::Text,
             false,
             "Agent to add the check to, created if necessary. Defaults to an agent named after the \
              target",
         ),
-        field("name", Typed::Text, false, "Name of the check. Defaults to the check definition"),
+        field("name", FieldType::Text, false, "Name of the check. Defaults to the check definition"),
         field(
             "interval_s",
-            Typed::Duration,
+            FieldType::Duration,
             false,
             "Interval between runs, in seconds or as a duration such as 5m. Defaults to the agent's \
              interval",
@@ -47,7 +53,7 @@ pub(crate) fn fields() -> Vec<Field> {
     ]
 }
 
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer {
+pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let store = caller.store(&app)?;
     let agents = store.agents(&AgentFilter::default(), app.now()).await?;
     let agents: HashMap<_, _> = agents.into_iter().map(|row| (row.agent.id, row.agent)).collect();
@@ -56,13 +62,13 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer 
     let check = |row: &ModuleRow| {
         let interval = agents
             .get(&row.module.agent)
-            .map_or(row.module.interval_s, |agent| interval_of(agent, &row.module));
+            .map_or(row.module.interval_s, |agent| effective_interval(agent, &row.module));
         json!({
             "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
-            "target": target(row), "interval": interval, "status": row.state.status.word(),
+            "target": target(row), "interval": interval, "status": row.state.status.as_str(),
         })
     };
-    Ok(json_text(&rows.iter().map(check).collect()))
+    Ok(json_response(&rows.iter().map(check).collect()))
 }
 
 /// Returns the check's target as `host`, or `host:port` if it has a port.
@@ -78,7 +84,7 @@ pub(crate) fn target(row: &ModuleRow) -> String {
 /// A request to add a check, in the syntax of [`parse_check`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CheckOrder {
+pub(crate) struct AddCheckRequest {
     pub(crate) check: String,
     pub(crate) agent: Option<String>,
     pub(crate) name: Option<String>,
@@ -88,7 +94,7 @@ pub(crate) struct CheckOrder {
 
 /// A check that was added or already existed.
 #[derive(Serialize)]
-pub(crate) struct Added {
+pub(crate) struct AddedCheck {
     pub(crate) id: u32,
     /// The name of the check's agent.
     pub(crate) agent: String,
@@ -99,25 +105,25 @@ pub(crate) struct Added {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct BulkOrder {
-    checks: Vec<CheckOrder>,
+struct BulkAddRequest {
+    checks: Vec<AddCheckRequest>,
 }
 
 /// An index of agents by ID, name and alias, so that a bulk request needs only one query.
 #[derive(Default)]
-struct Names {
+struct AgentIndex {
     by_id: HashMap<u32, String>,
     names: HashSet<String>,
     /// Agent names by alias.
-    shown: HashMap<String, Vec<String>>,
+    by_alias: HashMap<String, Vec<String>>,
 }
 
-impl Names {
-    fn of(agents: Vec<(AgentId, String, String)>) -> Names {
-        let mut names = Names::default();
+impl AgentIndex {
+    fn new(agents: Vec<(AgentId, String, String)>) -> AgentIndex {
+        let mut names = AgentIndex::default();
         for (id, name, alias) in agents {
             names.by_id.insert(id.0, name.clone());
-            names.shown.entry(alias).or_default().push(name.clone());
+            names.by_alias.entry(alias).or_default().push(name.clone());
             names.names.insert(name);
         }
         names
@@ -125,20 +131,20 @@ impl Names {
 
     /// Resolves `id:ID`, a name or an alias to an agent name. An unknown name is returned unchanged; that
     /// agent is then created, as it is for a check without an agent.
-    fn find(&self, key: String) -> Result<String, Refused> {
+    fn resolve(&self, key: String) -> Result<String, ApiError> {
         if let Some(Ok(id)) = key.strip_prefix("id:").map(str::parse::<u32>) {
             let name = self.by_id.get(&id).cloned();
-            return name.ok_or_else(|| Refused::missing(format!("agent {key} not found")));
+            return name.ok_or_else(|| ApiError::not_found(format!("agent {key} not found")));
         }
         if self.names.contains(&key) {
             return Ok(key);
         }
-        match self.shown.get(&key).map(Vec::as_slice) {
+        match self.by_alias.get(&key).map(Vec::as_slice) {
             None | Some([]) => Ok(key),
             Some([one]) => Ok(one.clone()),
             Some(several) => {
                 let names = several.join(", ");
-                Err(Refused::bad(format!(
+                Err(ApiError::bad_request(format!(
                     "several agents have the alias {key:?}; use one of their names: {names}"
                 )))
             }
@@ -147,59 +153,69 @@ impl Names {
 }
 
 /// Parses check requests and resolves their agents.
-async fn orders(store: &Store, orders: Vec<CheckOrder>) -> Result<Vec<NewCheck>, Refused> {
-    let many = orders.len() > 1;
-    let names = match orders.iter().any(|order| order.agent.is_some()) {
-        true => Names::of(store.agent_names().await?),
-        false => Names::default(),
+async fn parse_requests(store: &Store, requests: Vec<AddCheckRequest>) -> Result<Vec<NewCheck>, ApiError> {
+    let is_bulk = requests.len() > 1;
+    let names = match requests.iter().any(|request| request.agent.is_some()) {
+        true => AgentIndex::new(store.agent_names().await?),
+        false => AgentIndex::default(),
     };
-    let mut checks = Vec::with_capacity(orders.len());
-    for (number, order) in (1..).zip(orders) {
+    let mut checks = Vec::with_capacity(requests.len());
+    for (number, request) in (1..).zip(requests) {
         let interval_s =
-            order.interval_s.duration("interval_s", Unit::Seconds, 0..=parse_check::LONGEST_INTERVAL)?;
-        let module = parse_check::parse(&order.check, order.name.as_deref(), interval_s.unwrap_or(0))
-            .map_err(|e| Refused::bad(if many { format!("check {number}: {e}") } else { e.to_string() }))?;
-        let agent = order.agent.map(|key| names.find(key)).transpose()?;
+            request.interval_s.duration("interval_s", Unit::Seconds, 0..=parse_check::MAX_INTERVAL_S)?;
+        let module = parse_check::parse(&request.check, request.name.as_deref(), interval_s.unwrap_or(0))
+            .map_err(|e| {
+                ApiError::bad_request(if is_bulk { format!("check {number}: {e}") } else { e.to_string() })
+            })?;
+        let agent = request.agent.map(|key| names.resolve(key)).transpose()?;
         checks.push(NewCheck { agent, module });
     }
     Ok(checks)
 }
 
-pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    Ok((StatusCode::CREATED, Json(add_one(&caller, &app, read(&body)?).await?)).into_response())
+pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    Ok((StatusCode::CREATED, Json(add_one(&caller, &app, parse_body(&body)?).await?)).into_response())
 }
 
 /// Adds a check. If the agent already has a check of that name, it is left unchanged.
-pub(crate) async fn add_one(caller: &Caller, app: &App, order: CheckOrder) -> Result<Added, Refused> {
+pub(crate) async fn add_one(
+    caller: &Caller,
+    app: &App,
+    request: AddCheckRequest,
+) -> Result<AddedCheck, ApiError> {
     let store = caller.store(app)?;
-    let check = orders(&store, vec![order]).await?;
-    let added = place(caller, app, &check).await?;
+    let check = parse_requests(&store, vec![request]).await?;
+    let added = insert_checks(caller, app, &check).await?;
     let (module, new) =
-        added.first().ok_or_else(|| Refused::internal("the database did not add the check; try again"))?;
-    let agent = store.agent_called(&format!("id:{}", module.agent), app.now()).await?;
+        added.first().ok_or_else(|| ApiError::internal("the database did not add the check; try again"))?;
+    let agent = store.resolve_agent(&format!("id:{}", module.agent), app.now()).await?;
     let agent = agent.map_or_else(|| module.agent.to_string(), |row| row.agent.name);
-    Ok(Added { id: module.id.0, agent, name: module.name.clone(), new: *new })
+    Ok(AddedCheck { id: module.id.0, agent, name: module.name.clone(), new: *new })
 }
 
-pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    let order: BulkOrder = read(&body)?;
-    if order.checks.len() > BULK {
-        return Err(Refused::bad(format!(
-            "a request may contain at most {BULK} checks; split them into several requests"
+pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let request: BulkAddRequest = parse_body(&body)?;
+    if request.checks.len() > MAX_BULK_CHECKS {
+        return Err(ApiError::bad_request(format!(
+            "a request may contain at most {MAX_BULK_CHECKS} checks; split them into several requests"
         )));
     }
-    let checks = orders(&caller.store(&app)?, order.checks).await?;
-    let stand = place(&caller, &app, &checks).await?;
-    let new = stand.iter().filter(|(_, new)| *new).count();
-    Ok(Json(json!({ "added": stand.len(), "new": new })).into_response())
+    let checks = parse_requests(&caller.store(&app)?, request.checks).await?;
+    let stored = insert_checks(&caller, &app, &checks).await?;
+    let new = stored.iter().filter(|(_, new)| *new).count();
+    Ok(Json(json!({ "added": stored.len(), "new": new })).into_response())
 }
 
 /// Adds checks in batches and returns each stored module with `true` if it is new. After an error, the
 /// batches already committed remain; repeating the whole request is safe.
-async fn place(caller: &Caller, app: &App, checks: &[NewCheck]) -> Result<Vec<(Module, bool)>, Refused> {
-    let mut placed = Vec::with_capacity(checks.len());
-    for part in checks.chunks(AddChecks::MOST) {
-        placed.extend(caller.order(app, &AddChecks(part)).await?.done);
+async fn insert_checks(
+    caller: &Caller,
+    app: &App,
+    checks: &[NewCheck],
+) -> Result<Vec<(Module, bool)>, ApiError> {
+    let mut stored = Vec::with_capacity(checks.len());
+    for batch in checks.chunks(AddChecks::MAX_CHECKS) {
+        stored.extend(caller.execute(app, &AddChecks(batch)).await?.output);
     }
-    Ok(placed)
+    Ok(stored)
 }

@@ -1,24 +1,24 @@
 //! API handlers that list events, as JSON or CSV, and set their status.
 
-use super::modules::HISTORY_AWAY;
-use super::{Answer, MOST, agents, json_text, read};
+use super::modules::HISTORY_UNREACHABLE_HEADER;
+use super::{ApiResult, MAX_ROWS, agents, json_response, parse_body};
 use crate::access::Caller;
 use crate::app::App;
 use crate::csv;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::query::Query;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_store::{EventFilter, EventList, EventRow, EventState, MarkEvents};
+use elpis_store::{EventFilter, EventList, EventRow, EventStatus, UpdateEvents};
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
 #[derive(Deserialize)]
-pub(crate) struct Which {
+pub(crate) struct EventQuery {
     agent: Option<String>,
     limit: Option<u32>,
     kind: Option<String>,
@@ -28,45 +28,49 @@ pub(crate) struct Which {
     format: Option<String>,
 }
 
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Query(which): Query<Which>) -> Answer {
+pub(crate) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<EventQuery>,
+) -> ApiResult {
     let store = caller.store(&app)?;
-    let agent = which.agent.as_deref().filter(|agent| !agent.is_empty());
-    let agent = agents::named(&store, agent, app.now()).await?.map(|row| row.agent.id);
+    let agent = query.agent.as_deref().filter(|agent| !agent.is_empty());
+    let agent = agents::find_optional(&store, agent, app.now()).await?.map(|row| row.agent.id);
     let filter = EventFilter {
         agent,
-        kind: which.kind.unwrap_or_default(),
-        severity: which.severity.unwrap_or_default(),
-        search: which.search.unwrap_or_default(),
-        before: which.before,
-        limit: which.limit.unwrap_or(100).clamp(1, MOST),
+        kind: query.kind.unwrap_or_default(),
+        severity: query.severity.unwrap_or_default(),
+        search: query.search.unwrap_or_default(),
+        before: query.before,
+        limit: query.limit.unwrap_or(100).clamp(1, MAX_ROWS),
         ..EventFilter::default()
     };
-    let EventList { rows, away, .. } = store.event_list(&filter).await?;
-    let mut answer = match which.format.as_deref() {
+    let EventList { rows, history_unavailable: history_unreachable, .. } = store.event_list(&filter).await?;
+    let mut response = match query.format.as_deref() {
         None | Some("" | "json") => {
             let event = |row: &EventRow| {
                 json!({
                     "id": row.id, "timestamp": row.utimestamp, "type": row.event_type, "criticity": row.severity,
                     "agent": row.agent_alias, "module": row.module_name, "status": row.status, "event": row.text,
-                    "notes": row.notes, "moved": row.moved,
+                    "notes": row.notes, "moved": row.archived,
                 })
             };
-            json_text(&rows.iter().map(event).collect())
+            json_response(&rows.iter().map(event).collect())
         }
-        Some("csv") => csv::response("events.csv", &csv(&rows, away)),
+        Some("csv") => csv::response("events.csv", &to_csv(&rows, history_unreachable)),
         Some(other) => {
-            return Err(Refused::bad(format!("unknown format {other:?}; use json or csv")));
+            return Err(ApiError::bad_request(format!("unknown format {other:?}; use json or csv")));
         }
     };
-    if away {
-        answer.headers_mut().insert(HISTORY_AWAY, HeaderValue::from_static("true"));
+    if history_unreachable {
+        response.headers_mut().insert(HISTORY_UNREACHABLE_HEADER, HeaderValue::from_static("true"));
     }
-    Ok(answer)
+    Ok(response)
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Mark {
+struct MarkRequest {
     state: String,
     note: String,
 }
@@ -76,31 +80,34 @@ pub(crate) async fn mark(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
     body: Bytes,
-) -> Answer {
-    let Mark { state, note } = if body.is_empty() { Mark::default() } else { read(&body)? };
+) -> ApiResult {
+    let MarkRequest { state, note } =
+        if body.is_empty() { MarkRequest::default() } else { parse_body(&body)? };
     let ids = id.split(',').map(|id| id.trim().parse()).collect::<Result<Vec<u64>, _>>();
-    let ids =
-        ids.map_err(|_| Refused::bad("an event ID must be a number; separate several IDs with commas"))?;
+    let ids = ids.map_err(|_| {
+        ApiError::bad_request("an event ID must be a number; separate several IDs with commas")
+    })?;
     let state = Some(state.as_str()).filter(|state| !state.is_empty());
-    let state = state.map(EventState::typed).transpose().map_err(Refused::bad)?;
+    let state = state.map(EventStatus::parse).transpose().map_err(ApiError::bad_request)?;
     let user = caller.name().to_owned();
-    caller.order(&app, &MarkEvents { ids: ids.clone(), state, user, note }).await?;
+    caller.execute(&app, &UpdateEvents { ids: ids.clone(), state, user, note }).await?;
     Ok(Json(json!({ "ids": ids })).into_response())
 }
 
-fn csv(rows: &[EventRow], away: bool) -> String {
+fn to_csv(rows: &[EventRow], history_unreachable: bool) -> String {
     let line = |row: &EventRow| {
-        let time = crate::pages::time_as(row.utimestamp, "%Y-%m-%dT%H:%M:%SZ");
+        let time = crate::pages::format_utc(row.utimestamp, "%Y-%m-%dT%H:%M:%SZ");
         let severity = row.severity.to_string();
         [&time, &severity, &row.event_type, &row.agent_alias, &row.module_name, &row.text]
             .map(|text| csv::cell(text))
             .join(",")
     };
     let lines = rows.iter().map(line);
-    let missing = away.then(|| "# older events are missing: the history database is unreachable".to_owned());
+    let warning = history_unreachable
+        .then(|| "# older events are missing: the history database is unreachable".to_owned());
     std::iter::once("time,severity,type,agent,module,event".to_owned())
         .chain(lines)
-        .chain(missing)
+        .chain(warning)
         .map(|line| line + "\r\n")
         .collect()
 }

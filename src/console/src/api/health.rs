@@ -1,6 +1,6 @@
 //! API handlers for the cluster's own health: whether monitoring works, and the load of each server.
 
-use super::{Answer, json_text};
+use super::{ApiResult, json_response};
 use crate::access::Caller;
 use crate::app::App;
 use axum::extract::State;
@@ -9,9 +9,9 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// Returns whether monitoring works. Does not need the database.
-pub(crate) async fn show(_: Caller, State(app): State<Arc<App>>) -> Answer {
+pub(crate) async fn show(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let fault = app.health.fault();
-    Ok(json_text(&json!({ "monitoring": fault.is_none(), "reason": fault })))
+    Ok(json_response(&json!({ "monitoring": fault.is_none(), "reason": fault })))
 }
 
 pub(crate) fn server_type(server: &ServerRow) -> &'static str {
@@ -31,7 +31,7 @@ pub(crate) fn server_status(server: &ServerRow, now: i64) -> &'static str {
     }
 }
 
-pub(crate) async fn servers(caller: Caller, State(app): State<Arc<App>>) -> Answer {
+pub(crate) async fn servers(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let row = |server: &ServerRow| {
         json!({
             "node": server.name, "type": server_type(server), "status": server_status(server, app.now()),
@@ -39,5 +39,5 @@ pub(crate) async fn servers(caller: Caller, State(app): State<Arc<App>>) -> Answ
             "keepalive": server.keepalive, "threads": server.threads, "queued": server.queued, "lag_s": server.lag_s,
         })
     };
-    Ok(json_text(&caller.store(&app)?.servers().await?.iter().map(row).collect()))
+    Ok(json_response(&caller.store(&app)?.servers().await?.iter().map(row).collect()))
 }

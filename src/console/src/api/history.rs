@@ -1,20 +1,21 @@
 //! API handlers for the history database, to which old samples and events are archived.
 
-use super::{Answer, json_text, read, touched, wanted};
+use super::{ApiResult, command_json, json_response, parse_body, parse_settings};
 use crate::access::Caller;
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::query::Query;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_monitor::Wanted;
-use elpis_monitor::setting::{change, flag};
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::{apply_changes, parse_bool};
 use elpis_store::{
-    HISTORY_KEEP, History, HistoryKeep, HistoryLook, Ordered, ReleaseRetentionHold, Secret, SetHistory,
-    claim_history, keep_in_history, look_at_history, make_history,
+    CommandResult, HISTORY_RETENTION_SETTINGS, HistoryInspection, HistoryRetention, HistorySettings,
+    ReleaseRetentionHold, Secret, SetHistory, claim_history, create_history_schema, inspect_history,
+    set_history_retention,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -24,320 +25,352 @@ use tokio::time::{Instant, sleep};
 
 /// Timeouts for inspecting the history server: the short one for reads, which must respond within 3 s, and
 /// the long one for commands, which have 30 s.
-const QUICK: Duration = Duration::from_secs(2);
-const PATIENT: Duration = Duration::from_secs(8);
+const READ_INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
+const COMMAND_INSPECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long to wait for the first instance of a cluster-managed history database, and the interval between
 /// polls.
-const MAKING: Duration = Duration::from_secs(22);
-const AGAIN: Duration = Duration::from_millis(300);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(22);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The lowest compatibility level at which nodes leave old samples for archiving instead of deleting them.
-const KNOWS: u16 = 2;
+const ARCHIVING_LEVEL: u16 = 2;
 
 /// Returns the history settings, the retention periods, and the status as JSON for the page and the API.
 /// Times are Unix seconds; 0 means never.
-pub(crate) async fn standing(caller: &Caller, app: &App) -> Result<(History, HistoryKeep, Value), Refused> {
+pub(crate) async fn load_status(
+    caller: &Caller,
+    app: &App,
+) -> Result<(HistorySettings, HistoryRetention, Value), ApiError> {
     let store = caller.store(app)?;
     let history = store.history_settings().await?;
     let progress = store.history_progress(&history).await?;
-    let look = match history.is_named() {
-        true => look_at_history(&history, QUICK).await,
-        false => HistoryLook::default(),
+    let inspection = match history.is_configured() {
+        true => inspect_history(&history, READ_INSPECT_TIMEOUT).await,
+        false => HistoryInspection::default(),
     };
     let (numbers, texts, events) = (&progress.numbers, &progress.texts, &progress.events);
-    let on = match history.is_here() {
+    let managed = match history.runs_on_nodes() {
         true => app.node.get().await.ok().and_then(|status| status.history.clone()),
         false => None,
     };
-    let is_reachable = look.reachable && look.problem.is_empty();
-    let problem = match &on {
+    let is_reachable = inspection.reachable && inspection.problem.is_empty();
+    let problem = match &managed {
         // The archived data can still be read.
-        Some(on) if is_reachable && on.short_of_room => {
+        Some(managed) if is_reachable && managed.is_low_on_space => {
             format!(
                 "archiving is paused because the disk of {} is nearly full; samples stay in the main \
                  database until you free up space or shorten the history retention",
-                on.primary
+                managed.primary
             )
         }
-        _ => look.problem,
+        _ => inspection.problem,
     };
-    let answer = json!({
-        "here": history.is_here(), "nodes": on.map(|on| on.nodes()).unwrap_or_default(),
-        "configured": history.is_named(), "moves": history.enabled, "url": history.url(), "days": history.days,
-        "step": history.step, "delay": history.delay_s, "overlap": history.overlap_h,
-        "reachable": is_reachable, "problem": problem, "server": look.server,
+    let json = json!({
+        "here": history.runs_on_nodes(), "nodes": managed.map(|managed| managed.nodes()).unwrap_or_default(),
+        "configured": history.is_configured(), "moves": history.enabled, "url": history.url(), "days": history.days,
+        "step": history.batch_size, "delay": history.delay_s, "overlap": history.overlap_h,
+        "reachable": is_reachable, "problem": problem, "server": inspection.server,
         "watermark": numbers.moved, "copied_until": numbers.copied, "rows": numbers.rows,
         "deleted": numbers.deleted, "last_pass": numbers.ended, "text_days": history.text_days,
         "texts": { "watermark": texts.moved, "copied_until": texts.copied, "rows": texts.rows, "deleted": texts.deleted },
         "event_days": history.event_days, "paused": history.hold.paused, "notice": history.hold_notice(),
         "events": { "watermark": events.moved, "copied_until": events.copied, "rows": events.rows, "deleted": events.deleted },
-        "keep": look.keeps.keep, "text_keep": look.keeps.text_keep, "event_keep": look.keeps.event_keep,
+        "keep": inspection.retention.numeric_days, "text_keep": inspection.retention.text_days, "event_keep": inspection.retention.event_days,
     });
-    Ok((history, look.keeps, answer))
+    Ok((history, inspection.retention, json))
 }
 
-pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> Answer {
-    Ok(json_text(&standing(&caller, &app).await?.2))
+pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(json_response(&load_status(&caller, &app).await?.2))
 }
 
 #[derive(Default, Deserialize)]
-pub(crate) struct How {
+pub(crate) struct HistoryFlags {
     same_host: Option<String>,
     anew: Option<String>,
     take_over: Option<String>,
     forget: Option<String>,
 }
 
-fn is_said(typed: Option<&String>) -> Result<bool, Refused> {
-    typed.map_or(Ok(false), |typed| flag(typed)).map_err(Refused::bad)
+fn parse_flag(input: Option<&String>) -> Result<bool, ApiError> {
+    input.map_or(Ok(false), |input| parse_bool(input)).map_err(ApiError::bad_request)
 }
 
 pub(crate) async fn set(
     caller: Caller,
     State(app): State<Arc<App>>,
-    Query(how): Query<How>,
+    Query(flags): Query<HistoryFlags>,
     body: Bytes,
-) -> Answer {
-    let meant = Meant {
-        same_host: is_said(how.same_host.as_ref())?,
-        anew: is_said(how.anew.as_ref())?,
-        take_over: is_said(how.take_over.as_ref())?,
+) -> ApiResult {
+    let confirmations = Confirmations {
+        same_host: parse_flag(flags.same_host.as_ref())?,
+        anew: parse_flag(flags.anew.as_ref())?,
+        take_over: parse_flag(flags.take_over.as_ref())?,
     };
-    let done = name(&caller, &app, &wanted(&read(&body)?)?, meant).await?;
-    response(&caller, &app, &done).await
+    let result = configure(&caller, &app, &parse_settings(&parse_body(&body)?)?, confirmations).await?;
+    change_response(&caller, &app, &result).await
 }
 
 /// Builds the response to a change: the changed objects, and a notice about any data still under the
 /// retention hold.
-async fn response(caller: &Caller, app: &App, done: &Ordered<()>) -> Answer {
-    let mut response = touched(done);
+async fn change_response(caller: &Caller, app: &App, result: &CommandResult<()>) -> ApiResult {
+    let mut response = command_json(result);
     response["notice"] = caller.store(app)?.history_settings().await?.hold_notice().into();
     Ok(Json(response).into_response())
 }
 
-pub(crate) async fn release_hold(caller: Caller, State(app): State<Arc<App>>) -> Answer {
-    let done = caller.order(&app, &ReleaseRetentionHold).await?;
-    response(&caller, &app, &done).await
+pub(crate) async fn release_hold(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    let result = caller.execute(&app, &ReleaseRetentionHold).await?;
+    change_response(&caller, &app, &result).await
 }
 
 /// Explicit confirmations for configurations that would otherwise be rejected as likely mistakes.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Meant {
+pub(crate) struct Confirmations {
     pub(crate) same_host: bool,
     pub(crate) anew: bool,
     pub(crate) take_over: bool,
 }
 
 /// Checks the configured history database, creates its tables and enables archiving.
-pub(crate) async fn name(
+pub(crate) async fn configure(
     caller: &Caller,
     app: &App,
-    wanted: &Wanted,
-    meant: Meant,
-) -> Result<Ordered<()>, Refused> {
+    values: &SettingValues,
+    confirmations: Confirmations,
+) -> Result<CommandResult<()>, ApiError> {
     let store = caller.store(app)?;
     let before = store.history_settings().await?;
     // Retention settings are stored in the history database, all others in the main database.
-    let is_there = |name: &str| HISTORY_KEEP.iter().any(|one| one.name == name);
-    let (kept, wanted): (Wanted, Wanted) = wanted.clone().into_iter().partition(|(name, _)| is_there(name));
-    let mut after = before.with(&wanted)?;
-    if after.text_days > 0 && before.text_days == 0 && !kept.contains_key("text_keep") {
-        return Err(Refused::bad(
+    let is_retention_setting = |name: &str| HISTORY_RETENTION_SETTINGS.iter().any(|one| one.name == name);
+    let (retention_values, values): (SettingValues, SettingValues) =
+        values.clone().into_iter().partition(|(name, _)| is_retention_setting(name));
+    let mut after = before.with_values(&values)?;
+    if after.text_days > 0 && before.text_days == 0 && !retention_values.contains_key("text_keep") {
+        return Err(ApiError::bad_request(
             "text_keep: text samples are large, so specify how many days the history database retains \
              them (0 = forever)",
         ));
     }
-    if !after.is_named() {
-        return Err(Refused::bad(
+    if !after.is_configured() {
+        return Err(ApiError::bad_request(
             "no history database is configured; specify its URL as mysql://USER@HOST:3306/NAME, or \
              \"here\" to run it on the cluster's nodes",
         ));
     }
-    let is_new_here = after.is_here() && (!before.is_here() || !before.enabled || wanted.contains_key("url"));
-    if (!before.enabled || events_begin(&before, &after)) && app.link.gate().lease().level < KNOWS {
-        return Err(Refused::unavailable(
+    let is_newly_managed =
+        after.runs_on_nodes() && (!before.runs_on_nodes() || !before.enabled || values.contains_key("url"));
+    if (!before.enabled || enables_event_archiving(&before, &after))
+        && app.link.lease_guard().lease().level < ARCHIVING_LEVEL
+    {
+        return Err(ApiError::unavailable(
             "a node runs an older version that would delete old data before it is archived, or the \
              master has just changed; finish the update, or try again in a minute",
         ));
     }
     let cluster = app.node.get().await?.uuid.clone();
     if cluster.is_empty() {
-        return Err(Refused::unavailable(
+        return Err(ApiError::unavailable(
             "this node has not received its cluster ID yet; try again in a minute",
         ));
     }
-    if is_new_here {
-        begin_here(caller, app, &mut after).await?;
+    if is_newly_managed {
+        start_managed(caller, app, &mut after).await?;
     }
-    let done = settle(caller, app, Wish { before, after, kept, cluster, meant }).await;
-    let is_unused =
-        done.is_err() && is_new_here && store.history_settings().await.is_ok_and(|stands| !stands.is_here());
-    if is_unused && let Err(Refused { text, .. }) = rest_here(caller, app).await {
+    let result =
+        apply_change(caller, app, HistoryChange { before, after, retention_values, cluster, confirmations })
+            .await;
+    let is_unused = result.is_err()
+        && is_newly_managed
+        && store.history_settings().await.is_ok_and(|current| !current.runs_on_nodes());
+    if is_unused && let Err(ApiError { message: text, .. }) = stop_managed(caller, app).await {
         tracing::warn!(why = text, "cannot stop the unused history database on the nodes");
     }
-    done
+    result
 }
 
-fn events_begin(before: &History, after: &History) -> bool {
+fn enables_event_archiving(before: &HistorySettings, after: &HistorySettings) -> bool {
     after.event_days > 0 && before.event_days == 0
 }
 
 /// A requested change to the history configuration.
-struct Wish {
-    before: History,
-    after: History,
+struct HistoryChange {
+    before: HistorySettings,
+    after: HistorySettings,
     /// The retention settings, which are stored in the history database.
-    kept: Wanted,
+    retention_values: SettingValues,
     cluster: String,
-    meant: Meant,
+    confirmations: Confirmations,
 }
 
-async fn settle(caller: &Caller, app: &App, wish: Wish) -> Result<Ordered<()>, Refused> {
-    let Wish { before, mut after, kept, cluster, meant } = wish;
+async fn apply_change(
+    caller: &Caller,
+    app: &App,
+    request: HistoryChange,
+) -> Result<CommandResult<()>, ApiError> {
+    let HistoryChange { before, mut after, retention_values, cluster, confirmations } = request;
     let store = caller.store(app)?;
-    let place = |one: &History| (one.url(), one.password.clone());
-    let mut keeps = None;
-    let is_new =
-        place(&before) != place(&after) || !before.enabled || before.cluster != cluster || meant.take_over;
+    let connection = |one: &HistorySettings| (one.url(), one.password.clone());
+    let mut current_retention = None;
+    let is_new = connection(&before) != connection(&after)
+        || !before.enabled
+        || before.cluster != cluster
+        || confirmations.take_over;
     if is_new {
-        let look = look_at_history(&after, PATIENT).await;
-        if !look.problem.is_empty() {
-            let run = look.statements.iter().map(|one| format!("\n{one};")).collect::<String>();
-            return Err(Refused::bad(look.problem + &run));
+        let inspection = inspect_history(&after, COMMAND_INSPECT_TIMEOUT).await;
+        if !inspection.problem.is_empty() {
+            let statements = inspection.statements.iter().map(|one| format!("\n{one};")).collect::<String>();
+            return Err(ApiError::bad_request(inspection.problem + &statements));
         }
         // For a cluster-managed history database, the cluster has already chosen the node.
-        if !meant.same_host && !after.is_here() && look.host == store.host_name().await? {
-            return Err(Refused::bad(format!(
+        if !confirmations.same_host && !after.runs_on_nodes() && inspection.host == store.host_name().await? {
+            return Err(ApiError::bad_request(format!(
                 "the history database is on {}, the same host as the main database, so it would free \
                  no disk space; use another host, or confirm with --same-host",
-                look.host
+                inspection.host
             )));
         }
-        let known = store.history_progress(&before).await?;
-        after.id = make_history(&after).await?;
-        if after.id != before.id && known.numbers.copied > 0 && !meant.anew {
-            return Err(Refused::new(
+        let progress = store.history_progress(&before).await?;
+        after.id = create_history_schema(&after).await?;
+        if after.id != before.id && progress.numbers.copied > 0 && !confirmations.anew {
+            return Err(ApiError::new(
                 StatusCode::CONFLICT,
                 format!(
                     "{} samples are stored in the previous history database, {}; copy that database to \
                      the new server first, or use --start-fresh to continue without them",
-                    known.numbers.rows + known.texts.rows,
+                    progress.numbers.rows + progress.texts.rows,
                     before.url()
                 ),
             ));
         }
-        keeps = Some(look.keeps);
-    } else if events_begin(&before, &after) {
+        current_retention = Some(inspection.retention);
+    } else if enables_event_archiving(&before, &after) {
         // A history database created before event archiving existed has no event table.
-        make_history(&after).await?;
+        create_history_schema(&after).await?;
     }
     after.enabled = true;
-    let timing = |one: &History| (one.days, one.text_days, one.event_days, one.overlap_h);
-    if keeps.is_none() && (!kept.is_empty() || timing(&before) != timing(&after)) {
-        let look = look_at_history(&after, PATIENT).await;
-        if look.problem.is_empty() {
-            keeps = Some(look.keeps);
-        } else if !kept.is_empty() {
-            return Err(Refused::bad(look.problem));
+    let timing = |one: &HistorySettings| (one.days, one.text_days, one.event_days, one.overlap_h);
+    if current_retention.is_none() && (!retention_values.is_empty() || timing(&before) != timing(&after)) {
+        let inspection = inspect_history(&after, COMMAND_INSPECT_TIMEOUT).await;
+        if inspection.problem.is_empty() {
+            current_retention = Some(inspection.retention);
+        } else if !retention_values.is_empty() {
+            return Err(ApiError::bad_request(inspection.problem));
         }
     }
-    let (mut keep, mut there) = (keeps.unwrap_or_default(), Vec::new());
-    if keeps.is_some() {
-        there = change(HISTORY_KEEP, &mut keep, &kept).map_err(Refused::bad)?;
-        keep.suits(&after).map_err(Refused::bad)?;
+    let (mut retention, mut retention_changes) = (current_retention.unwrap_or_default(), Vec::new());
+    if current_retention.is_some() {
+        retention_changes = apply_changes(HISTORY_RETENTION_SETTINGS, &mut retention, &retention_values)
+            .map_err(ApiError::bad_request)?;
+        retention.validate(&after).map_err(ApiError::bad_request)?;
     }
     if is_new {
         // Claim the database last, because this stops the previous owner cluster from writing to it.
-        claim_history(&after, &cluster, meant.take_over).await?;
+        claim_history(&after, &cluster, confirmations.take_over).await?;
         after.cluster = cluster;
     }
-    let is_kept_otherwise = !there.is_empty();
-    let leaves_nodes = before.is_here() && !after.is_here();
-    let order = SetHistory { history: after, before: Some(before), there };
-    let done = caller.order(app, &order).await?;
+    let is_retention_changed = !retention_changes.is_empty();
+    let leaves_nodes = before.runs_on_nodes() && !after.runs_on_nodes();
+    let command = SetHistory { history: after, expected: Some(before), remote_changes: retention_changes };
+    let result = caller.execute(app, &command).await?;
     if leaves_nodes {
-        rest_here(caller, app).await?;
+        stop_managed(caller, app).await?;
     }
-    if is_kept_otherwise {
-        keep_in_history(&order.history, keep).await.map_err(|error| {
-            Refused::unavailable(format!(
+    if is_retention_changed {
+        set_history_retention(&command.history, retention).await.map_err(|error| {
+            ApiError::unavailable(format!(
                 "all settings were saved except the history retention: {error}; then set the retention \
                  again"
             ))
         })?;
     }
-    Ok(done)
+    Ok(result)
 }
 
 /// Starts the cluster-managed history database and waits until it accepts queries.
-async fn begin_here(caller: &Caller, app: &App, history: &mut History) -> Result<(), Refused> {
-    caller.cluster(app, "/v1/history/begin", &json!({}), "start the history database on the nodes").await?;
-    let (begin, mut on) = (Instant::now(), None);
-    while begin.elapsed() < MAKING {
-        let named = app.link.map().borrow().history.clone().filter(|named| !named.user.is_empty());
-        if let Some(named) = named {
-            (history.user, history.password) = (named.user, Secret::new(named.password));
+async fn start_managed(caller: &Caller, app: &App, history: &mut HistorySettings) -> Result<(), ApiError> {
+    caller
+        .cluster_command(app, "/v1/history/begin", &json!({}), "start the history database on the nodes")
+        .await?;
+    let (started, mut node_name) = (Instant::now(), None);
+    while started.elapsed() < STARTUP_TIMEOUT {
+        let endpoint = app.link.map().borrow().history.clone().filter(|endpoint| !endpoint.user.is_empty());
+        if let Some(endpoint) = endpoint {
+            (history.user, history.password) = (endpoint.user, Secret::new(endpoint.password));
             // The account is created shortly after the server starts accepting queries.
-            if named.ready && look_at_history(history, QUICK).await.reachable {
+            if endpoint.ready && inspect_history(history, READ_INSPECT_TIMEOUT).await.reachable {
                 return Ok(());
             }
-            on = app.link.map().borrow().nodes.get(&named.primary).map(|node| node.name.clone());
+            node_name = app.link.map().borrow().nodes.get(&endpoint.primary).map(|node| node.name.clone());
         }
-        sleep(AGAIN).await;
+        sleep(STARTUP_POLL_INTERVAL).await;
     }
     // Not a failure: on a slow machine, creating the first instance takes longer than a request may.
-    Err(Refused::new(
+    Err(ApiError::new(
         StatusCode::ACCEPTED,
         format!(
             "the history database is still being created on {}; try again in a minute. If this \
              persists, check that node's log",
-            on.as_deref().unwrap_or("a node")
+            node_name.as_deref().unwrap_or("a node")
         ),
     ))
 }
 
 /// Stops the cluster-managed history database. Its files are kept.
-async fn rest_here(caller: &Caller, app: &App) -> Result<(), Refused> {
+async fn stop_managed(caller: &Caller, app: &App) -> Result<(), ApiError> {
     caller
-        .cluster(app, "/v1/history/rest", &json!({}), "stop the history database on the nodes")
+        .cluster_command(app, "/v1/history/rest", &json!({}), "stop the history database on the nodes")
         .await
         .map(drop)
 }
 
 /// Tests a history database. Without settings in the body, tests the configured one.
-pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    let wanted = if body.is_empty() { Wanted::new() } else { wanted(&read(&body)?)? };
+pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let values = if body.is_empty() { SettingValues::new() } else { parse_settings(&parse_body(&body)?)? };
     let store = caller.store(&app)?;
-    let history = store.history_settings().await?.with(&wanted)?;
-    if !history.is_named() {
-        return Err(Refused::bad("specify the database to test, as mysql://USER@HOST:3306/NAME"));
+    let history = store.history_settings().await?.with_values(&values)?;
+    if !history.is_configured() {
+        return Err(ApiError::bad_request("specify the database to test, as mysql://USER@HOST:3306/NAME"));
     }
-    if history.is_here() && history.user.is_empty() {
-        return Err(Refused::bad(
+    if history.runs_on_nodes() && history.user.is_empty() {
+        return Err(ApiError::bad_request(
             "there is nothing to test yet: the nodes create their history database when you enable it",
         ));
     }
-    let look = look_at_history(&history, PATIENT).await;
-    let mut answer = json!(look);
-    answer["url"] = history.url().into();
-    answer["same_host"] = (look.reachable && look.host == store.host_name().await?).into();
-    Ok(json_text(&answer))
+    let inspection = inspect_history(&history, COMMAND_INSPECT_TIMEOUT).await;
+    let mut json = json!(inspection);
+    json["url"] = history.url().into();
+    json["same_host"] = (inspection.reachable && inspection.host == store.host_name().await?).into();
+    Ok(json_response(&json))
 }
 
-pub(crate) async fn off(caller: Caller, State(app): State<Arc<App>>, Query(how): Query<How>) -> Answer {
-    let done = end(&caller, &app, is_said(how.forget.as_ref())?).await?;
-    response(&caller, &app, &done).await
+pub(crate) async fn off(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(flags): Query<HistoryFlags>,
+) -> ApiResult {
+    let result = stop_archiving(&caller, &app, parse_flag(flags.forget.as_ref())?).await?;
+    change_response(&caller, &app, &result).await
 }
 
-pub(crate) async fn end(caller: &Caller, app: &App, forget: bool) -> Result<Ordered<()>, Refused> {
+pub(crate) async fn stop_archiving(
+    caller: &Caller,
+    app: &App,
+    forget: bool,
+) -> Result<CommandResult<()>, ApiError> {
     let before = caller.store(app)?.history_settings().await?;
-    let after = if forget { History::default() } else { History { enabled: false, ..before.clone() } };
-    let was_here = before.is_here();
-    let done =
-        caller.order(app, &SetHistory { history: after, before: Some(before), there: Vec::new() }).await?;
-    if forget && was_here {
-        rest_here(caller, app).await?;
+    let after = if forget {
+        HistorySettings::default()
+    } else {
+        HistorySettings { enabled: false, ..before.clone() }
+    };
+    let was_managed = before.runs_on_nodes();
+    let result = caller
+        .execute(app, &SetHistory { history: after, expected: Some(before), remote_changes: Vec::new() })
+        .await?;
+    if forget && was_managed {
+        stop_managed(caller, app).await?;
     }
-    Ok(done)
+    Ok(result)
 }

@@ -1,7 +1,7 @@
 //! API handlers for a module's alert rules: list them, put them on standby, disable them or force them to
 //! fire.
 
-use super::{Answer, json_text, module_id, modules, read, touched};
+use super::{ApiResult, command_json, json_response, modules, parse_body, parse_module_id};
 use crate::access::Caller;
 use crate::app::App;
 use axum::Json;
@@ -13,17 +13,17 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {
+pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let store = caller.store(&app)?;
-    let alerts = store.module_alerts(&modules::by_id(&store, module_id(&id)?).await?).await?;
+    let alerts = store.module_alerts(&modules::find_by_id(&store, parse_module_id(&id)?).await?).await?;
     let alert = |ModuleAlert { rule, mode, fired_since, last_fired }: &ModuleAlert| {
         json!({
-            "rule": rule.template.name, "when": rule.template.condition.shown(), "priority": rule.priority_name(),
+            "rule": rule.template.name, "when": rule.template.condition.format(), "priority": rule.priority_name(),
             "description": rule.description, "mode": mode.name(), "fired": fired_since.is_some(), "since": fired_since,
             "last_fired": Some(last_fired).filter(|at| **at > 0),
         })
     };
-    Ok(json_text(&alerts.iter().map(alert).collect()))
+    Ok(json_response(&alerts.iter().map(alert).collect()))
 }
 
 #[derive(Deserialize)]
@@ -37,18 +37,19 @@ pub(crate) async fn set_mode(
     State(app): State<Arc<App>>,
     Path((id, rule)): Path<(String, String)>,
     body: Bytes,
-) -> Answer {
-    let mode = AlertMode::parse(&read::<ModeRequest>(&body)?.mode)?;
-    let command = SetAlertMode { module: module_id(&id)?, rule, mode };
-    Ok(Json(touched(&caller.order(&app, &command).await?)).into_response())
+) -> ApiResult {
+    let mode = AlertMode::parse(&parse_body::<ModeRequest>(&body)?.mode)?;
+    let command = SetAlertMode { module: parse_module_id(&id)?, rule, mode };
+    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
 }
 
 pub(crate) async fn force(
     caller: Caller,
     State(app): State<Arc<App>>,
     Path((id, rule)): Path<(String, String)>,
-) -> Answer {
+) -> ApiResult {
     let now_ms = app.now_ms();
-    let channels = caller.order(&app, &ForceAlert { module: module_id(&id)?, rule, now_ms }).await?.done;
+    let channels =
+        caller.execute(&app, &ForceAlert { module: parse_module_id(&id)?, rule, now_ms }).await?.output;
     Ok(Json(json!({ "channels": channels, "queued_ms": now_ms })).into_response())
 }

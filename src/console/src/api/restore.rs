@@ -1,6 +1,6 @@
 //! API handlers that show and resume the activities paused by a restore.
 
-use super::{Answer, json_text, read, touched};
+use super::{ApiResult, command_json, json_response, parse_body};
 use crate::access::Caller;
 use crate::app::App;
 use axum::extract::State;
@@ -16,19 +16,19 @@ pub(crate) struct ResumeRequest {
     pub(crate) notifications: RestoredNotifications,
 }
 
-pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> Answer {
+pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let pause = caller.store(&app)?.restore_pause().await?;
-    Ok(json_text(&json!({
+    Ok(json_response(&json!({
         "heartbeat_paused": pause.heartbeat, "held_notifications": pause.notifications, "notice": pause.notice(),
     })))
 }
 
-pub(crate) async fn resume(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    let request: ResumeRequest = if body.is_empty() { ResumeRequest::default() } else { read(&body)? };
-    let mut response = touched(&caller.order(&app, &ResumeAfterRestore(request.notifications)).await?);
+pub(crate) async fn resume(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let request: ResumeRequest = if body.is_empty() { ResumeRequest::default() } else { parse_body(&body)? };
+    let mut response = command_json(&caller.execute(&app, &ResumeAfterRestore(request.notifications)).await?);
     let store = caller.store(&app)?;
     let notices = [store.restore_pause().await?.notice(), store.history_settings().await?.hold_notice()];
     response["notice"] =
         notices.into_iter().flatten().reduce(|first, second| format!("{first} {second}")).into();
-    Ok(json_text(&response))
+    Ok(json_response(&response))
 }

@@ -1,20 +1,20 @@
 //! The database's size and growth rate, and the time until the disks are full.
 
-use super::{Answer, json_text};
+use super::{ApiResult, json_response};
 use crate::access::Caller;
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use axum::extract::State;
-use elpis_store::{DatabaseFacts, KeepDays, SampleSizes};
+use elpis_store::{DatabaseDiagnostics, Retention, SampleSizes};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) struct Storage {
-    pub(crate) facts: DatabaseFacts,
+    pub(crate) info: DatabaseDiagnostics,
     pub(crate) samples: SampleSizes,
-    pub(crate) keep: KeepDays,
+    pub(crate) retention: Retention,
     /// Whether old samples are archived to a history database.
-    pub(crate) moves: bool,
+    pub(crate) is_archiving: bool,
     /// Unix time of the oldest numeric samples that retention may delete; `None` if it deletes none.
     retention_start: Option<i64>,
     pub(crate) disks: Vec<Disk>,
@@ -29,14 +29,14 @@ pub(crate) struct Disk {
 }
 
 impl Storage {
-    pub(crate) async fn read(caller: &Caller, app: &App) -> Result<Storage, Refused> {
+    pub(crate) async fn read(caller: &Caller, app: &App) -> Result<Storage, ApiError> {
         let store = caller.store(app)?;
-        let (facts, samples) = (store.facts().await?, store.sample_sizes().await?);
-        let (keep, history) = (store.keep_days().await?, store.history_settings().await?);
+        let (info, samples) = (store.diagnostics().await?, store.sample_sizes().await?);
+        let (retention, history) = (store.retention().await?, store.history_settings().await?);
         let [retention_start, ..] = history.retention_starts();
         let days = match history.enabled {
             true => history.days + history.overlap_h.div_ceil(24),
-            false => retention_start.map_or(0, |_| keep.samples),
+            false => retention_start.map_or(0, |_| retention.samples),
         };
         let now = app.now();
         // If the node daemon does not respond, still show everything but the disks.
@@ -46,7 +46,7 @@ impl Storage {
             Some(Disk { node: node.name, free_bytes, days_left: samples.days_left(now, free_bytes, days) })
         };
         let disks = nodes.into_iter().filter_map(disk).collect();
-        Ok(Storage { facts, samples, keep, moves: history.enabled, retention_start, disks })
+        Ok(Storage { info, samples, retention, is_archiving: history.enabled, retention_start, disks })
     }
 
     /// Returns the end of the month that will be purged next and the time of that purge, in Unix seconds.
@@ -55,20 +55,21 @@ impl Storage {
         let starts = std::iter::once(i64::MIN).chain(months.iter().map(|month| month.until));
         let (_, month) =
             starts.zip(months).find(|(start, month)| *start >= first && month.until > 0 && month.rows > 0)?;
-        (self.keep.samples > 0).then(|| (month.until, month.until + i64::from(self.keep.samples) * 86_400))
+        (self.retention.samples > 0)
+            .then(|| (month.until, month.until + i64::from(self.retention.samples) * 86_400))
     }
 }
 
-pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> Answer {
+pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let (storage, now) = (Storage::read(&caller, &app).await?, app.now());
     let growth = storage.samples.growth(now);
     let disk = |disk: &Disk| json!({ "node": disk.node, "free_bytes": disk.free_bytes, "days_left": disk.days_left });
-    let mut answer = json!(storage.facts);
-    answer["samples"] = json!({
+    let mut json = json!(storage.info);
+    json["samples"] = json!({
         "oldest": storage.samples.oldest, "rows_a_day": growth.map(|growth| growth.rows.round()),
-        "bytes_a_day": growth.map(|growth| growth.bytes.round()), "due_a_day": storage.samples.due_a_day.round(),
-        "saved": storage.samples.saved(now), "next_purge": storage.next_purge().map(|(_, at)| at),
+        "bytes_a_day": growth.map(|growth| growth.bytes.round()), "due_a_day": storage.samples.expected_per_day.round(),
+        "saved": storage.samples.saved_fraction(now), "next_purge": storage.next_purge().map(|(_, at)| at),
     });
-    answer["disks"] = storage.disks.iter().map(disk).collect::<Value>();
-    Ok(json_text(&answer))
+    json["disks"] = storage.disks.iter().map(disk).collect::<Value>();
+    Ok(json_response(&json))
 }

@@ -1,9 +1,9 @@
 //! Durations and times in requests. JSON may send either as a number or as text.
 
-use super::{Answer, json_text};
+use super::{ApiResult, json_response};
 use crate::access::Caller;
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::query::Query;
 use axum::extract::State;
 use elpis_monitor::time::{
@@ -36,7 +36,7 @@ impl TryFrom<Value> for TimeInput {
 }
 
 impl TimeInput {
-    pub(crate) fn given(&self) -> Option<&str> {
+    pub(crate) fn non_empty(&self) -> Option<&str> {
         Some(self.0.trim()).filter(|text| !text.is_empty())
     }
 
@@ -46,9 +46,9 @@ impl TimeInput {
         field: &str,
         unit: Unit,
         range: RangeInclusive<u32>,
-    ) -> Result<Option<u32>, Refused> {
-        let parsed = self.given().map(|text| parse_duration_in(text, unit, range)).transpose();
-        parsed.map_err(|why| Refused::bad(format!("{field}: {why}")))
+    ) -> Result<Option<u32>, ApiError> {
+        let parsed = self.non_empty().map(|text| parse_duration_in(text, unit, range)).transpose();
+        parsed.map_err(|why| ApiError::bad_request(format!("{field}: {why}")))
     }
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct ClusterClock {
 }
 
 impl ClusterClock {
-    pub(crate) async fn read(store: &Store, now: i64) -> Result<ClusterClock, Refused> {
+    pub(crate) async fn read(store: &Store, now: i64) -> Result<ClusterClock, ApiError> {
         Ok(ClusterClock { now, zone: store.time_zone().await? })
     }
 
@@ -69,9 +69,10 @@ impl ClusterClock {
         field: &str,
         input: &TimeInput,
         direction: Direction,
-    ) -> Result<Option<i64>, Refused> {
-        let parsed = input.given().map(|text| parse_time(text, self.now, &self.zone, direction)).transpose();
-        parsed.map_err(|why| Refused::bad(format!("{field}: {why}")))
+    ) -> Result<Option<i64>, ApiError> {
+        let parsed =
+            input.non_empty().map(|text| parse_time(text, self.now, &self.zone, direction)).transpose();
+        parsed.map_err(|why| ApiError::bad_request(format!("{field}: {why}")))
     }
 
     /// Parses the start and end of a range of stored data into Unix seconds.
@@ -79,12 +80,12 @@ impl ClusterClock {
         &self,
         from: &TimeInput,
         to: &TimeInput,
-    ) -> Result<(Option<i64>, Option<i64>), Refused> {
+    ) -> Result<(Option<i64>, Option<i64>), ApiError> {
         let (start, end) =
             (self.parse("from", from, Direction::Past)?, self.parse("to", to, Direction::Past)?);
         // At 13:00, "08:00 to 18:00" ends today, although the most recent 18:00 was yesterday.
         let is_time_of_day =
-            to.given().is_some_and(|text| text.contains(':') && parse_time_of_day(text).is_ok());
+            to.non_empty().is_some_and(|text| text.contains(':') && parse_time_of_day(text).is_ok());
         if is_time_of_day && end < start {
             return Ok((start, self.parse("to", to, Direction::Future)?));
         }
@@ -119,10 +120,10 @@ pub(crate) async fn resolve(
     caller: Caller,
     State(app): State<Arc<App>>,
     Query(query): Query<RangeQuery>,
-) -> Answer {
+) -> ApiResult {
     let clock = ClusterClock::read(&caller.store(&app)?, app.now()).await?;
     let (from, to) = clock.parse_range(&query.from, &query.to)?;
-    Ok(json_text(&json!({
+    Ok(json_response(&json!({
         "now": clock.now, "timezone": zone_name(&clock.zone), "from": from, "to": to, "summary": clock.format_range((from, to)),
     })))
 }

@@ -1,56 +1,62 @@
 //! API handlers for console users.
 
-use super::{Answer, json_text, read};
+use super::{ApiResult, json_response, parse_body};
 use crate::access::Caller;
-use crate::access::password::made_or_given;
+use crate::access::password::given_or_generated;
 use crate::access::sessions::role;
-use crate::access::sign_in::{Origin, hashed};
+use crate::access::sign_in::{PasswordOrigin, hash_password};
 use crate::app::App;
-use crate::error::Refused;
-use crate::operations::{Field, Place};
+use crate::error::ApiError;
+use crate::operations::{Field, ParamLocation};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use elpis_monitor::Role;
-use elpis_monitor::setting::Typed;
+use elpis_monitor::setting::FieldType;
 use elpis_store::{AddUser, DeleteUser, SetUser, User, UserRow};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-pub(crate) const ROLES: Typed = Typed::Choice(&["reader", "admin"]);
+pub(crate) const ROLES: FieldType = FieldType::Choice(&["reader", "admin"]);
 
 /// Returns the parameters of the `user add` operation.
 pub(crate) fn fields() -> Vec<Field> {
-    let field = |name, typed, required, help| Field { name, help, place: Place::Body, typed, required };
+    let field = |name, field_type, required, help| Field {
+        name,
+        help,
+        location: ParamLocation::Body,
+        field_type,
+        required,
+    };
     vec![
-        field("name", Typed::Text, true, "User name"),
+        field("name", FieldType::Text, true, "User name"),
         field("role", ROLES, false, "reader = read-only viewer (default), admin = full access"),
-        field("full_name", Typed::Text, false, "Display name"),
+        field("full_name", FieldType::Text, false, "Display name"),
         field(
             "password",
-            Typed::Secret,
+            FieldType::Secret,
             false,
             "Initial password. If omitted, one is generated and must be changed at the first sign-in",
         ),
     ]
 }
 
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer {
+pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let user = |user: &UserRow| {
         json!({
-            "name": user.name, "full_name": user.full_name, "role": role(user.is_admin).word(),
+            "name": user.name, "full_name": user.full_name, "role": role(user.is_admin).as_str(),
             "last_sign_in": user.last_connect,
         })
     };
-    Ok(json_text(&caller.store(&app)?.users().await?.iter().map(user).collect()))
+    Ok(json_response(&caller.store(&app)?.users().await?.iter().map(user).collect()))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct New {
+pub(crate) struct AddUserRequest {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) role: Option<String>,
@@ -60,38 +66,43 @@ pub(crate) struct New {
     pub(crate) password: Option<String>,
 }
 
-fn role_in(word: &str) -> Result<bool, Refused> {
-    let role = Role::from_word(word);
-    let role = role.ok_or_else(|| Refused::bad(format!("unknown role {word:?}; use reader or admin")))?;
+fn parse_is_admin(name: &str) -> Result<bool, ApiError> {
+    let role = Role::from_name(name);
+    let role =
+        role.ok_or_else(|| ApiError::bad_request(format!("unknown role {name:?}; use reader or admin")))?;
     Ok(role == Role::Admin)
 }
 
 /// Adds a user. Returns the password if it was generated; it is shown only this once.
-pub(crate) async fn add_one(caller: &Caller, app: &App, new: New) -> Result<Option<String>, Refused> {
-    let is_admin = role_in(new.role.as_deref().unwrap_or("reader"))?;
-    let (password, origin) = made_or_given(new.password, &new.name)?;
+pub(crate) async fn add_one(
+    caller: &Caller,
+    app: &App,
+    request: AddUserRequest,
+) -> Result<Option<String>, ApiError> {
+    let is_admin = parse_is_admin(request.role.as_deref().unwrap_or("reader"))?;
+    let (password, origin) = given_or_generated(request.password, &request.name)?;
     let user = User {
-        name: new.name,
-        full_name: new.full_name,
-        password: hashed(app, password.clone(), origin).await?,
+        name: request.name,
+        full_name: request.full_name,
+        password: hash_password(app, password.clone(), origin).await?,
         is_admin,
     };
-    caller.order(app, &AddUser(user)).await?;
-    Ok(Some(password).filter(|_| origin == Origin::Made))
+    caller.execute(app, &AddUser(user)).await?;
+    Ok(Some(password).filter(|_| origin == PasswordOrigin::Generated))
 }
 
-pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    let new: New = read(&body)?;
-    let mut said = json!({ "user": new.name, "role": new.role.as_deref().unwrap_or("reader") });
-    if let Some(made) = add_one(&caller, &app, new).await? {
-        said["password"] = made.into();
+pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let request: AddUserRequest = parse_body(&body)?;
+    let mut response = json!({ "user": request.name, "role": request.role.as_deref().unwrap_or("reader") });
+    if let Some(generated) = add_one(&caller, &app, request).await? {
+        response["password"] = generated.into();
     }
-    Ok((StatusCode::CREATED, Json(said)).into_response())
+    Ok((StatusCode::CREATED, Json(response)).into_response())
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Set {
+struct SetRoleRequest {
     role: String,
 }
 
@@ -100,27 +111,31 @@ pub(crate) async fn set(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     body: Bytes,
-) -> Answer {
-    let Set { role } = read(&body)?;
+) -> ApiResult {
+    let SetRoleRequest { role } = parse_body(&body)?;
     set_role(&caller, &app, &name, &role).await?;
     Ok(Json(json!({ "user": name, "role": role })).into_response())
 }
 
-pub(crate) async fn set_role(caller: &Caller, app: &App, name: &str, role: &str) -> Result<(), Refused> {
-    let order = SetUser { name: name.to_owned(), is_admin: role_in(role)? };
-    caller.order(app, &order).await?;
+pub(crate) async fn set_role(caller: &Caller, app: &App, name: &str, role: &str) -> Result<(), ApiError> {
+    let command = SetUser { name: name.to_owned(), is_admin: parse_is_admin(role)? };
+    caller.execute(app, &command).await?;
     // Evict the user's cached sessions so that the new role applies immediately on this node.
-    app.sessions.forget_all_but(name, None);
+    app.sessions.evict_user_except(name, None);
     Ok(())
 }
 
-pub(crate) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> Answer {
+pub(crate) async fn delete(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> ApiResult {
     delete_one(&caller, &app, &name).await?;
     Ok(Json::<Value>(json!({ "deleted": name })).into_response())
 }
 
-pub(crate) async fn delete_one(caller: &Caller, app: &App, name: &str) -> Result<(), Refused> {
-    caller.remove(app, &DeleteUser(name.to_owned())).await?;
-    app.sessions.forget_all_but(name, None);
+pub(crate) async fn delete_one(caller: &Caller, app: &App, name: &str) -> Result<(), ApiError> {
+    caller.execute_delete(app, &DeleteUser(name.to_owned())).await?;
+    app.sessions.evict_user_except(name, None);
     Ok(())
 }

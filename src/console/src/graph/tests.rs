@@ -4,12 +4,12 @@ fn flat(from: i64, to: i64, value: f64) -> Point {
     Point { from, to, min: value, mean: value, max: value }
 }
 
-fn line(class: &str, points: Vec<Point>) -> Line {
-    Line { class: class.to_owned(), points, last: None }
+fn line(class: &str, points: Vec<Point>) -> Series {
+    Series { class: class.to_owned(), points, last: None }
 }
 
-fn picture<'a>(lines: &'a [Line], marks: &'a [Mark]) -> Picture<'a> {
-    Picture {
+fn chart<'a>(lines: &'a [Series], marks: &'a [Marker]) -> Chart<'a> {
+    Chart {
         lines,
         span: (0, 3600),
         unknown: &[(0, 10)],
@@ -23,21 +23,21 @@ fn picture<'a>(lines: &'a [Line], marks: &'a [Mark]) -> Picture<'a> {
 }
 
 #[test]
-fn any_values_give_a_bounded_picture() {
+fn extreme_values_produce_bounded_svg() {
     for value in [0.0, 1e-300, -5.0, 1e300, f64::MAX, 0.1 + 0.2] {
         let lines = [line("", vec![flat(10, 20, value), flat(20, 3600, -value)]), line("before", Vec::new())];
-        let svg = picture(&lines, &[]).draw().into_string();
+        let svg = chart(&lines, &[]).draw().into_string();
         assert!(svg.len() < 60_000 && svg.contains("&lt;t&gt;"), "{value}: {}", svg.len());
         assert!(!svg.contains("NaN") && !svg.contains("inf"), "{value}: {svg}");
     }
-    assert!(!picture(&[], &[]).draw().into_string().contains("NaN"));
+    assert!(!chart(&[], &[]).draw().into_string().contains("NaN"));
 }
 
 #[test]
-fn a_step_lies_where_its_sample_does() {
+fn steps_align_with_sample_times() {
     let mut one = line("", vec![flat(900, 1800, 0.0), flat(1800, 3600, 100.0)]);
     one.last = Some(0.0);
-    let svg = picture(&[one], &[]).draw().into_string();
+    let svg = chart(&[one], &[]).draw().into_string();
     // Low from one quarter to the middle, then high, and low again at the very end.
     let curve = svg.split("class=\"curve \" points=\"").nth(1).unwrap().split('"').next().unwrap();
     let ends: Vec<&str> = curve.split(' ').map(|point| point.split(',').next().unwrap()).collect();
@@ -45,20 +45,20 @@ fn a_step_lies_where_its_sample_does() {
 }
 
 #[test]
-fn a_file_stands_on_its_own() {
-    let mark = Mark { at: 60, class: "critical", is_alert: true, text: "a & b <\u{2}script>".into() };
+fn svg_file_is_standalone_and_escaped() {
+    let mark = Marker { at: 60, class: "critical", is_alert: true, text: "a & b <\u{2}script>".into() };
     let lines = [line("", vec![flat(0, 3600, 5.0)])];
     let marks = [mark];
-    let file = picture(&lines, &marks).file(&[("with-1".into(), "x < y".into())]);
+    let file = chart(&lines, &marks).to_svg_file(&[("with-1".into(), "x < y".into())]);
     assert!(file.starts_with("<svg xmlns=\"http://www.w3.org/2000/svg\""));
-    for part in ["a &amp; b &lt;script&gt;", "x &lt; y", ".with-1", "<title>", ALERT] {
+    for part in ["a &amp; b &lt;script&gt;", "x &lt; y", ".with-1", "<title>", ALERT_MARKER] {
         assert!(file.contains(part), "{part} not found in {file}");
     }
     assert!(!file.chars().any(char::is_control));
 }
 
 #[test]
-fn times_below_a_graph_are_few_and_round() {
+fn time_ticks_are_few_and_round() {
     const DAY: i64 = 86_400;
     // 2026-11-25T00:00:01Z
     let to = 1_795_564_801;
@@ -70,8 +70,12 @@ fn times_below_a_graph_are_few_and_round() {
         (365 * DAY, 6, "Jan 2026"),
         (5 * 365 * DAY, 10, "Jan 2022"),
     ] {
-        let (all, format) = times((to - span, to));
-        let seen: Vec<i64> = all.into_iter().filter(|at| *at > to - span && *at < to).collect();
-        assert_eq!((seen.len(), crate::pages::time_as(seen[0], format).as_str()), (count, first), "{span}");
+        let (all, format) = time_ticks((to - span, to));
+        let visible: Vec<i64> = all.into_iter().filter(|at| *at > to - span && *at < to).collect();
+        assert_eq!(
+            (visible.len(), crate::pages::format_utc(visible[0], format).as_str()),
+            (count, first),
+            "{span}"
+        );
     }
 }

@@ -1,18 +1,18 @@
 //! Generates the OpenAPI document from the operations table.
 
-use super::{Field, OPERATIONS, Place};
-use elpis_monitor::Right;
-use elpis_monitor::setting::Typed;
+use super::{Field, OPERATIONS, ParamLocation};
+use elpis_monitor::Permission;
+use elpis_monitor::setting::FieldType;
 use serde_json::{Map, Value, json};
 
 fn schema(field: &Field) -> Value {
-    let mut schema = match field.typed {
-        Typed::Number => json!({ "type": "integer" }),
-        Typed::Duration | Typed::Time => json!({ "type": ["integer", "string"] }),
-        Typed::Flag => json!({ "type": "boolean" }),
-        Typed::Choice(words) => json!({ "type": "string", "enum": words }),
-        Typed::Secret => json!({ "type": "string", "format": "password" }),
-        Typed::Text | Typed::Lines | Typed::Range => json!({ "type": "string" }),
+    let mut schema = match field.field_type {
+        FieldType::Number => json!({ "type": "integer" }),
+        FieldType::Duration | FieldType::Time => json!({ "type": ["integer", "string"] }),
+        FieldType::Boolean => json!({ "type": "boolean" }),
+        FieldType::Choice(choices) => json!({ "type": "string", "enum": choices }),
+        FieldType::Secret => json!({ "type": "string", "format": "password" }),
+        FieldType::Text | FieldType::Multiline | FieldType::Range => json!({ "type": "string" }),
     };
     schema["description"] = field.help.into();
     schema
@@ -32,26 +32,28 @@ fn object(fields: &[&Field]) -> Value {
 /// Returns the OpenAPI document.
 pub(crate) fn document() -> Value {
     let mut paths: Map<String, Value> = Map::new();
-    for one in OPERATIONS.iter().filter(|one| !one.local) {
-        let fields = one.takes();
-        let at = |place: Place| fields.iter().filter(|field| field.place == place).collect::<Vec<_>>();
-        let parameter = |place: &str, field: &Field| json!({ "name": field.name, "in": place, "required": field.required, "description": field.help, "schema": schema(field) });
-        let parameters: Vec<Value> = at(Place::Path)
+    for op in OPERATIONS.iter().filter(|op| !op.local) {
+        let fields = op.fields();
+        let fields_in = |location: ParamLocation| {
+            fields.iter().filter(|field| field.location == location).collect::<Vec<_>>()
+        };
+        let parameter = |location: &str, field: &Field| json!({ "name": field.name, "in": location, "required": field.required, "description": field.help, "schema": schema(field) });
+        let parameters: Vec<Value> = fields_in(ParamLocation::Path)
             .into_iter()
             .map(|field| parameter("path", field))
-            .chain(at(Place::Query).into_iter().map(|field| parameter("query", field)))
+            .chain(fields_in(ParamLocation::Query).into_iter().map(|field| parameter("query", field)))
             .collect();
         let mut operation = json!({
-            "operationId": one.name.replace([' ', '-'], "_"),
-            "summary": one.help,
-            "tags": [one.name.split(' ').next().unwrap_or_default()],
+            "operationId": op.name.replace([' ', '-'], "_"),
+            "summary": op.help,
+            "tags": [op.name.split(' ').next().unwrap_or_default()],
             "parameters": parameters,
             "responses": {
                 "2XX": { "description": "Success", "content": { "application/json": { "schema": {} } } },
                 "default": { "$ref": "#/components/responses/Refused" },
             },
         });
-        let (body, settings) = (at(Place::Body), at(Place::Settings));
+        let (body, settings) = (fields_in(ParamLocation::Body), fields_in(ParamLocation::Settings));
         if !body.is_empty() || !settings.is_empty() {
             let mut schema = object(&body);
             if !settings.is_empty() {
@@ -59,11 +61,11 @@ pub(crate) fn document() -> Value {
             }
             operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
         }
-        if one.needs != Right::Read {
+        if op.permission != Permission::Read {
             operation["security"] = json!([{ "session": [], "csrf": [] }]);
         }
-        let path = paths.entry(one.path).or_insert_with(|| json!({}));
-        path[one.method.to_lowercase()] = operation;
+        let path = paths.entry(op.path).or_insert_with(|| json!({}));
+        path[op.method.to_lowercase()] = operation;
     }
     json!({
         "openapi": "3.1.0",

@@ -1,16 +1,16 @@
 //! The account page of the signed-in user: password change and metrics token.
 
-use super::layout::{Live, View};
+use super::layout::{LiveUpdate, View};
 use axum::response::Response;
 use maud::html;
 
 /// No auto-refresh: it would discard form input.
-const STILL: Live = Live::Refresh(0);
+const NO_REFRESH: LiveUpdate = LiveUpdate::Refresh(0);
 
 impl View {
     /// Renders the account page. `error` is the reason why the password was not changed, or empty.
     /// `metrics_token` is the bearer token that `/metrics` requires.
-    pub(crate) fn account(&self, error: &str, changed: bool, metrics_token: &str) -> Response {
+    pub(crate) fn account_page(&self, error: &str, changed: bool, metrics_token: &str) -> Response {
         let name = &self.person.name;
         let body = html! {
             div.head { h1 { "Account " (name) } }
@@ -20,7 +20,7 @@ impl View {
             section.panel.account {
                 header { h2 { "Password" } }
                 form.pad method="post" action="/account" {
-                    @if !error.is_empty() { p.error role="alert" { (super::mark_as("critical", "")) " " (error) } }
+                    @if !error.is_empty() { p.error role="alert" { (super::labelled_badge("critical", "")) " " (error) } }
                     (self.csrf())
                     input type="hidden" name="username" value=(name) autocomplete="username";
                     label { "Current password" input type="password" name="current" autocomplete="current-password" required; }
@@ -37,6 +37,6 @@ impl View {
                 }
             }
         };
-        self.show("Account", "", &STILL, &body)
+        self.render("Account", "", &NO_REFRESH, &body)
     }
 }

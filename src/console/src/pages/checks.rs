@@ -1,12 +1,12 @@
 //! The form for adding a network check.
 
-use super::layout::{Live, View};
-use super::mark_as;
+use super::labelled_badge;
+use super::layout::{LiveUpdate, View};
 use axum::response::Response;
 use maud::html;
 
 /// Example checks, each with a description of what it measures.
-const KINDS: [(&str, &str); 8] = [
+const EXAMPLES: [(&str, &str); 8] = [
     ("ping 10.0.0.1", "whether the host is reachable; latency 10.0.0.1: its round-trip time in ms"),
     ("ping 10.0.0.1 packets 5", "down only if all 5 packets are lost (default: 2 packets)"),
     ("tcp mail:25 retries 3", "down only if 4 consecutive connection attempts fail (default: 2 attempts)"),
@@ -26,13 +26,13 @@ const KINDS: [(&str, &str); 8] = [
 impl View {
     /// Renders the "Add a check" page. `check` and `agent` are the entered values. `error` is the reason why
     /// the check was not added, or empty.
-    pub(crate) fn add_check(&self, check: &str, agent: &str, error: &str) -> Response {
+    pub(crate) fn add_check_page(&self, check: &str, agent: &str, error: &str) -> Response {
         let body = html! {
             div.head { h1 { "Add a check" } a href="/agents" { "Back to agents" } }
             section.panel.account {
                 header { h2 { "Network check" } span.muted { "runs on whichever node is assigned to it" } }
                 form.pad method="post" action="/checks/add" {
-                    @if !error.is_empty() { p.error role="alert" { (mark_as("critical", "")) " " (error) } }
+                    @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
                     (self.csrf())
                     label { "Check" input type="text" name="check" value=(check) placeholder="ping 10.0.0.1" maxlength="2000" required autocomplete="off" spellcheck="false"; }
                     label { "Agent (optional; defaults to an agent named after the target, which is created if \
@@ -41,12 +41,12 @@ impl View {
                 }
             }
             section.panel { div.scroll { table { thead { tr { th { "Example" } th { "Result" } } }
-                tbody { @for (text, what) in KINDS { tr { td.mono { (text) } td { (what) } } } } } } }
+                tbody { @for (text, description) in EXAMPLES { tr { td.mono { (text) } td { (description) } } } } } } }
             p.muted { "CLI: " code { "elpis check add \"ping 10.0.0.1\"" } ", or " code { "--from FILE" }
                 " to add many at once. API: " code { "POST /api/v1/checks" } "." }
         };
         // No auto-refresh: it would discard form input.
-        self.show("Add a check", "Agents", &Live::Refresh(0), &body)
+        self.render("Add a check", "Agents", &LiveUpdate::Refresh(0), &body)
     }
 }
 
@@ -55,8 +55,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_may_be_typed() {
-        for (text, _) in KINDS {
+    fn all_examples_parse() {
+        for (text, _) in EXAMPLES {
             assert!(crate::parse_check::parse(text, None, 0).is_ok(), "{text}");
         }
     }

@@ -4,27 +4,27 @@
 mod database;
 
 use super::join;
-use super::layout::{Live, View, can_lose};
-use super::{mark_as, time_as, when};
+use super::layout::{LiveUpdate, View, format_fault_tolerance};
+use super::{format_utc, labelled_badge, relative_time};
 use crate::app::App;
 use crate::node_status::{Event, Failover, Node, Profile, Status};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_node_api::LinkError;
+use elpis_node_api::NodeApiError;
 use maud::{Markup, html};
 use std::sync::Arc;
 
 /// Maximum number of failovers and events to show.
-const NEWEST: usize = 12;
+const MAX_ENTRIES: usize = 12;
 
 pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
     let status = app.node.get().await;
-    let part = body(status.as_deref(), app.link.cluster_now_ms(), view.may_change());
-    view.show("Cluster", "Cluster", &Live::Stream("/live/cluster"), &part)
+    let content = body(status.as_deref(), app.link.cluster_now_ms(), view.may_change());
+    view.render("Cluster", "Cluster", &LiveUpdate::Stream("/live/cluster"), &content)
 }
 
 /// Renders the part of the page that is updated live.
-pub(crate) fn body(status: Result<&Status, &LinkError>, now_ms: i64, may_change: bool) -> Markup {
+pub(crate) fn body(status: Result<&Status, &NodeApiError>, now_ms: i64, may_change: bool) -> Markup {
     let status = match status {
         Ok(status) => status,
         Err(error) => {
@@ -53,29 +53,29 @@ pub(crate) fn body(status: Result<&Status, &LinkError>, now_ms: i64, may_change:
         }
         @if status.state == "given-up" { p.note.bad { (status.reason) } }
         @if !status.warnings.is_empty() { ul.note { @for text in status.warnings.iter().take(8) { li { (text) } } } }
-        (tell(status))
+        (summary(status))
         div.stack {
             @if !status.waiting.is_empty() || status.accept.is_some() {
                 section.panel { header { h2 { "Machines waiting to join" } span.muted { "as announced by the machines on this network" } }
-                    (join::waiting(status)) }
+                    (join::waiting_machines(status)) }
             }
-            section.panel { header { h2 { "Nodes" } span.muted { "viewed from " (asked(status)) } } (nodes(status)) }
+            section.panel { header { h2 { "Nodes" } span.muted { "viewed from " (local_node_name(status)) } } (node_table(status)) }
             section.panel {
                 header { h2 { "Failovers" } span.muted { "times are measured from the failed node's last heartbeat" } }
-                (failovers(&status.failovers, now_ms / 1000))
+                (failover_list(&status.failovers, now_ms / 1000))
             }
             @if status.database.primary.is_some() {
                 section.panel {
                     header { h2 { "Primary database changes" } span.muted { "times are measured from when the master started the change" } }
-                    (database::moves(status, now_ms / 1000))
+                    (database::primary_changes(status, now_ms / 1000))
                 }
             }
-            section.panel { header { h2 { "Node log" } } (events(&status.events, now_ms / 1000)) }
+            section.panel { header { h2 { "Node log" } } (event_table(&status.events, now_ms / 1000)) }
         }
     }
 }
 
-fn asked(status: &Status) -> &str {
+fn local_node_name(status: &Status) -> &str {
     status
         .nodes
         .iter()
@@ -83,23 +83,23 @@ fn asked(status: &Status) -> &str {
         .map_or("this node", |node| node.name.as_str())
 }
 
-fn tell(status: &Status) -> Markup {
+fn summary(status: &Status) -> Markup {
     let state = status.tolerance_state();
     let owned = if status.shards.owned < status.shards.total { "critical" } else { "normal" };
     html! {
         dl.tell {
-            div { dt { "Fault tolerance" } dd { (mark_as(state, &can_lose(status.can_lose))) small { (status.reason) } } }
-            div { dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) small { (master(status)) } } }
+            div { dt { "Fault tolerance" } dd { (labelled_badge(state, &format_fault_tolerance(status.can_lose))) small { (status.reason) } } }
+            div { dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) small { (master_description(status)) } } }
             div { dt { "Shards" } dd {
-                (mark_as(owned, &format!("{} of {}", status.shards.owned, status.shards.total)))
+                (labelled_badge(owned, &format!("{} of {}", status.shards.owned, status.shards.total)))
                 small { "owned by a node with a valid lease" @if status.moves > 0 { ", " (status.moves) " moving" } }
             } }
             @if let Some(profile) = &status.profile {
-                div { dt { "Timing profile" } dd { (profile.wanted) small { (timing(profile)) } } }
+                div { dt { "Timing profile" } dd { (profile.wanted) small { (profile_description(profile)) } } }
             }
             div { dt { "Database" } dd {
                 @if let Some(primary) = &status.database.primary { (primary) " " }
-                (database::tell(&status.database))
+                (database::summary(&status.database))
             } }
             @for (address, node) in &status.addresses {
                 div { dt { "Virtual IP" } dd { (address) small { "assigned to " @if node.is_empty() { "no node yet" } @else { (node) } } } }
@@ -110,13 +110,13 @@ fn tell(status: &Status) -> Markup {
 
 /// Describes the progress of a timing profile change or, if there is none, the profile that the measured
 /// headroom allows.
-fn timing(profile: &Profile) -> String {
+fn profile_description(profile: &Profile) -> String {
     if !profile.settled {
         return match profile.waits.as_str() {
-            "" => format!("change in progress; leases follow the {} profile", profile.claim),
+            "" => format!("change in progress; leases follow the {} profile", profile.lease_profile),
             waits => format!(
                 "change in progress; leases follow the {} profile; waiting for {waits}",
-                profile.claim
+                profile.lease_profile
             ),
         };
     }
@@ -127,49 +127,52 @@ fn timing(profile: &Profile) -> String {
 }
 
 /// Describes the master's role, or why there is no master.
-fn master(status: &Status) -> String {
-    let Some(line) = &status.majority else {
-        let says = match status.master {
+fn master_description(status: &Status) -> String {
+    let Some(quorum_loss) = &status.majority else {
+        let description = match status.master {
             Some(_) => "grants leases and assigns work",
             None => "an election is in progress, or most nodes are down",
         };
-        return says.to_owned();
+        return description.to_owned();
     };
-    let since = time_as(line.since / 1000, "%Y-%m-%d %H:%M:%S");
-    let mut text = format!("{}; no contact with a master since {since}", line.text);
-    if !line.command.is_empty() {
-        text.push_str(&format!("; if they are permanently lost, run on {}: {}", line.on, line.command));
+    let since = format_utc(quorum_loss.since / 1000, "%Y-%m-%d %H:%M:%S");
+    let mut text = format!("{}; no contact with a master since {since}", quorum_loss.text);
+    if !quorum_loss.command.is_empty() {
+        text.push_str(&format!(
+            "; if they are permanently lost, run on {}: {}",
+            quorum_loss.on, quorum_loss.command
+        ));
     }
     text
 }
 
 fn state(node: &Node) -> Markup {
     match node.state.as_str() {
-        "up" => mark_as("normal", "up"),
-        "draining" => mark_as("warning", "draining"),
-        "joining" => mark_as("not_init", "joining"),
-        "down" => mark_as("critical", "down"),
-        other => mark_as("unknown", other),
+        "up" => labelled_badge("normal", "up"),
+        "draining" => labelled_badge("warning", "draining"),
+        "joining" => labelled_badge("not_init", "joining"),
+        "down" => labelled_badge("critical", "down"),
+        other => labelled_badge("unknown", other),
     }
 }
 
-fn nodes(status: &Status) -> Markup {
+fn node_table(status: &Status) -> Markup {
     if status.nodes.is_empty() {
         return html! { div.empty { strong { "No nodes yet" } "This node is not part of a cluster. Run " code { "elpis cluster init" } " to create one, or " code { "elpis join" } " to join one." } };
     }
-    let managed = status.database.primary.is_some();
+    let has_managed_database = status.database.primary.is_some();
     html! {
         div.scroll tabindex="0" role="region" aria-label="Nodes" { table {
-            thead { tr { th { "State" } th { "Node" } th { "Role" } th { "Lease" } th { "Shards" } th { "Shards probed" } @if managed { th { "Database" } th { "Disk" } } th { "Services" } th.num { "Session" } th { "Address" } } }
+            thead { tr { th { "State" } th { "Node" } th { "Role" } th { "Lease" } th { "Shards" } th { "Shards probed" } @if has_managed_database { th { "Database" } th { "Disk" } } th { "Services" } th.num { "Session" } th { "Address" } } }
             tbody { @for node in &status.nodes { tr data-node=(node.name) {
                 td { (state(node)) }
                 td.name { strong { (node.name) } " " span.muted { "ID " (node.id) } }
                 td.nowrap { @if status.master.as_deref() == Some(&node.name) { strong { "master" } } @else if node.voter { "voter" } @else { "learner" } }
-                td.nowrap { (lease(node)) }
+                td.nowrap { (lease_badge(node)) }
                 td.nowrap { (meter(node.shards, status.shards.total)) (node.shards) }
                 td.nowrap { (meter(node.probes, status.shards.total)) (node.probes) }
-                @if managed { td.nowrap { (database::copy(node)) } td.nowrap { (database::disk(node)) } }
-                td { (services(node)) (lacks(node)) }
+                @if has_managed_database { td.nowrap { (database::role_badge(node)) } td.nowrap { (database::disk_space(node)) } }
+                td { (service_states(node)) (node_limitations(node)) }
                 td.num { (node.session) }
                 td.mono.nowrap { (node.address) }
             } } }
@@ -179,21 +182,21 @@ fn nodes(status: &Status) -> Markup {
 
 /// Renders whether a node holds a valid lease. The remaining time is omitted, because it changes with every
 /// update.
-fn lease(node: &Node) -> Markup {
+fn lease_badge(node: &Node) -> Markup {
     match node.lease_ms_left {
-        ms if ms > 0 => mark_as("normal", "valid"),
-        _ if node.state == "up" || node.state == "draining" => mark_as("critical", "none"),
+        ms if ms > 0 => labelled_badge("normal", "valid"),
+        _ if node.state == "up" || node.state == "draining" => labelled_badge("critical", "none"),
         _ => html! { span.muted { "none" } },
     }
 }
 
-fn meter(n: u64, of: u64) -> Markup {
-    let wide = n as f64 / of.max(1) as f64 * 100.0;
-    html! { svg.share.meter viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" { rect.own x="0" y="0" width=(format!("{wide:.1}")) height="8" {} } }
+fn meter(count: u64, total: u64) -> Markup {
+    let width = count as f64 / total.max(1) as f64 * 100.0;
+    html! { svg.share.meter viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" { rect.own x="0" y="0" width=(format!("{width:.1}")) height="8" {} } }
 }
 
 /// Renders a node's disabled roles, and the reasons why it is unhealthy or cannot run checks.
-fn lacks(node: &Node) -> Markup {
+fn node_limitations(node: &Node) -> Markup {
     let off = |role: &str| node.roles_off.iter().any(|off| off == role);
     html! {
         @if !node.roles_off.is_empty() { div.muted { "disabled roles: " (node.roles_off.join(", ")) } }
@@ -204,99 +207,99 @@ fn lacks(node: &Node) -> Markup {
     }
 }
 
-fn services(node: &Node) -> Markup {
+fn service_states(node: &Node) -> Markup {
     let up = node.services.values().filter(|state| *state == "up").count();
     html! {
         @if node.services.is_empty() { span.muted { "unknown" } }
-        @else if up == node.services.len() { (mark_as("normal", &format!("all {up} up"))) }
+        @else if up == node.services.len() { (labelled_badge("normal", &format!("all {up} up"))) }
         @else { div.services { @for (name, state) in &node.services {
             @let mark = match state.as_str() { "up" => "normal", "starting" => "not_init", "hung" => "warning", _ => "critical" };
-            (mark_as(mark, &format!("{name} {state}")))
+            (labelled_badge(mark, &format!("{name} {state}")))
         } } }
     }
 }
 
-fn failovers(list: &[Failover], now: i64) -> Markup {
+fn failover_list(list: &[Failover], now: i64) -> Markup {
     if list.is_empty() {
         return html! { div.empty { strong { "No failovers yet" } "When a node fails, a timeline of the failover appears here." } };
     }
-    let longest = list.iter().take(NEWEST).filter_map(end_ms).max().unwrap_or(0).max(3000);
-    html! { ol.timeline { @for one in list.iter().take(NEWEST) { li data-lost=(one.node) {
+    let scale_ms = list.iter().take(MAX_ENTRIES).filter_map(end_ms).max().unwrap_or(0).max(3000);
+    html! { ol.timeline { @for failover in list.iter().take(MAX_ENTRIES) { li data-lost=(failover.node) {
         div.what {
-            strong { (one.node) " failed" }
-            span.muted { (when(now, one.at / 1000)) " ago, at " (time_as(one.at / 1000, "%Y-%m-%d %H:%M:%S")) }
-            span { (one.moved) " shards moved" }
-            @if let Some(n) = one.missed { span { (n) " scheduled runs missed" } }
-            @if let Some(n) = one.recorded_twice { @if n > 0 { (mark_as("critical", &format!("{n} recorded twice"))) } @else { span { "0 recorded twice" } } }
-            @if !one.reason.is_empty() { span.muted { (one.reason) } }
+            strong { (failover.node) " failed" }
+            span.muted { (relative_time(now, failover.at / 1000)) " ago, at " (format_utc(failover.at / 1000, "%Y-%m-%d %H:%M:%S")) }
+            span { (failover.moved) " shards moved" }
+            @if let Some(n) = failover.missed { span { (n) " scheduled runs missed" } }
+            @if let Some(n) = failover.recorded_twice { @if n > 0 { (labelled_badge("critical", &format!("{n} recorded twice"))) } @else { span { "0 recorded twice" } } }
+            @if !failover.reason.is_empty() { span.muted { (failover.reason) } }
         }
-        (course(one, longest))
+        (failover_timeline(failover, scale_ms))
     } } } }
 }
 
-fn end_ms(one: &Failover) -> Option<i64> {
-    one.first_result_ms.or(one.reassigned_ms).or(Some(one.detected_ms))
+fn end_ms(failover: &Failover) -> Option<i64> {
+    failover.first_result_ms.or(failover.reassigned_ms).or(Some(failover.detected_ms))
 }
 
 /// Renders a failover's detection, reassignment and first result on a timeline. All timelines on the page
 /// share one scale, which ends at `scale_ms`.
-fn course(one: &Failover, longest: i64) -> Markup {
-    let x = |ms: i64| 6.0 + (ms.clamp(0, longest) as f64 / longest as f64 * 940.0).round();
-    let stops: Vec<(i64, &str)> = [
-        (Some(one.detected_ms), "detected"),
-        (one.reassigned_ms, "reassigned"),
-        (one.first_result_ms, "first result"),
+fn failover_timeline(failover: &Failover, scale_ms: i64) -> Markup {
+    let x = |ms: i64| 6.0 + (ms.clamp(0, scale_ms) as f64 / scale_ms as f64 * 940.0).round();
+    let milestones: Vec<(i64, &str)> = [
+        (Some(failover.detected_ms), "detected"),
+        (failover.reassigned_ms, "reassigned"),
+        (failover.first_result_ms, "first result"),
     ]
     .into_iter()
-    .filter_map(|(ms, what)| Some((ms?, what)))
+    .filter_map(|(ms, label)| Some((ms?, label)))
     .collect();
-    let say: Vec<String> = stops.iter().map(|(ms, what)| format!("{what} {ms} ms")).collect();
-    let starts = std::iter::once(0).chain(stops.iter().map(|stop| stop.0));
+    let descriptions: Vec<String> = milestones.iter().map(|(ms, label)| format!("{label} {ms} ms")).collect();
+    let starts = std::iter::once(0).chain(milestones.iter().map(|stop| stop.0));
     // Shift the labels of close milestones to the right so that they do not overlap.
-    let mut free = 0.0_f64;
-    let labels: Vec<f64> = stops
+    let mut next_free_x = 0.0_f64;
+    let labels: Vec<f64> = milestones
         .iter()
-        .map(|(ms, what)| {
-            let wide = 6.2 * (what.len() + ms.to_string().len() + 5) as f64;
-            let at = (x(*ms) - wide / 2.0).clamp(free, (960.0 - wide).max(free));
-            free = at + wide + 10.0;
+        .map(|(ms, label)| {
+            let width = 6.2 * (label.len() + ms.to_string().len() + 5) as f64;
+            let at = (x(*ms) - width / 2.0).clamp(next_free_x, (960.0 - width).max(next_free_x));
+            next_free_x = at + width + 10.0;
             at
         })
         .collect();
     html! {
-        svg viewBox="0 0 960 44" preserveAspectRatio="xMinYMid meet" role="img" aria-label=(say.join(", ")) {
+        svg viewBox="0 0 960 44" preserveAspectRatio="xMinYMid meet" role="img" aria-label=(descriptions.join(", ")) {
             line.rail x1="6" x2="946" y1="14" y2="14" {}
-            @for ((start, (end, _)), kind) in starts.zip(&stops).zip(["gone", "move", "wait"]) {
+            @for ((start, (end, _)), kind) in starts.zip(&milestones).zip(["gone", "move", "wait"]) {
                 line class=(kind) x1=(x(start)) x2=(x(*end)) y1="14" y2="14" {}
             }
             circle.dot cx="6" cy="14" r="4" {}
-            @for ((ms, what), at) in stops.iter().zip(&labels) {
+            @for ((ms, label), at) in milestones.iter().zip(&labels) {
                 circle.dot cx=(x(*ms)) cy="14" r="4" {}
-                text x=(at) y="36" { (what) " " tspan.ms { (ms) " ms" } }
+                text x=(at) y="36" { (label) " " tspan.ms { (ms) " ms" } }
             }
         }
     }
 }
 
-fn events(list: &[Event], now: i64) -> Markup {
+fn event_table(list: &[Event], now: i64) -> Markup {
     if list.is_empty() {
         return html! { div.empty { "No log entries." } };
     }
-    html! { div.scroll { table { tbody { @for event in list.iter().take(NEWEST) { tr {
-        td.nowrap.muted { (when(now, event.at_ms / 1000)) }
+    html! { div.scroll { table { tbody { @for event in list.iter().take(MAX_ENTRIES) { tr {
+        td.nowrap.muted { (relative_time(now, event.at_ms / 1000)) }
         td.nowrap { (event.role) }
         td.nowrap { (event.kind) }
-        td.text { (super::short(&event.text, 400)) }
+        td.text { (super::ellipsize(&event.text, 400)) }
     } } } } } }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node_status::Majority;
+    use crate::node_status::QuorumLoss;
 
     #[test]
-    fn a_node_says_what_it_does_without() {
+    fn shows_disabled_roles_and_check_failures() {
         let node = Node {
             name: "north".into(),
             shards: 7,
@@ -306,37 +309,37 @@ mod tests {
             ..Node::default()
         };
         let mut status = Status { state: "member".into(), nodes: vec![node], ..Status::default() };
-        let said = |status: &Status| body(Ok(status), 0, true).into_string();
-        let page = said(&status);
-        for words in
+        let render = |status: &Status| body(Ok(status), 0, true).into_string();
+        let page = render(&status);
+        for expected in
             ["disabled roles: console", "cannot run checks: network-server is &lt;down&gt;", "</svg>9"]
         {
-            assert!(page.contains(words), "{words}: {page}");
+            assert!(page.contains(expected), "{expected}: {page}");
         }
         status.nodes[0].roles_off = vec!["network-server".into()];
         assert!(
-            !said(&status).contains("cannot run checks"),
+            !render(&status).contains("cannot run checks"),
             "a disabled network server is not reported as a fault"
         );
     }
 
     #[test]
-    fn a_lost_majority_is_said_with_the_way_out() {
+    fn shows_quorum_loss_with_recovery_command() {
         let mut status = Status { state: "member".into(), ..Status::default() };
-        let said = |status: &Status| body(Ok(status), 0, true).into_string();
-        assert!(said(&status).contains("an election is in progress"));
-        status.majority = Some(Majority {
+        let render = |status: &Status| body(Ok(status), 0, true).into_string();
+        assert!(render(&status).contains("an election is in progress"));
+        status.majority = Some(QuorumLoss {
             text: "no majority: n<1> does not answer".into(),
             since: 1_000,
             on: "n2".into(),
             command: "elpis cluster recover --survivors n2".into(),
         });
-        let page = said(&status);
-        for words in ["n&lt;1&gt; does not answer", "run on n2: elpis cluster recover --survivors n2"] {
-            assert!(page.contains(words), "{words}: {page}");
+        let page = render(&status);
+        for expected in ["n&lt;1&gt; does not answer", "run on n2: elpis cluster recover --survivors n2"] {
+            assert!(page.contains(expected), "{expected}: {page}");
         }
         status.state = "given-up".into();
         status.reason = "the cluster went on without this node".into();
-        assert!(said(&status).contains("went on without this node"));
+        assert!(render(&status).contains("went on without this node"));
     }
 }

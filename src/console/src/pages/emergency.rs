@@ -1,15 +1,15 @@
 //! The Emergency login page: shows whether this machine has a login code for its local screen, and generates
 //! or revokes one.
 
-use super::layout::{Live, View};
-use super::time_as;
+use super::format_utc;
+use super::layout::{LiveUpdate, View};
 use axum::response::Response;
 use maud::html;
 
 impl View {
     /// Renders the Emergency login page. `created_at` is when the current code was generated, if there is
     /// one. `code` is set only right after generating it.
-    pub(crate) fn emergency(&self, node: &str, made: Option<i64>, code: Option<&str>) -> Response {
+    pub(crate) fn emergency_page(&self, node: &str, created_at: Option<i64>, code: Option<&str>) -> Response {
         let body = html! {
             div.head { h1 { "Emergency login for " (node) } a href="/cluster/orders" { "Back to actions" } }
             @if let Some(code) = code {
@@ -20,17 +20,17 @@ impl View {
                 header { h2 { "Root shell on the machine's local screen" } span.muted { "limited to 15 minutes" } }
                 form.pad method="post" action="/cluster/emergency" {
                     (self.csrf())
-                    p { @match made {
-                        Some(at) => { "The current code was generated on " (time_as(at, "%Y-%m-%d %H:%M")) "." }
+                    p { @match created_at {
+                        Some(at) => { "The current code was generated on " (format_utc(at, "%Y-%m-%d %H:%M")) "." }
                         None => { "No code exists, so emergency login is disabled." }
                     } }
-                    button.button.main name="order" value="make" { @if made.is_some() { "Generate new code" } @else { "Generate code" } }
-                    @if made.is_some() { " " button.button name="order" value="take-back" { "Revoke code" } }
+                    button.button.main name="order" value="make" { @if created_at.is_some() { "Generate new code" } @else { "Generate code" } }
+                    @if created_at.is_some() { " " button.button name="order" value="take-back" { "Revoke code" } }
                 }
             }
             p.muted { "On the machine's screen or serial console, press " strong { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
              is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
         };
-        self.show("Emergency login", "Cluster", &Live::Refresh(0), &body)
+        self.render("Emergency login", "Cluster", &LiveUpdate::Refresh(0), &body)
     }
 }

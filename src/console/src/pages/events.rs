@@ -1,23 +1,25 @@
 //! The Events page: the event log, newest first.
 
-use super::layout::{Live, View};
-use super::{Oops, encoded, flash, mark_as, time_as, when};
-use crate::access::sign_in::{Filled, inside};
+use super::layout::{LiveUpdate, View};
+use super::{ErrorPage, flash, format_utc, labelled_badge, relative_time, url_encode};
+use crate::access::sign_in::{CsrfForm, safe_redirect_path};
 use crate::api;
 use crate::app::App;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
-use elpis_store::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventRow, EventState, MarkEvents};
+use elpis_store::{
+    EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventRow, EventStatus, UpdateEvents,
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 #[derive(Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct EventsQuery {
     agent: Option<String>,
     kind: Option<String>,
     severity: Option<String>,
@@ -25,50 +27,52 @@ pub(crate) struct Ask {
     before: Option<u64>,
 }
 
-impl Ask {
+impl EventsQuery {
     /// Returns the active filters as query parameters to append to other URLs.
-    fn way(&self) -> String {
-        let part = |name: &str, value: Option<&String>| {
+    fn filter_params(&self) -> String {
+        let param = |name: &str, value: Option<&String>| {
             value
                 .filter(|text| !text.is_empty())
-                .map_or_else(String::new, |text| format!("&{name}={}", encoded(text)))
+                .map_or_else(String::new, |text| format!("&{name}={}", url_encode(text)))
         };
-        part("agent", self.agent.as_ref())
-            + &part("kind", self.kind.as_ref())
-            + &part("severity", self.severity.as_ref())
-            + &part("search", self.search.as_ref())
+        param("agent", self.agent.as_ref())
+            + &param("kind", self.kind.as_ref())
+            + &param("severity", self.severity.as_ref())
+            + &param("search", self.search.as_ref())
     }
 }
 
 pub(crate) async fn list(
     State(app): State<Arc<App>>,
-    Query(ask): Query<Ask>,
+    Query(query): Query<EventsQuery>,
     view: View,
-) -> Result<Response, Oops> {
+) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let agent = match ask.agent.as_deref().filter(|key| !key.is_empty()) {
-        Some(key) => Some(api::agents::by_key(&store, key, view.now).await?.agent),
+    let agent = match query.agent.as_deref().filter(|key| !key.is_empty()) {
+        Some(key) => Some(api::agents::find_by_key(&store, key, view.now).await?.agent),
         None => None,
     };
     let filter = EventFilter {
         agent: agent.as_ref().map(|agent| agent.id),
-        kind: ask.kind.clone().unwrap_or_default(),
-        severity: ask.severity.clone().unwrap_or_default(),
-        search: ask.search.clone().unwrap_or_default(),
-        before: ask.before,
-        limit: PAGE + 1,
+        kind: query.kind.clone().unwrap_or_default(),
+        severity: query.severity.clone().unwrap_or_default(),
+        search: query.search.clone().unwrap_or_default(),
+        before: query.before,
+        limit: PAGE_SIZE + 1,
         ..EventFilter::default()
     };
-    let EventList { rows, went_back, away } = store.event_list(&filter).await?;
-    let more = rows.len() > PAGE as usize;
-    let rows = &rows[..rows.len().min(PAGE as usize)];
-    let way = ask.way();
-    let older = rows.last().filter(|_| more).map(|last| format!("/events?before={}{way}", last.id));
+    let EventList { rows, queried_history: used_history, history_unavailable } =
+        store.event_list(&filter).await?;
+    let has_more = rows.len() > PAGE_SIZE as usize;
+    let rows = &rows[..rows.len().min(PAGE_SIZE as usize)];
+    let filter_params = query.filter_params();
+    let older_url =
+        rows.last().filter(|_| has_more).map(|last| format!("/events?before={}{filter_params}", last.id));
     let body = html! {
         div.head {
             h1 { "Events" @if let Some(agent) = &agent { " for " (agent.alias) } }
             @if agent.is_some() { a href="/events" { "Show events for all agents" } }
-            @if ask.before.is_some() { a.end href="/events" { "Newest" } }
+            @if query.before.is_some() { a.end href="/events" { "Newest" } }
         }
         section.panel {
             form.pad.tools method="get" action="/events" role="search" aria-label="Events" {
@@ -81,54 +85,54 @@ pub(crate) async fn list(
                     option value=(word) selected[filter.severity == word] { (word) }
                 } }
                 button.button { "Filter" }
-                a.end href={"/api/v1/events?format=csv&limit=1000" (way)} download="events.csv" { "Save as CSV" }
+                a.end href={"/api/v1/events?format=csv&limit=1000" (filter_params)} download="events.csv" { "Save as CSV" }
             }
-            @if away { div.pad { p.note role="status" { strong { "The history database is unreachable. " } "Older events are missing until it is available again." } } }
+            @if history_unavailable { div.pad { p.note role="status" { strong { "The history database is unreachable. " } "Older events are missing until it is available again." } } }
             @if rows.is_empty() && !(filter.search.is_empty() && filter.severity.is_empty() && filter.kind.is_empty()) {
                 div.empty { strong { "No matching events" } "Only the latest 200,000 events were searched. " a href="/events" { "Show all" } }
             } @else if rows.is_empty() { div.empty { strong { "No events" } "State changes, new agents and invalid reports are recorded here." } }
             @else { (table(&view, rows)) }
-            @if let Some(older) = older { nav.pager aria-label="More events" { a.button href=(older) rel="next" { "Older" } } }
+            @if let Some(older_url) = older_url { nav.pager aria-label="More events" { a.button href=(older_url) rel="next" { "Older" } } }
         }
     };
     // Pages of older events do not change, so they are not refreshed. A page that needs the history database
     // is refreshed less often.
-    let live = Live::Refresh(match ask.before {
+    let live = LiveUpdate::Refresh(match query.before {
         Some(_) => 0,
-        None if went_back => 60,
+        None if used_history => 60,
         None => 5,
     });
-    Ok(view.show("Events", "Events", &live, &body))
+    Ok(view.render("Events", "Events", &live, &body))
 }
 
 /// Renders an event's severity as a status badge.
 fn severity(row: &EventRow) -> Markup {
     match row.severity {
-        4 | 6 => mark_as("critical", "critical"),
-        3 => mark_as("warning", "warning"),
-        2 => mark_as("normal", "normal"),
-        5 => mark_as("unknown", "minor"),
-        _ => mark_as("not_init", "notice"),
+        4 | 6 => labelled_badge("critical", "critical"),
+        3 => labelled_badge("warning", "warning"),
+        2 => labelled_badge("normal", "normal"),
+        5 => labelled_badge("unknown", "minor"),
+        _ => labelled_badge("not_init", "notice"),
     }
 }
 
 fn table(view: &View, rows: &[EventRow]) -> Markup {
     let now = view.now;
     html! {
-        @if view.may_change() { form #several method="post" action="/events/mark" { (view.csrf()) input type="hidden" name="back" value=(view.back()); } }
+        @if view.may_change() { form #several method="post" action="/events/mark" { (view.csrf()) input type="hidden" name="back" value=(view.return_url()); } }
         div.scroll { table {
             thead { tr { @if view.may_change() { th.mark { span.vh { "Select" } } } th { "Time" span.less { " (UTC)" } } th { "Severity" } th { "Event" } th.less { "Agent" } th.less { "Module" } th.less.num { "Age" } th.less { "Status" } } }
             tbody { @for row in rows { tr {
-                @if view.may_change() { td.mark { @if !row.moved { input type="checkbox" name="id" value=(row.id) form="several" aria-label={"Select " (super::short(&row.text, 80))}; } } }
-                td.nowrap { span.less { (time_as(row.utimestamp, "%Y-%m-%d ")) } (time_as(row.utimestamp, "%H:%M")) span.less { (time_as(row.utimestamp, ":%S")) } }
+                @if view.may_change() { td.mark { @if !row.archived { input type="checkbox" name="id" value=(row.id) form="several" aria-label={"Select " (super::ellipsize(&row.text, 80))}; } } }
+                td.nowrap { span.less { (format_utc(row.utimestamp, "%Y-%m-%d ")) } (format_utc(row.utimestamp, "%H:%M")) span.less { (format_utc(row.utimestamp, ":%S")) } }
                 td { (severity(row)) }
                 td.text {
-                    (super::short(&row.text, 400))
+                    (super::ellipsize(&row.text, 400))
                     @for note in &row.notes { small { (note.user) ": " (note.note) } }
                 }
                 td.name.less { @if row.agent.0 > 0 && !row.agent_alias.is_empty() { a href={"/agents/id:" (row.agent)} { (row.agent_alias) } } }
                 td.name.less { @if row.module.0 > 0 && !row.module_name.is_empty() { a href={"/modules/" (row.module)} title=(row.module_name) { (row.module_name) } } }
-                td.less.num.muted { (when(now, row.utimestamp)) }
+                td.less.num.muted { (relative_time(now, row.utimestamp)) }
                 td.less.nowrap.muted { @match row.status { 1 => "validated", 2 => "in progress", _ => "" } }
             } } }
         } }
@@ -141,27 +145,27 @@ fn table(view: &View, rows: &[EventRow]) -> Markup {
     }
 }
 
-pub(crate) async fn mark(
+pub(crate) async fn set_status(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<Vec<(String, String)>>,
-) -> Result<Response, Oops> {
+    CsrfForm(form): CsrfForm<Vec<(String, String)>>,
+) -> Result<Response, ErrorPage> {
     let value = |name: &str| form.iter().find(|(one, _)| one == name).map_or("", |(_, value)| value);
     let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| id.parse::<u64>());
-    let ids = ids.collect::<Result<Vec<u64>, _>>().map_err(|_| Refused::bad("invalid event ID"))?;
-    let state = Some(EventState::typed(value("state")).map_err(Refused::bad)?);
+    let ids = ids.collect::<Result<Vec<u64>, _>>().map_err(|_| ApiError::bad_request("invalid event ID"))?;
+    let state = Some(EventStatus::parse(value("state")).map_err(ApiError::bad_request)?);
     let (user, note) = (view.caller.name().to_owned(), value("note").to_owned());
-    view.caller.order(&app, &MarkEvents { ids, state, user, note }).await?;
-    Ok(flash::with(inside(Some(value("back"))), "saved"))
+    view.caller.execute(&app, &UpdateEvents { ids, state, user, note }).await?;
+    Ok(flash::redirect_with(safe_redirect_path(Some(value("back"))), "saved"))
 }
 
 /// Renders a compact event list for a side panel.
-pub(crate) fn brief(now: i64, rows: &[EventRow]) -> Markup {
+pub(crate) fn compact_list(now: i64, rows: &[EventRow]) -> Markup {
     html! {
         @if rows.is_empty() { div.empty { "No events." } }
         @else { table { tbody { @for row in rows { tr {
-            td { (severity(row)) div { (super::short(&row.text, 160)) } }
-            td.num.muted { (when(now, row.utimestamp)) }
+            td { (severity(row)) div { (super::ellipsize(&row.text, 160)) } }
+            td.num.muted { (relative_time(now, row.utimestamp)) }
         } } } } }
     }
 }

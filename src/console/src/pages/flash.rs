@@ -2,12 +2,12 @@
 //! confirmation of a settings change has an Undo button.
 
 use super::layout::View;
-use crate::access::sign_in::{Filled, inside, redirect};
+use crate::access::sign_in::{CsrfForm, redirect, safe_redirect_path};
 use crate::app::App;
-use crate::pages::Oops;
+use crate::pages::ErrorPage;
 use axum::extract::State;
 use axum::response::Response;
-use elpis_store::{Ordered, Undo};
+use elpis_store::{CommandResult, Undo};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const MAX_TEXT_LEN: usize = 500;
 
 /// The predefined confirmations: the key used in the URL, and the text.
-const WORDS: [(&str, &str); 15] = [
+const MESSAGES: [(&str, &str); 15] = [
     ("same", "No changes to save."),
     ("saved", "Saved."),
     ("deleted", "Deleted."),
@@ -40,50 +40,52 @@ const WORDS: [(&str, &str); 15] = [
 
 /// The confirmation of an action that has just been executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Done {
+pub(crate) enum Flash {
     /// A change to `objects` objects that the audit record `id` can undo. The signature proves that it was
     /// made in this session.
-    Changed { id: u64, objects: u32, seal: u64 },
+    Changed { id: u64, objects: u32, signature: u64 },
     /// A confirmation with custom text. The signature prevents a crafted link from injecting text into a
     /// page.
-    Text { text: String, seal: u64 },
+    Text { text: String, signature: u64 },
     /// A predefined confirmation, as an index into `MESSAGES`.
-    Said(usize),
+    Predefined(usize),
 }
 
-impl Done {
+impl Flash {
     /// Parses the flash message in a query string: `done=saved`, `done=12.3.SIGNATURE` or
     /// `done=SIGNATURE-HEX`.
-    pub(super) fn in_query(query: &str) -> Option<Done> {
-        let said = query.split('&').find_map(|part| part.strip_prefix("done="))?;
-        if let Some((Ok(seal), text)) = said.split_once('-').map(|(seal, text)| (seal.parse(), text)) {
+    pub(super) fn from_query(query: &str) -> Option<Flash> {
+        let value = query.split('&').find_map(|part| part.strip_prefix("done="))?;
+        if let Some((Ok(signature), text)) =
+            value.split_once('-').map(|(signature, text)| (signature.parse(), text))
+        {
             let bytes =
                 (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok());
             let text = String::from_utf8(bytes.collect::<Option<_>>()?).ok()?;
-            return Some(Done::Text { text, seal });
+            return Some(Flash::Text { text, signature });
         }
-        if let [id, objects, seal] = said.split('.').collect::<Vec<_>>()[..] {
-            let (id, objects, seal) = (id.parse().ok()?, objects.parse().ok()?, seal.parse().ok()?);
-            return Some(Done::Changed { id, objects, seal });
+        if let [id, objects, signature] = value.split('.').collect::<Vec<_>>()[..] {
+            let (id, objects, signature) = (id.parse().ok()?, objects.parse().ok()?, signature.parse().ok()?);
+            return Some(Flash::Changed { id, objects, signature });
         }
-        WORDS.iter().position(|(name, _)| *name == said).map(Done::Said)
+        MESSAGES.iter().position(|(name, _)| *name == value).map(Flash::Predefined)
     }
 
-    pub(super) fn show(&self, view: &View) -> Markup {
+    pub(super) fn render(&self, view: &View) -> Markup {
         match *self {
-            Done::Text { ref text, seal } => html! {
-                @if seal == seal_text(view, text) { p.note.info role="status" { (text) } }
+            Flash::Text { ref text, signature } => html! {
+                @if signature == sign_text(view, text) { p.note.info role="status" { (text) } }
             },
-            Done::Said(at) => {
-                html! { p.note.info role="status" { (WORDS.get(at).map_or("", |(_, text)| text)) } }
+            Flash::Predefined(at) => {
+                html! { p.note.info role="status" { (MESSAGES.get(at).map_or("", |(_, text)| text)) } }
             }
-            Done::Changed { id, objects, seal } => html! {
+            Flash::Changed { id, objects, signature } => html! {
                 form.note.info.tools method="post" action="/undo" role="status" {
                     span { "Saved" @if objects > 1 { ", " (objects) " items updated" } "." }
-                    @if view.may_change() && seal == view.person.token.seal(id) {
+                    @if view.may_change() && signature == view.person.token.sign(id) {
                         (view.csrf())
                         input type="hidden" name="id" value=(id);
-                        input type="hidden" name="back" value=(view.back());
+                        input type="hidden" name="back" value=(view.return_url());
                         button.button data-undo { "Undo" }
                     }
                 }
@@ -93,50 +95,50 @@ impl Done {
 }
 
 /// Redirects to a page, which confirms a settings change and offers to undo it if possible.
-pub(crate) fn after<T>(view: &View, page: &str, done: &Ordered<T>) -> Response {
-    let said = match done.undo() {
-        Some(id) => format!("{id}.{}.{}", done.touched.len(), view.person.token.seal(id)),
-        _ if !done.touched.is_empty() => "saved".to_owned(),
+pub(crate) fn redirect_with_undo<T>(view: &View, page: &str, result: &CommandResult<T>) -> Response {
+    let value = match result.undo_id() {
+        Some(id) => format!("{id}.{}.{}", result.affected.len(), view.person.token.sign(id)),
+        _ if !result.affected.is_empty() => "saved".to_owned(),
         _ => "same".to_owned(),
     };
-    with(page, &said)
+    redirect_with(page, &value)
 }
 
 /// Redirects to a page with `value` as its `done` parameter, such as the key of a predefined confirmation.
-pub(crate) fn with(page: &str, said: &str) -> Response {
-    let sign = if page.contains('?') { '&' } else { '?' };
-    redirect(&format!("{page}{sign}done={said}"))
+pub(crate) fn redirect_with(page: &str, value: &str) -> Response {
+    let separator = if page.contains('?') { '&' } else { '?' };
+    redirect(&format!("{page}{separator}done={value}"))
 }
 
 /// Redirects to a page, which shows `text` as a confirmation.
-pub(crate) fn with_text(view: &View, page: &str, text: &str) -> Response {
-    let text = super::short(text, MAX_TEXT_LEN);
+pub(crate) fn redirect_with_text(view: &View, page: &str, text: &str) -> Response {
+    let text = super::ellipsize(text, MAX_TEXT_LEN);
     let hex: Vec<String> = text.bytes().map(|byte| format!("{byte:02x}")).collect();
-    with(page, &format!("{}-{}", seal_text(view, &text), hex.concat()))
+    redirect_with(page, &format!("{}-{}", sign_text(view, &text), hex.concat()))
 }
 
 /// Redirects to a page, which confirms that settings were saved and states the `summary` of their schedule, if any.
-pub(crate) fn saved(view: &View, page: &str, summary: &str) -> Response {
+pub(crate) fn redirect_saved(view: &View, page: &str, summary: &str) -> Response {
     if summary.is_empty() {
-        with(page, "saved")
+        redirect_with(page, "saved")
     } else {
-        with_text(view, page, &format!("Saved: {summary}."))
+        redirect_with_text(view, page, &format!("Saved: {summary}."))
     }
 }
 
-fn seal_text(view: &View, text: &str) -> u64 {
+fn sign_text(view: &View, text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
-    view.person.token.seal(hasher.finish())
+    view.person.token.sign(hasher.finish())
 }
 
 /// Redirects to a settings page, which states whether anything changed.
-pub(crate) fn settled<D>(page: &str, done: &Ordered<D>) -> Response {
-    with(page, if done.touched.is_empty() { "same" } else { "saved" })
+pub(crate) fn redirect_after_save<D>(page: &str, result: &CommandResult<D>) -> Response {
+    redirect_with(page, if result.affected.is_empty() { "same" } else { "saved" })
 }
 
 #[derive(Deserialize)]
-pub(crate) struct TakeBack {
+pub(crate) struct UndoForm {
     id: u64,
     back: Option<String>,
 }
@@ -144,8 +146,11 @@ pub(crate) struct TakeBack {
 pub(crate) async fn undo(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(form): Filled<TakeBack>,
-) -> Result<Response, Oops> {
-    let whole = view.caller.order(&app, &Undo(form.id)).await?.done;
-    Ok(with(inside(form.back.as_deref()), if whole { "undone" } else { "undone-but" }))
+    CsrfForm(form): CsrfForm<UndoForm>,
+) -> Result<Response, ErrorPage> {
+    let is_complete = view.caller.execute(&app, &Undo(form.id)).await?.output;
+    Ok(redirect_with(
+        safe_redirect_path(form.back.as_deref()),
+        if is_complete { "undone" } else { "undone-but" },
+    ))
 }

@@ -1,17 +1,17 @@
 //! Formatting helpers shared by all pages: status badges, times and values.
 
-pub(crate) use elpis_monitor::format::short;
+pub(crate) use elpis_monitor::format::ellipsize;
 use elpis_monitor::{Module, ModuleState, Status};
 use maud::{Markup, html};
 
 /// Renders a status badge, which shows a state as shape, label and colour.
-pub(crate) fn mark(word: &str) -> Markup {
-    mark_as(word, state_word(word))
+pub(crate) fn badge(state: &str) -> Markup {
+    labelled_badge(state, state_label(state))
 }
 
 /// Returns the label that users see for a state.
-pub(crate) fn state_word(word: &str) -> &str {
-    match word {
+pub(crate) fn state_label(state: &str) -> &str {
+    match state {
         "not_init" => "no data yet",
         "alert_fired" => "alert fired",
         other => other,
@@ -19,16 +19,16 @@ pub(crate) fn state_word(word: &str) -> &str {
 }
 
 /// Renders an emphasized status badge, whose label is coloured even for the normal state.
-pub(crate) fn loud(state: &str, label: &str) -> Markup {
-    shape(&format!("st loud {state}"), state, label)
+pub(crate) fn emphasized_badge(state: &str, label: &str) -> Markup {
+    render_badge(&format!("st loud {state}"), state, label)
 }
 
 /// Renders a status badge with a custom label.
-pub(crate) fn mark_as(state: &str, label: &str) -> Markup {
-    shape(&format!("st {state}"), state, label)
+pub(crate) fn labelled_badge(state: &str, label: &str) -> Markup {
+    render_badge(&format!("st {state}"), state, label)
 }
 
-fn shape(class: &str, state: &str, label: &str) -> Markup {
+fn render_badge(class: &str, state: &str, label: &str) -> Markup {
     html! {
         span class=(class) {
             svg viewBox="0 0 12 12" aria-hidden="true" {
@@ -47,7 +47,7 @@ fn shape(class: &str, state: &str, label: &str) -> Markup {
 }
 
 /// Formats the time elapsed since `at`, in one or two units.
-pub(crate) fn ago(now: i64, at: i64) -> String {
+pub(crate) fn format_elapsed(now: i64, at: i64) -> String {
     if at <= 0 {
         return "never".to_owned();
     }
@@ -62,36 +62,36 @@ pub(crate) fn ago(now: i64, at: i64) -> String {
 }
 
 /// Formats a Unix timestamp in UTC.
-pub(crate) fn time_as(at: i64, format: &str) -> String {
+pub(crate) fn format_utc(at: i64, format: &str) -> String {
     jiff::Timestamp::from_second(at).map_or_else(|_| "?".to_owned(), |time| time.strftime(format).to_string())
 }
 
 /// Renders the time elapsed since `at`, with the exact time as a tooltip.
-pub(crate) fn when(now: i64, at: i64) -> Markup {
+pub(crate) fn relative_time(now: i64, at: i64) -> Markup {
     if at <= 0 {
         return html! { span.muted { "never" } };
     }
     html! {
-        time.nowrap datetime=(time_as(at, "%Y-%m-%dT%H:%M:%SZ")) title=(time_as(at, "%Y-%m-%d %H:%M:%S UTC")) {
-            (ago(now, at))
+        time.nowrap datetime=(format_utc(at, "%Y-%m-%dT%H:%M:%SZ")) title=(format_utc(at, "%Y-%m-%d %H:%M:%S UTC")) {
+            (format_elapsed(now, at))
         }
     }
 }
 
 /// Describes a module's current value in one sentence.
-pub(crate) fn in_a_sentence(module: &Module, state: &ModuleState) -> String {
-    let (value, limit) = (module.value_in_words(&state.data), module.limit_in_words(state.status));
+pub(crate) fn describe_value(module: &Module, state: &ModuleState) -> String {
+    let (value, threshold) = (module.format_value(&state.data), module.describe_threshold(state.status));
     match state.status {
         Status::NotInit => "No data has been received yet.".to_owned(),
         _ if state.data.is_empty() => "The module has no value.".to_owned(),
         Status::Unknown => format!("The last value was {value}."),
-        _ if limit.is_empty() => format!("The current value is {value}."),
-        _ => format!("The current value is {value} (threshold: {limit})."),
+        _ if threshold.is_empty() => format!("The current value is {value}."),
+        _ => format!("The current value is {value} (threshold: {threshold})."),
     }
 }
 
 /// Percent-encodes a path segment or a query parameter.
-pub(crate) fn encoded(text: &str) -> String {
+pub(crate) fn url_encode(text: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
@@ -108,23 +108,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_and_texts_are_short() {
+    fn formats_elapsed_times_and_shortens_and_encodes_text() {
         for (seconds, text) in
             [(0, "0 s"), (59, "59 s"), (61, "1 min"), (3660, "1 h 01 min"), (90_000, "1 d 1 h")]
         {
-            assert_eq!(ago(1_000_000, 1_000_000 - seconds), text);
+            assert_eq!(format_elapsed(1_000_000, 1_000_000 - seconds), text);
         }
-        assert_eq!((ago(5, 0).as_str(), ago(5, 9).as_str()), ("never", "0 s"));
-        assert_eq!((short("héllo", 2).as_str(), short("hé", 2).as_str()), ("hé…", "hé"));
-        assert_eq!(encoded("/a b?é"), "%2Fa%20b%3F%C3%A9");
+        assert_eq!((format_elapsed(5, 0).as_str(), format_elapsed(5, 9).as_str()), ("never", "0 s"));
+        assert_eq!((ellipsize("héllo", 2).as_str(), ellipsize("hé", 2).as_str()), ("hé…", "hé"));
+        assert_eq!(url_encode("/a b?é"), "%2Fa%20b%3F%C3%A9");
     }
 
     #[test]
-    fn a_state_is_shape_word_and_colour() {
-        let text = mark("critical").into_string();
+    fn badge_has_shape_label_and_colour() {
+        let text = badge("critical").into_string();
         assert!(
             text.contains("class=\"st critical\"") && text.contains("polygon") && text.contains(">critical<")
         );
-        assert!(mark("x\"<").into_string().contains("x&quot;&lt;"));
+        assert!(badge("x\"<").into_string().contains("x&quot;&lt;"));
     }
 }

@@ -1,10 +1,10 @@
 //! The Jobs page: the cluster-wide jobs, each with its last result, its next run and a button to run it now.
 
-use super::layout::{Live, View};
-use super::{Oops, flash, mark_as, short, time_as, when};
-use crate::access::Filled;
-use crate::access::sign_in::Nothing;
-use crate::api::jobs::all;
+use super::layout::{LiveUpdate, View};
+use super::{ErrorPage, ellipsize, flash, format_utc, labelled_badge, relative_time};
+use crate::access::CsrfForm;
+use crate::access::sign_in::EmptyForm;
+use crate::api::jobs::load_jobs;
 use crate::app::App;
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -13,10 +13,10 @@ use maud::{Markup, html};
 use std::sync::Arc;
 
 /// Delay in seconds after which a run is overdue, which suggests that no worker is available to start it.
-const LATE_S: i64 = 120;
+const OVERDUE_AFTER_S: i64 = 120;
 
-pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
-    let jobs = all(&view.caller, &app).await?;
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    let jobs = load_jobs(&view.caller, &app).await?;
     let body = html! {
         div.head { h1 { "Jobs" } span.sub { "background tasks that run on one node for the whole cluster" } a href="/cluster" { "Back to cluster" } }
         section.panel {
@@ -27,12 +27,12 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
                     td.nowrap { (state(job)) }
                     td.name { strong { (job.name) } small { (job.description) } }
                     td.nowrap { (job.node) }
-                    td.nowrap { (when(view.now, job.started)) }
-                    td.num.nowrap { @if matches!(job.state, JobState::Done | JobState::Failed) { (took(job.took_ms)) } }
-                    td.text { (short(&job.result, 400)) }
-                    td.nowrap { (next(job, view.now)) }
+                    td.nowrap { (relative_time(view.now, job.started)) }
+                    td.num.nowrap { @if matches!(job.state, JobState::Done | JobState::Failed) { (format_duration(job.duration_ms)) } }
+                    td.text { (ellipsize(&job.result, 400)) }
+                    td.nowrap { (next_run_label(job, view.now)) }
                     @if view.may_change() { td {
-                        form method="post" action={"/cluster/jobs/" (super::encoded(&job.name)) "/run"} {
+                        form method="post" action={"/cluster/jobs/" (super::url_encode(&job.name)) "/run"} {
                             (view.csrf()) button.button disabled[!view.writable] { "Run now" }
                         }
                     } }
@@ -41,30 +41,30 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
         }
         p.muted { "CLI: " code { "elpis job run NAME" } ". API: " code { "POST /api/v1/jobs/NAME/run" } "." }
     };
-    Ok(view.show("Jobs", "Cluster", &Live::Refresh(5), &body))
+    Ok(view.render("Jobs", "Cluster", &LiveUpdate::Refresh(5), &body))
 }
 
 fn state(job: &JobRow) -> Markup {
     match job.state {
-        JobState::New => mark_as("not_init", "not run yet"),
-        JobState::Running => mark_as("normal", "running"),
-        JobState::Done => mark_as("normal", "done"),
-        JobState::Failed => mark_as("critical", "failed"),
+        JobState::New => labelled_badge("not_init", "not run yet"),
+        JobState::Running => labelled_badge("normal", "running"),
+        JobState::Done => labelled_badge("normal", "done"),
+        JobState::Failed => labelled_badge("critical", "failed"),
     }
 }
 
-fn next(job: &JobRow, now: i64) -> Markup {
-    let due = if job.asked > 0 { job.asked } else { job.next_run };
+fn next_run_label(job: &JobRow, now: i64) -> Markup {
+    let due = if job.requested_at > 0 { job.requested_at } else { job.next_run };
     match job.state {
         JobState::Running => html! { span.muted { "after the current run" } },
         _ if due == 0 => html! { span.muted { "not scheduled yet" } },
-        _ if now - due > LATE_S => mark_as("warning", "overdue: is a worker running?"),
-        _ if job.asked > 0 => html! { "in a few seconds" },
-        _ => html! { (time_as(due, "%Y-%m-%d %H:%M:%S")) },
+        _ if now - due > OVERDUE_AFTER_S => labelled_badge("warning", "overdue: is a worker running?"),
+        _ if job.requested_at > 0 => html! { "in a few seconds" },
+        _ => html! { (format_utc(due, "%Y-%m-%d %H:%M:%S")) },
     }
 }
 
-fn took(ms: u64) -> String {
+fn format_duration(ms: u64) -> String {
     match ms {
         0..10_000 => format!("{ms} ms"),
         _ => format!("{} s", ms / 1000),
@@ -75,10 +75,10 @@ pub(crate) async fn run(
     view: View,
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    _: Filled<Nothing>,
-) -> Result<Response, Oops> {
-    view.caller.order(&app, &RunJob(name)).await?;
-    Ok(flash::with("/cluster/jobs", "job"))
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute(&app, &RunJob(name)).await?;
+    Ok(flash::redirect_with("/cluster/jobs", "job"))
 }
 
 #[cfg(test)]
@@ -86,15 +86,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_that_nobody_begins_is_overdue() {
-        let said = |state, next_run, asked| {
-            next(&JobRow { state, next_run, asked, ..JobRow::default() }, 10_000).into_string()
+    fn job_that_never_starts_is_overdue() {
+        let render = |state, next_run, requested_at| {
+            next_run_label(&JobRow { state, next_run, requested_at, ..JobRow::default() }, 10_000)
+                .into_string()
         };
-        assert!(said(JobState::New, 0, 0).contains("not scheduled yet"));
-        assert!(said(JobState::Done, 12_000, 0).contains("1970-01-01 03:20:00"));
-        assert!(said(JobState::Done, 12_000, 9_999).contains("in a few seconds"));
-        assert!(said(JobState::Done, 12_000, 9_000).contains("overdue"));
-        assert!(said(JobState::Failed, 9_000, 0).contains("overdue"));
-        assert!(said(JobState::Running, 9_000, 0).contains("after the current run"));
+        assert!(render(JobState::New, 0, 0).contains("not scheduled yet"));
+        assert!(render(JobState::Done, 12_000, 0).contains("1970-01-01 03:20:00"));
+        assert!(render(JobState::Done, 12_000, 9_999).contains("in a few seconds"));
+        assert!(render(JobState::Done, 12_000, 9_000).contains("overdue"));
+        assert!(render(JobState::Failed, 9_000, 0).contains("overdue"));
+        assert!(render(JobState::Running, 9_000, 0).contains("after the current run"));
     }
 }

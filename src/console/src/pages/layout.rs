@@ -1,11 +1,11 @@
 //! The layout shared by all pages, the sign-in page, error pages and the theme switch.
 
 use super::flash;
-use crate::access::sign_in::{cookie, inside, redirect};
-use crate::access::{Caller, Person};
+use crate::access::sign_in::{cookie, redirect, safe_redirect_path};
+use crate::access::{Caller, SessionUser};
 use crate::app::App;
 use crate::assets;
-use crate::error::Refused;
+use crate::error::ApiError;
 use crate::node_status::Status;
 use axum::extract::{Form, FromRequestParts};
 use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
@@ -17,9 +17,9 @@ use maud::{DOCTYPE, Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-const THEME: &str = "elpis-theme";
+const THEME_COOKIE: &str = "elpis-theme";
 /// Path and label of each navigation entry. The Cluster entry also shows the cluster's status.
-const ENTRIES: [(&str, &str); 5] = [
+const NAV_ENTRIES: [(&str, &str); 5] = [
     ("/", "Problems"),
     ("/agents", "Agents"),
     ("/events", "Events"),
@@ -29,7 +29,7 @@ const ENTRIES: [(&str, &str); 5] = [
 
 /// The context for rendering a page: the user, the request and the state of this node.
 pub(crate) struct View {
-    pub(crate) person: Person,
+    pub(crate) person: SessionUser,
     pub(crate) caller: Caller,
     pub(crate) theme: Option<&'static str>,
     /// The cluster status from the node daemon; `None` if the daemon does not respond.
@@ -39,18 +39,18 @@ pub(crate) struct View {
     pub(crate) fault: Option<String>,
     pub(crate) now: i64,
     /// Whether the request is a live update, which needs only the page's content.
-    part: bool,
-    way: String,
+    is_live_update: bool,
+    url: String,
     /// The confirmation of the action that redirected to this page.
-    done: Option<flash::Done>,
+    flash: Option<flash::Flash>,
 }
 
 impl FromRequestParts<Arc<App>> for View {
-    type Rejection = Oops;
+    type Rejection = ErrorPage;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<View, Oops> {
-        let person = parts.extensions.get::<Person>().cloned();
-        let person = person.ok_or_else(|| Refused::new(StatusCode::UNAUTHORIZED, "sign in first"))?;
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<View, ErrorPage> {
+        let person = parts.extensions.get::<SessionUser>().cloned();
+        let person = person.ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, "sign in first"))?;
         Ok(View {
             person,
             caller: Caller::from_request_parts(parts, app).await?,
@@ -59,26 +59,26 @@ impl FromRequestParts<Arc<App>> for View {
             writable: app.db.can_write(),
             fault: app.health.fault(),
             now: app.now(),
-            part: parts.headers.contains_key("x-live"),
-            way: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |way| way.as_str().to_owned()),
-            done: flash::Done::in_query(parts.uri.query().unwrap_or_default()),
+            is_live_update: parts.headers.contains_key("x-live"),
+            url: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |url| url.as_str().to_owned()),
+            flash: flash::Flash::from_query(parts.uri.query().unwrap_or_default()),
         })
     }
 }
 
 pub(super) fn theme(headers: &HeaderMap) -> Option<&'static str> {
-    match cookie(headers, THEME) {
+    match cookie(headers, THEME_COOKIE) {
         Some("dark") => Some("dark"),
         Some("light") => Some("light"),
         _ => None,
     }
 }
 
-pub(super) fn page(markup: Markup) -> Response {
+pub(super) fn html_response(markup: Markup) -> Response {
     ([(CONTENT_TYPE, "text/html; charset=utf-8")], markup.into_string()).into_response()
 }
 
-pub(super) fn frame(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
+pub(super) fn html_document(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" data-theme=[theme] {
@@ -96,7 +96,7 @@ pub(super) fn frame(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
 }
 
 /// How a page is kept up to date.
-pub(crate) enum Live {
+pub(crate) enum LiveUpdate {
     /// Reloads the content at this interval, in seconds. 0 disables reloading, for pages with forms.
     Refresh(u32),
     /// Receives updates as server-sent events from this path.
@@ -106,45 +106,45 @@ pub(crate) enum Live {
 impl View {
     /// Renders the whole page, or only its content for a live update. `nav_entry` is the label of the active
     /// navigation entry.
-    pub(crate) fn show(&self, title: &str, entry: &str, live: &Live, body: &Markup) -> Response {
+    pub(crate) fn render(&self, title: &str, nav_entry: &str, live: &LiveUpdate, body: &Markup) -> Response {
         let (refresh, stream) = match live {
-            Live::Refresh(seconds) => (Some(*seconds), None),
-            Live::Stream(path) => (None, Some(*path)),
+            LiveUpdate::Refresh(seconds) => (Some(*seconds), None),
+            LiveUpdate::Stream(path) => (None, Some(*path)),
         };
-        let part = html! {
+        let content = html! {
             div #live data-refresh=[refresh] data-stream=[stream] {
-                (pill_now(self.cluster.as_deref())) (self.banner())
-                @if let Some(done) = &self.done { (done.show(self)) }
+                (cluster_badge_template(self.cluster.as_deref())) (self.banners())
+                @if let Some(flash) = &self.flash { (flash.render(self)) }
                 (body)
             }
         };
-        if self.part {
-            return page(part);
+        if self.is_live_update {
+            return html_response(content);
         }
-        let whole = html! {
+        let document_body = html! {
             body {
                 a.skip href="#main" { "Skip to content" }
-                (self.bar(entry))
-                main #main { (part) }
+                (self.nav_bar(nav_entry))
+                main #main { (content) }
                 footer.foot {
-                    span { "Times are in UTC. " (super::time_as(self.now, "%a %-d %b, %H:%M:%S")) }
+                    span { "Times are in UTC. " (super::format_utc(self.now, "%a %-d %b, %H:%M:%S")) }
                     span #live-state role="status" {}
                     span.end { a href="/keys" data-dialog { kbd { "?" } " Keyboard shortcuts" } }
                 }
             }
         };
-        page(frame(title, self.theme, &whole))
+        html_response(html_document(title, self.theme, &document_body))
     }
 
-    fn bar(&self, entry: &str) -> Markup {
+    fn nav_bar(&self, nav_entry: &str) -> Markup {
         let name = self.cluster.as_ref().map_or("", |status| status.cluster.as_str());
         html! {
             header.bar { div {
                 a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" @if !name.is_empty() { " " small { (name) } } }
                 @if !self.person.must_change {
-                    nav aria-label="Main" { @for (path, label) in ENTRIES {
-                        a href=(path) aria-current=[(entry == label).then_some("page")] {
-                            @if label == "Cluster" { span #pill { (pill(self.cluster.as_deref())) } } @else { (label) }
+                    nav aria-label="Main" { @for (path, label) in NAV_ENTRIES {
+                        a href=(path) aria-current=[(nav_entry == label).then_some("page")] {
+                            @if label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref())) } } @else { (label) }
                         }
                     } }
                 }
@@ -154,20 +154,20 @@ impl View {
                             input type="search" name="q" aria-label="Search" placeholder="Search" maxlength="200"; kbd aria-hidden="true" { "/" }
                         }
                     }
-                    (self.menu())
+                    (self.account_menu())
                 }
             } }
         }
     }
 
-    fn menu(&self) -> Markup {
+    fn account_menu(&self) -> Markup {
         html! {
             details.menu {
                 summary.button.quiet.plain { span.vh { "Account: " } (self.person.name) }
                 div {
                     p #appearance { "Appearance" }
                     form.spans method="post" action="/theme" role="group" aria-labelledby="appearance" {
-                        input type="hidden" name="back" value=(self.way);
+                        input type="hidden" name="back" value=(self.url);
                         @for (to, label) in [("", "System"), ("light", "Light"), ("dark", "Dark")] {
                             button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or("") == to { "true" } else { "false" }) { (label) }
                         }
@@ -181,7 +181,7 @@ impl View {
         }
     }
 
-    fn banner(&self) -> Markup {
+    fn banners(&self) -> Markup {
         html! {
             @if self.person.must_change {
                 p.note { strong { "Change your password. " } "Your current password was generated automatically, and an appliance shows it on its \
@@ -199,12 +199,12 @@ impl View {
 
     /// Renders the hidden CSRF token field that every form must include.
     pub(crate) fn csrf(&self) -> Markup {
-        html! { input type="hidden" name="csrf" value=(self.person.token.csrf()); }
+        html! { input type="hidden" name="csrf" value=(self.person.token.csrf_token()); }
     }
 
     /// Returns this page's URL without the flash message parameter.
-    pub(crate) fn back(&self) -> String {
-        let (path, query) = self.way.split_once('?').unwrap_or((&self.way, ""));
+    pub(crate) fn return_url(&self) -> String {
+        let (path, query) = self.url.split_once('?').unwrap_or((&self.url, ""));
         let rest: Vec<&str> =
             query.split('&').filter(|part| !part.is_empty() && !part.starts_with("done=")).collect();
         if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
@@ -213,7 +213,7 @@ impl View {
     /// Returns whether the user has permission to make changes, and so whether the page shows controls for
     /// them.
     pub(crate) fn may_change(&self) -> bool {
-        self.caller.may_change()
+        self.caller.can_change()
     }
 }
 
@@ -224,26 +224,26 @@ fn with_code(text: &str) -> Markup {
 
 /// Renders the Cluster navigation entry, with the cluster's status as shape and colour, and as text for
 /// screen readers.
-fn pill(cluster: Option<&Status>) -> Markup {
-    let (state, words) = match cluster {
+fn cluster_badge(cluster: Option<&Status>) -> Markup {
+    let (state, description) = match cluster {
         None => ("unknown", "node daemon not responding".to_owned()),
         Some(status) if status.master.is_none() => ("critical", "no master".to_owned()),
         Some(status) if status.shards.owned < status.shards.total => {
             ("critical", "unassigned shards".to_owned())
         }
-        Some(status) => (status.tolerance_state(), can_lose(status.can_lose)),
+        Some(status) => (status.tolerance_state(), format_fault_tolerance(status.can_lose)),
     };
-    html! { (super::mark_as(state, "Cluster")) span.vh { ": " (words) } }
+    html! { (super::labelled_badge(state, "Cluster")) span.vh { ": " (description) } }
 }
 
 /// Renders the cluster badge as a template within the live content. The script copies it into the navigation
 /// bar, which is not reloaded.
-pub(crate) fn pill_now(cluster: Option<&Status>) -> Markup {
-    html! { template #pill-now { (pill(cluster)) } }
+pub(crate) fn cluster_badge_template(cluster: Option<&Status>) -> Markup {
+    html! { template #pill-now { (cluster_badge(cluster)) } }
 }
 
 /// Formats the fault tolerance, such as `tolerates 1 node failure`.
-pub(crate) fn can_lose(n: u64) -> String {
+pub(crate) fn format_fault_tolerance(n: u64) -> String {
     format!("tolerates {n} node failure{}", if n == 1 { "" } else { "s" })
 }
 
@@ -253,7 +253,7 @@ pub(crate) fn sign_in(headers: &HeaderMap, next: &str, name: &str, error: &str) 
         body.door {
             main.card {
                 h1.mark { img src=(assets::icon()) alt=""; span { "Elpis" small { "Sign in to this cluster" } } }
-                @if !error.is_empty() { p.error role="alert" { (super::mark_as("critical", "")) " " (error) } }
+                @if !error.is_empty() { p.error role="alert" { (super::labelled_badge("critical", "")) " " (error) } }
                 form method="post" action="/sign-in" {
                     input type="hidden" name="next" value=(next);
                     div.field { label for="name" { "Username" } input #name type="text" name="name" value=(name) autocomplete="username" required autofocus[name.is_empty()]; }
@@ -263,25 +263,26 @@ pub(crate) fn sign_in(headers: &HeaderMap, next: &str, name: &str, error: &str) 
             }
         }
     };
-    page(frame("Sign in", theme(headers), &body))
+    html_response(html_document("Sign in", theme(headers), &body))
 }
 
 #[derive(Deserialize)]
-pub(crate) struct ThemeChoice {
+pub(crate) struct ThemeForm {
     #[serde(default)]
     to: String,
     back: Option<String>,
 }
 
-pub(crate) async fn set_theme(Form(choice): Form<ThemeChoice>) -> Response {
-    let (to, age) = match choice.to.as_str() {
+pub(crate) async fn set_theme(Form(form): Form<ThemeForm>) -> Response {
+    let (to, max_age_s) = match form.to.as_str() {
         "light" => ("light", 31_536_000),
         "dark" => ("dark", 31_536_000),
         // Follow the system theme: delete the cookie.
         _ => ("", 0),
     };
-    let mut response = redirect(inside(choice.back.as_deref()));
-    if let Ok(value) = format!("{THEME}={to}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={age}").parse()
+    let mut response = redirect(safe_redirect_path(form.back.as_deref()));
+    if let Ok(value) =
+        format!("{THEME_COOKIE}={to}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={max_age_s}").parse()
     {
         response.headers_mut().insert(SET_COOKIE, value);
     }
@@ -291,20 +292,20 @@ pub(crate) async fn set_theme(Form(choice): Form<ThemeChoice>) -> Response {
 
 /// An error that is rendered as an HTML page.
 #[derive(Debug)]
-pub(crate) struct Oops(pub(crate) Refused);
+pub(crate) struct ErrorPage(pub(crate) ApiError);
 
-impl From<Refused> for Oops {
-    fn from(refused: Refused) -> Oops {
-        Oops(refused)
+impl From<ApiError> for ErrorPage {
+    fn from(error: ApiError) -> ErrorPage {
+        ErrorPage(error)
     }
 }
-impl From<StoreError> for Oops {
-    fn from(error: StoreError) -> Oops {
-        Oops(error.into())
+impl From<StoreError> for ErrorPage {
+    fn from(error: StoreError) -> ErrorPage {
+        ErrorPage(error.into())
     }
 }
 
-impl IntoResponse for Oops {
+impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         let title = match self.0.status {
             StatusCode::NOT_FOUND => "Not found",
@@ -316,11 +317,12 @@ impl IntoResponse for Oops {
             body.door {
                 main.card {
                     h1.mark { img src=(assets::icon()) alt=""; span { (title) small { (self.0.status.as_u16()) } } }
-                    p { (self.0.text) }
+                    p { (self.0.message) }
                     p { br; a href="/" { "Problems" } " · " a href="/cluster" { "Cluster" } }
                 }
             }
         };
-        self.0.mark((self.0.status, page(frame(title, None, &body))).into_response())
+        self.0
+            .mark_transient((self.0.status, html_response(html_document(title, None, &body))).into_response())
     }
 }

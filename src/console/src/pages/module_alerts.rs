@@ -1,9 +1,9 @@
 //! The panel of a module's page that lists its alert rules, and the forms in it.
 
 use super::layout::View;
-use super::module::module_id;
-use super::{Oops, encoded, flash, mark, short, when};
-use crate::access::Filled;
+use super::module::parse_module_id;
+use super::{ErrorPage, badge, ellipsize, flash, relative_time, url_encode};
+use crate::access::CsrfForm;
 use crate::app::App;
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -26,10 +26,10 @@ pub(super) fn panel(view: &View, module: ModuleId, alerts: &[ModuleAlert]) -> Ma
 fn row(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
     let (rule, name) = (&alert.rule, &alert.rule.template.name);
     html! { tr { td.name {
-        @if view.may_change() { a href={"/settings/rule?name=" (encoded(name))} { (name) } } @else { (name) }
-        @if let Some(since) = alert.fired_since { " " (mark("alert_fired")) " " span.muted { "for " (when(view.now, since)) } }
-        small { "When " (short(&rule.template.condition.shown(), 80)) " · " (rule.priority_name()) " priority" }
-        @if !rule.description.is_empty() { small { (short(&rule.description, 300)) } }
+        @if view.may_change() { a href={"/settings/rule?name=" (url_encode(name))} { (name) } } @else { (name) }
+        @if let Some(since) = alert.fired_since { " " (badge("alert_fired")) " " span.muted { "for " (relative_time(view.now, since)) } }
+        small { "When " (ellipsize(&rule.template.condition.format(), 80)) " · " (rule.priority_name()) " priority" }
+        @if !rule.description.is_empty() { small { (ellipsize(&rule.description, 300)) } }
         @match alert.mode {
             AlertMode::Enabled => {}
             AlertMode::Standby => { small { strong { "On standby" } " for this module: it fires, but sends no notifications." } }
@@ -68,22 +68,22 @@ pub(crate) async fn set_mode(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
-    Filled(form): Filled<AlertForm>,
-) -> Result<Response, Oops> {
-    let (module, mode) = (module_id(&id)?, AlertMode::parse(&form.mode)?);
-    view.caller.order(&app, &SetAlertMode { module, rule: form.rule, mode }).await?;
-    Ok(flash::with(&format!("/modules/{module}"), "saved"))
+    CsrfForm(form): CsrfForm<AlertForm>,
+) -> Result<Response, ErrorPage> {
+    let (module, mode) = (parse_module_id(&id)?, AlertMode::parse(&form.mode)?);
+    view.caller.execute(&app, &SetAlertMode { module, rule: form.rule, mode }).await?;
+    Ok(flash::redirect_with(&format!("/modules/{module}"), "saved"))
 }
 
 pub(crate) async fn force(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
-    Filled(form): Filled<AlertForm>,
-) -> Result<Response, Oops> {
-    let command = ForceAlert { module: module_id(&id)?, rule: form.rule, now_ms: app.now_ms() };
-    view.caller.order(&app, &command).await?;
-    Ok(flash::with_text(
+    CsrfForm(form): CsrfForm<AlertForm>,
+) -> Result<Response, ErrorPage> {
+    let command = ForceAlert { module: parse_module_id(&id)?, rule: form.rule, now_ms: app.now_ms() };
+    view.caller.execute(&app, &command).await?;
+    Ok(flash::redirect_with_text(
         &view,
         "/messages",
         "The rule has fired. The status of its notifications appears here in a moment.",

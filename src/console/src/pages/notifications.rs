@@ -1,22 +1,22 @@
 //! The Notifications page: each notification with its channel and delivery status.
 
-use super::layout::{Live, View};
-use super::problems::fate;
-use super::{Oops, flash, mark, mark_as, short, time_as};
-use crate::access::Filled;
-use crate::access::sign_in::Nothing;
+use super::layout::{LiveUpdate, View};
+use super::problems::delivery_status;
+use super::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge};
+use crate::access::CsrfForm;
+use crate::access::sign_in::EmptyForm;
 use crate::app::App;
 use crate::query::Query;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::Status;
-use elpis_store::{DecideMessage, MessageFilter, MessageKind, MessageRow};
+use elpis_store::{NotificationFilter, NotificationKind, NotificationRow, ReviewNotification};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-const PAGE: u32 = 100;
-const STATES: [(&str, &str); 6] = [
+const PAGE_SIZE: u32 = 100;
+const STATE_FILTERS: [(&str, &str); 6] = [
     ("", "All"),
     ("queued", "Queued"),
     ("sent", "Sent"),
@@ -26,7 +26,7 @@ const STATES: [(&str, &str); 6] = [
 ];
 
 #[derive(Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct NotificationsQuery {
     state: Option<String>,
     before: Option<u64>,
 }
@@ -34,46 +34,47 @@ pub(crate) struct Ask {
 pub(crate) async fn show(
     view: View,
     State(app): State<Arc<App>>,
-    Query(ask): Query<Ask>,
-) -> Result<Response, Oops> {
-    let state = ask.state.unwrap_or_default();
-    let filter = MessageFilter {
+    Query(query): Query<NotificationsQuery>,
+) -> Result<Response, ErrorPage> {
+    let state = query.state.unwrap_or_default();
+    let filter = NotificationFilter {
         state: state.clone(),
-        before: ask.before,
-        limit: PAGE + 1,
-        ..MessageFilter::default()
+        before: query.before,
+        limit: PAGE_SIZE + 1,
+        ..NotificationFilter::default()
     };
-    let rows = view.caller.store(&app)?.messages(&filter).await?;
-    let more = rows.get(PAGE as usize - 1).filter(|_| rows.len() > PAGE as usize).map(|last| last.id);
+    let rows = view.caller.store(&app)?.notifications(&filter).await?;
+    let older_cursor =
+        rows.get(PAGE_SIZE as usize - 1).filter(|_| rows.len() > PAGE_SIZE as usize).map(|last| last.id);
     let body = html! {
         div.head { h1 { "Notifications" } span.sub { "delivery log" } @if view.may_change() { a.end href="/settings/alerts" { "Alert settings" } } }
-        div.tools.under { nav.chips aria-label="Filter" { @for (word, label) in STATES {
-            a href={"/messages?state=" (word)} aria-current=[(state == word).then_some("true")] { (label) }
+        div.tools.under { nav.chips aria-label="Filter" { @for (value, label) in STATE_FILTERS {
+            a href={"/messages?state=" (value)} aria-current=[(state == value).then_some("true")] { (label) }
         } } }
         section.panel {
             @if rows.is_empty() { div.empty { strong { "No notifications" } "Alert notifications are listed here with their delivery status." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Notifications" { table {
                 thead { tr { th { "Time (UTC)" } th { "Channel" } th { "Subject" } th { "Status" } th.less { "Response" } } }
-                tbody { @for row in rows.iter().take(PAGE as usize) { tr {
+                tbody { @for row in rows.iter().take(PAGE_SIZE as usize) { tr {
                     @let queued = row.queued_ms.div_euclid(1000);
-                    td.nowrap { span.less { (time_as(queued, "%Y-%m-%d")) " " } (time_as(queued, "%H:%M:%S")) }
-                    td { (row.way) @if !row.to.is_empty() { small.less { (short(&row.to, 80)) } } }
-                    td.name { (about(row)) }
-                    td { (fate(row)) (decide(&view, row)) }
-                    td.text.less { @if row.state == "sent" { (short(&row.result, 200)) } }
+                    td.nowrap { span.less { (format_utc(queued, "%Y-%m-%d")) " " } (format_utc(queued, "%H:%M:%S")) }
+                    td { (row.channel) @if !row.to.is_empty() { small.less { (ellipsize(&row.to, 80)) } } }
+                    td.name { (subject(row)) }
+                    td { (delivery_status(row)) (review_buttons(&view, row)) }
+                    td.text.less { @if row.state == "sent" { (ellipsize(&row.result, 200)) } }
                 } } }
             } } }
-            @if let Some(last) = more { nav.pager aria-label="More notifications" { a.button href={"/messages?state=" (state) "&before=" (last)} rel="next" { "Older" } } }
+            @if let Some(last) = older_cursor { nav.pager aria-label="More notifications" { a.button href={"/messages?state=" (state) "&before=" (last)} rel="next" { "Older" } } }
         }
     };
-    let live = Live::Refresh(if ask.before.is_some() { 0 } else { 5 });
-    Ok(view.show("Notifications", "Problems", &live, &body))
+    let live = LiveUpdate::Refresh(if query.before.is_some() { 0 } else { 5 });
+    Ok(view.render("Notifications", "Problems", &live, &body))
 }
 
 /// Renders the Resend and Dismiss buttons for a notification that failed or needs review.
-fn decide(view: &View, row: &MessageRow) -> Markup {
-    let waits = view.may_change() && ["failed", "held"].contains(&row.state.as_str());
-    html! { @if waits { form.tools method="post" action={"/messages/" (row.id) "/resend"} {
+fn review_buttons(view: &View, row: &NotificationRow) -> Markup {
+    let needs_action = view.may_change() && ["failed", "held"].contains(&row.state.as_str());
+    html! { @if needs_action { form.tools method="post" action={"/messages/" (row.id) "/resend"} {
         (view.csrf())
         button.button disabled[!view.writable] { "Resend" }
         button.button.quiet formaction={"/messages/" (row.id) "/dismiss"} disabled[!view.writable] { "Dismiss" }
@@ -84,53 +85,55 @@ pub(crate) async fn resend(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<u64>,
-    _: Filled<Nothing>,
-) -> Result<Response, Oops> {
-    view.caller.order(&app, &DecideMessage::Resend(id, app.now_ms())).await?;
-    Ok(flash::with("/messages", "resent"))
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute(&app, &ReviewNotification::Resend(id, app.now_ms())).await?;
+    Ok(flash::redirect_with("/messages", "resent"))
 }
 
 pub(crate) async fn dismiss(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<u64>,
-    _: Filled<Nothing>,
-) -> Result<Response, Oops> {
-    view.caller.order(&app, &DecideMessage::Dismiss(id)).await?;
-    Ok(flash::with("/messages", "dismissed"))
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute(&app, &ReviewNotification::Dismiss(id)).await?;
+    Ok(flash::redirect_with("/messages", "dismissed"))
 }
 
-fn about(row: &MessageRow) -> Markup {
+fn subject(row: &NotificationRow) -> Markup {
     html! {
         (state(row))
-        @if row.modules > 1 { " " a href={"/agents/id:" (row.agent)} { (row.modules) " modules on " (row.news.agent) } }
-        @else if row.module.0 > 0 { " " a href={"/modules/" (row.module)} { (short(&row.news.module, 80)) " on " (row.news.agent) } }
-        @if !row.news.resolution.is_empty() { small { (row.news.resolution) } }
+        @if row.module_count > 1 { " " a href={"/agents/id:" (row.agent)} { (row.module_count) " modules on " (row.payload.agent) } }
+        @else if row.module.0 > 0 { " " a href={"/modules/" (row.module)} { (ellipsize(&row.payload.module, 80)) " on " (row.payload.agent) } }
+        @if !row.payload.resolution.is_empty() { small { (row.payload.resolution) } }
     }
 }
 
 /// Renders the module state that a notification reported.
-fn state(row: &MessageRow) -> Markup {
-    match (row.kind, row.news.status) {
-        (MessageKind::Test, _) => mark_as("not_init", "test"),
+fn state(row: &NotificationRow) -> Markup {
+    match (row.kind, row.payload.status) {
+        (NotificationKind::Test, _) => labelled_badge("not_init", "test"),
         // The rule has its own thresholds, so it can fire while the module is normal.
-        (MessageKind::Fired, Status::Normal) => mark_as("warning", "alert"),
-        (MessageKind::Recovered, _) if row.news.forced || !row.news.resolution.is_empty() => {
-            mark_as("not_init", "closed")
+        (NotificationKind::Fired, Status::Normal) => labelled_badge("warning", "alert"),
+        (NotificationKind::Recovered, _) if row.payload.forced || !row.payload.resolution.is_empty() => {
+            labelled_badge("not_init", "closed")
         }
-        (MessageKind::Recovered, Status::Normal) => mark_as("normal", "resolved"),
-        (MessageKind::Recovered, status) => mark_as(status.word(), &format!("now {}", status.word())),
-        (_, status) => mark(status.word()),
+        (NotificationKind::Recovered, Status::Normal) => labelled_badge("normal", "resolved"),
+        (NotificationKind::Recovered, status) => {
+            labelled_badge(status.as_str(), &format!("now {}", status.as_str()))
+        }
+        (_, status) => badge(status.as_str()),
     }
 }
 
 /// Renders a compact notification list for a module's page.
-pub(super) fn brief(rows: &[MessageRow]) -> Markup {
+pub(super) fn compact_list(rows: &[NotificationRow]) -> Markup {
     html! {
         @if rows.is_empty() { div.empty { "No notifications have been sent for this module." } }
         @else { table { tbody { @for row in rows { tr {
-            td { (state(row)) div { (row.way) small { (fate(row)) } } }
-            td.num.muted { (time_as(row.queued_ms.div_euclid(1000), "%d %b %H:%M")) }
+            td { (state(row)) div { (row.channel) small { (delivery_status(row)) } } }
+            td.num.muted { (format_utc(row.queued_ms.div_euclid(1000), "%d %b %H:%M")) }
         } } } } }
     }
 }

@@ -1,8 +1,8 @@
 //! The banner that shows what a restore has paused, with the buttons that resume it.
 
 use super::layout::View;
-use super::{Oops, flash};
-use crate::access::Filled;
+use super::{ErrorPage, flash};
+use crate::access::CsrfForm;
 use crate::api::restore::ResumeRequest;
 use crate::app::App;
 use axum::extract::State;
@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use std::sync::Arc;
 
 /// Renders the banner, which is empty unless something is still paused.
-pub(super) async fn banner(view: &View, store: &Store) -> Result<Markup, Oops> {
+pub(super) async fn banner(view: &View, store: &Store) -> Result<Markup, ErrorPage> {
     let (pause, history) = (store.restore_pause().await?, store.history_settings().await?);
     let button = |choice: &str, action: &str| {
         let label =
@@ -42,7 +42,10 @@ pub(super) fn with_code(notice: &str) -> Markup {
 pub(crate) async fn resume(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(request): Filled<ResumeRequest>,
-) -> Result<Response, Oops> {
-    Ok(flash::settled("/", &view.caller.order(&app, &ResumeAfterRestore(request.notifications)).await?))
+    CsrfForm(request): CsrfForm<ResumeRequest>,
+) -> Result<Response, ErrorPage> {
+    Ok(flash::redirect_after_save(
+        "/",
+        &view.caller.execute(&app, &ResumeAfterRestore(request.notifications)).await?,
+    ))
 }

@@ -1,7 +1,7 @@
 //! The data servers and network servers of all nodes, with their queues.
 
-use super::layout::{Live, View};
-use super::{Oops, encoded, mark_as, when};
+use super::layout::{LiveUpdate, View};
+use super::{ErrorPage, labelled_badge, relative_time, url_encode};
 use crate::api::health::{server_status, server_type};
 use crate::app::App;
 use axum::extract::State;
@@ -11,13 +11,13 @@ use elpis_store::ServerRow;
 use maud::{Markup, html};
 use std::sync::Arc;
 
-pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
     let servers = view.caller.store(&app)?.servers().await?;
     let body = html! {
         div.head {
             h1 { "Servers" } span.sub { "load of each data server and network server" }
             div.tools.end {
-                @if !servers.is_empty() { a.button href={"/agents/" (encoded(AGENT_NAME))} { "Self-monitoring" } }
+                @if !servers.is_empty() { a.button href={"/agents/" (url_encode(AGENT_NAME))} { "Self-monitoring" } }
                 a.button href="/cluster" { "Cluster" }
             }
         }
@@ -33,7 +33,7 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             } } }
         }
     };
-    Ok(view.show("Servers", "Cluster", &Live::Refresh(5), &body))
+    Ok(view.render("Servers", "Cluster", &LiveUpdate::Refresh(5), &body))
 }
 
 fn row(server: &ServerRow, now: i64) -> Markup {
@@ -53,13 +53,13 @@ fn row(server: &ServerRow, now: i64) -> Markup {
     };
     html! {
         tr {
-            td.nowrap { (mark_as(state, status)) }
+            td.nowrap { (labelled_badge(state, status)) }
             td.nowrap { strong { (server.name) } @if server.is_master { " " span.muted { "master" } } }
             td.nowrap { (server_type(server)) }
             td.num { (if_up(html! { (server.queued) })) }
             td.num.nowrap { (if_up(html! { (server.lag_s) " s" })) }
             td.num { (if_up(html! { (server.threads) })) }
-            td.nowrap { (if_up(when(now, server.started))) }
+            td.nowrap { (if_up(relative_time(now, server.started))) }
             td.nowrap { (server.version) }
         }
     }

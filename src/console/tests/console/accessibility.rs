@@ -1,13 +1,13 @@
 //! Checks every page in a real browser, in the light and dark themes and at desktop and phone sizes, for
 //! accessibility violations and horizontal overflow.
 
-use crate::browser::browser;
+use crate::browser::start_browser;
 use crate::support::fixtures;
 use crate::support::node::World;
 use serde_json::json;
 
 /// Path of the axe-core script, which `scripts/web` installs.
-const AXE: &str = "../../target/web/node_modules/axe-core/axe.min.js";
+const AXE_PATH: &str = "../../target/web/node_modules/axe-core/axe.min.js";
 
 /// Pages to check, all with content. Detail pages show the first agent or module.
 const PAGES: &[&str] = &[
@@ -53,43 +53,44 @@ const PAGES: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_page_can_be_used_by_everybody() {
-    let Some(driver) = browser("looks").await else { return };
+async fn every_page_is_accessible_and_fits_the_viewport() {
+    let Some(driver) = start_browser("looks").await else { return };
     // Without axe-core, the pages are still checked for overflow.
-    let axe = match (std::fs::read_to_string(AXE), std::env::var("ELPIS_NO_WEB")) {
+    let axe = match (std::fs::read_to_string(AXE_PATH), std::env::var("ELPIS_NO_WEB")) {
         (Ok(axe), _) => axe,
-        (Err(_), Ok(why)) => {
-            println!("SKIPPED: accessibility ({why})");
+        (Err(_), Ok(reason)) => {
+            println!("SKIPPED: accessibility ({reason})");
             "window.axe = { run: async () => ({ violations: [] }) }".to_owned()
         }
-        (Err(error), Err(_)) => panic!("{AXE}: {error}; run scripts/web to install it"),
+        (Err(error), Err(_)) => panic!("{AXE_PATH}: {error}; run scripts/web to install it"),
     };
     let world = World::start().await;
     fixtures::fill(&world, 60).await;
-    fixtures::alerts(&world).await;
-    fixtures::certificate(&world, "lost").await;
+    fixtures::add_alerts(&world).await;
+    fixtures::add_certificate(&world, "lost").await;
     let base = format!("https://{}", world.listen);
-    driver.go(&base).await;
+    driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
     driver.wait_text("Survival").await;
     let mut pages: Vec<String> = PAGES.iter().map(|page| (*page).to_owned()).collect();
     pages.push(format!("/p/{}", world.db.rows("SELECT token FROM tmessage WHERE id=1").await.unwrap()[0]));
-    let mut wrong = Vec::new();
+    let mut findings = Vec::new();
     for (width, height) in [(1440, 900), (390, 844)] {
-        driver.size(width, height).await;
+        driver.set_viewport(width, height).await;
         for theme in ["light", "dark"] {
-            driver.prefers(theme).await;
+            driver.set_color_scheme(theme).await;
             for path in &pages {
-                driver.go(&format!("{base}{path}")).await;
-                let is_there = if path.starts_with("/p/") { "has it" } else { "Times are UTC" };
-                driver.wait_text(is_there).await;
-                let what = format!("{path} {theme} {width}");
-                let wide = driver.run("return document.documentElement.scrollWidth - innerWidth").await;
-                if wide.as_i64().unwrap() > 0 {
+                driver.goto(&format!("{base}{path}")).await;
+                let loaded_text = if path.starts_with("/p/") { "has it" } else { "Times are UTC" };
+                driver.wait_text(loaded_text).await;
+                let label = format!("{path} {theme} {width}");
+                let overflow_px =
+                    driver.run("return document.documentElement.scrollWidth - innerWidth").await;
+                if overflow_px.as_i64().unwrap() > 0 {
                     let widest = "return [...document.querySelectorAll('main *, header *')].filter(e => e.getBoundingClientRect().right \
                         > innerWidth + 1 && !e.closest('.scroll, .vh')).slice(0, 3).map(e => e.outerHTML.slice(0, 120))";
-                    wrong.push(format!(
-                        "{what}: {wide} px wider than the window: {}",
+                    findings.push(format!(
+                        "{label}: {overflow_px} px wider than the window: {}",
                         driver.run(widest).await
                     ));
                 }
@@ -98,8 +99,8 @@ async fn every_page_can_be_used_by_everybody() {
                      done(r.violations.filter(v => ['serious', 'critical'].includes(v.impact)).map(v => v.id + ': ' + \
                      v.nodes.slice(0, 3).map(n => n.html.slice(0, 160) + ' ' + (n.any[0]?.message ?? '')).join(' | '))))"
                 );
-                for one in driver.run_async(&check).await.as_array().unwrap() {
-                    wrong.push(format!("{what}: {}", one.as_str().unwrap()));
+                for violation in driver.run_async(&check).await.as_array().unwrap() {
+                    findings.push(format!("{label}: {}", violation.as_str().unwrap()));
                 }
                 if std::env::var_os("ELPIS_PICTURES").is_some() {
                     let path = if path.starts_with("/p/") { "link" } else { path };
@@ -109,9 +110,9 @@ async fn every_page_can_be_used_by_everybody() {
             }
         }
     }
-    assert!(wrong.is_empty(), "{} findings:\n{}", wrong.len(), wrong.join("\n"));
-    let complaints: Vec<String> =
-        driver.complaints().await.into_iter().filter(|line| !line.contains("favicon")).collect();
-    assert_eq!(json!(complaints), json!([]), "the browser logged errors (check the content security policy)");
-    driver.end().await;
+    assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
+    let errors: Vec<String> =
+        driver.console_errors().await.into_iter().filter(|line| !line.contains("favicon")).collect();
+    assert_eq!(json!(errors), json!([]), "the browser logged errors (check the content security policy)");
+    driver.quit().await;
 }

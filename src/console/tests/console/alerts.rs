@@ -2,39 +2,46 @@
 //! a notification lets its recipient acknowledge the problem once.
 
 use crate::support::fixtures;
-use crate::support::node::{World, ask};
-use crate::support::web::Web;
+use crate::support::node::{World, socket_request};
+use crate::support::web::WebClient;
 use serde_json::{Value, json};
 
-async fn json(web: &mut Web, path: &str) -> Value {
+async fn get_json(web: &mut WebClient, path: &str) -> Value {
     serde_json::from_str(&web.get(path).await.text).unwrap()
 }
 
 /// Creates a user with the read-only viewer role and returns a client that is signed in as that user.
-async fn reader(world: &World) -> Web {
-    let added = ask(&world.api(), "POST", "/api/v1/users", &json!({ "name": "robin" }).to_string()).await.1;
+async fn sign_in_viewer(world: &World) -> WebClient {
+    let added =
+        socket_request(&world.api_socket(), "POST", "/api/v1/users", &json!({ "name": "robin" }).to_string())
+            .await
+            .1;
     let added: Value = serde_json::from_str(&added).unwrap();
     let password = added["password"].as_str().unwrap();
-    let mut web = Web::open(world).await;
+    let mut web = WebClient::open(world).await;
     assert_eq!(web.post("/sign-in", &format!("name=robin&password={password}&next=%2F")).await.status, 303);
-    let csrf = json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
+    let csrf = get_json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
     let change = json!({ "current": password, "new": "correct-horse" }).to_string();
     assert_eq!(web.send("POST", "/api/v1/password", &change, &[("x-csrf-token", &csrf)]).await.status, 200);
     web
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn readers_see_no_more_of_a_web_address_than_its_host() {
+async fn viewers_see_only_the_host_of_a_url() {
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
-    fixtures::alerts(&world).await;
-    let (mut admin, mut reader) = (Web::signed_in(&world).await, reader(&world).await);
+    fixtures::add_alerts(&world).await;
+    let (mut admin, mut viewer) = (WebClient::signed_in(&world).await, sign_in_viewer(&world).await);
     let heartbeat = json!({ "heartbeat": "https://alive.example/key-1" }).to_string();
-    assert_eq!(ask(&world.api(), "PATCH", "/api/v1/alerts/delivery", &heartbeat).await.0, 200);
-    let to =
-        async |web: &mut Web| json(web, "/api/v1/alerts/ways").await[1]["to"].as_str().unwrap().to_owned();
+    assert_eq!(
+        socket_request(&world.api_socket(), "PATCH", "/api/v1/alerts/delivery", &heartbeat).await.0,
+        200
+    );
+    let to = async |web: &mut WebClient| {
+        get_json(web, "/api/v1/alerts/ways").await[1]["to"].as_str().unwrap().to_owned()
+    };
     assert_eq!(to(&mut admin).await, "https://hooks.slack.com/services/x");
-    assert_eq!(to(&mut reader).await, "https://hooks.slack.com/…");
+    assert_eq!(to(&mut viewer).await, "https://hooks.slack.com/…");
     for path in [
         "/settings/alerts",
         "/settings/audit",
@@ -44,22 +51,22 @@ async fn readers_see_no_more_of_a_web_address_than_its_host() {
         "/api/v1/alerts/delivery",
         "/api/v1/alerts/messages",
     ] {
-        let page = reader.get(path).await;
+        let page = viewer.get(path).await;
         assert!(page.status == 200 && !page.text.contains("services/x"), "{path}: {}", page.text);
         assert!(!page.text.contains("key-1"), "{path}: {}", page.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_got_a_message_says_mine_by_its_link_once() {
+async fn notification_link_acknowledges_the_problem_once() {
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
-    fixtures::alerts(&world).await;
+    fixtures::add_alerts(&world).await;
     world.db.execute("DELETE FROM tproblem").await.unwrap();
     let tokens = world.db.rows("SELECT token FROM tmessage ORDER BY id").await.unwrap();
     let (link, other) = (format!("/p/{}", tokens[0]), format!("/p/{}", tokens[1]));
     // The client is not signed in.
-    let mut web = Web::open(&world).await;
+    let mut web = WebClient::open(&world).await;
     let page = web.get(&link).await;
     assert!(page.status == 200 && page.text.contains("I take care of it"), "{}", page.text);
     assert_eq!(
@@ -67,16 +74,21 @@ async fn whoever_got_a_message_says_mine_by_its_link_once() {
         ["0"],
         "a GET must not acknowledge the problem, because email clients prefetch links"
     );
-    let taken = web.post(&link, "").await;
-    assert!(taken.status == 200 && taken.text.contains("Mail has it"), "{}", taken.text);
+    let acknowledged = web.post(&link, "").await;
+    assert!(acknowledged.status == 200 && acknowledged.text.contains("Mail has it"), "{}", acknowledged.text);
     assert_eq!(world.db.rows("SELECT id_agent_module, id_user FROM tproblem").await.unwrap(), ["20|Mail"]);
     let audit = world.db.rows("SELECT id_user, operation FROM taudit WHERE means='link'").await.unwrap();
     assert_eq!(audit, ["Mail|problem ack"]);
     for (method, path) in
         [("GET", &*link), ("POST", &*link), ("POST", "/p/"), ("GET", "/p/0123456789ABCDEF0123456789ABCDEF")]
     {
-        let answer = web.send(method, path, "", &[]).await;
-        assert!(answer.status == 404 || path == "/p/", "{method} {path}: {} {}", answer.status, answer.text);
+        let response = web.send(method, path, "", &[]).await;
+        assert!(
+            response.status == 404 || path == "/p/",
+            "{method} {path}: {} {}",
+            response.status,
+            response.text
+        );
     }
     // This notification is for a problem that has been resolved.
     assert!(web.get(&other).await.text.contains("It is over"));
@@ -85,12 +97,12 @@ async fn whoever_got_a_message_says_mine_by_its_link_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ways_and_rules_are_made_and_deleted_on_their_pages() {
+async fn creates_and_deletes_channels_and_rules_via_pages() {
     let world = World::start().await;
-    let mut web = Web::signed_in(&world).await;
-    let csrf = json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
+    let mut web = WebClient::signed_in(&world).await;
+    let csrf = get_json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
     let mut post = async |path: &str, fields: &str| web.post(path, &format!("csrf={csrf}&{fields}")).await;
-    for (path, fields, status, says) in [
+    for (path, fields, status, expected) in [
         ("/settings/way", "name=Kim&was.to=&to=kim&order=save", 400, "enter email addresses, or a target"),
         ("/settings/way", "name=Kim&was.to=&to=kim%40example.org&order=save", 303, ""),
         (
@@ -104,71 +116,78 @@ async fn ways_and_rules_are_made_and_deleted_on_their_pages() {
         ("/settings/rule", "name=Disks&order=delete", 303, ""),
         ("/settings/way", "name=Kim&order=delete", 303, ""),
     ] {
-        let answer = post(path, fields).await;
+        let response = post(path, fields).await;
         assert!(
-            answer.status == status && answer.text.contains(says),
+            response.status == status && response.text.contains(expected),
             "{fields}: {} {}",
-            answer.status,
-            answer.text
+            response.status,
+            response.text
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_person_decides_on_messages_that_failed_or_are_held() {
+async fn resends_or_dismisses_notifications_that_failed_or_need_review() {
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
-    fixtures::alerts(&world).await;
+    fixtures::add_alerts(&world).await;
     // Two notifications that were sent as a group, and one that was sent separately.
     world.db.execute("UPDATE tmessage SET state='held', letter=1, repeated=1 WHERE id<3").await.unwrap();
     let states = async || world.db.rows("SELECT id, state, tries FROM tmessage ORDER BY id").await.unwrap();
     let before = states().await;
     assert!(before[1].starts_with("2|held|") && before[2].starts_with("3|failed|"), "{before:?}");
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/messages?state=held").await.text;
     assert!(page.contains("action=\"/messages/2/resend\"") && !page.contains("/messages/3/"), "{page}");
-    assert!(!reader(&world).await.get("/messages").await.text.contains("/resend"));
+    assert!(!sign_in_viewer(&world).await.get("/messages").await.text.contains("/resend"));
 
-    let csrf = json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
+    let csrf = get_json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
     assert_eq!(web.post("/messages/2/resend", &format!("csrf={csrf}")).await.status, 303);
     assert_eq!(states().await[..2], ["1|queued|0", "2|queued|0"]);
-    let decide =
-        async |path: &str| ask(&world.api(), "POST", &format!("/api/v1/alerts/messages/{path}"), "").await;
-    assert_eq!(decide("3/dismiss").await.0, 200);
+    let review = async |path: &str| {
+        socket_request(&world.api_socket(), "POST", &format!("/api/v1/alerts/messages/{path}"), "").await
+    };
+    assert_eq!(review("3/dismiss").await.0, 200);
     assert!(states().await[2].starts_with("3|dropped|"));
-    for (path, status, why) in [
+    for (path, status, expected) in [
         ("3/resend", 400, "is dropped: only one that failed or is held"),
         ("99/resend", 404, "message 99"),
         ("x/dismiss", 400, "no id of a message"),
     ] {
-        let answer = decide(path).await;
-        assert!(answer.0 == status && answer.1.contains(why), "{path}: {answer:?}");
+        let response = review(path).await;
+        assert!(response.0 == status && response.1.contains(expected), "{path}: {response:?}");
     }
     let audit = "SELECT operation FROM taudit WHERE operation LIKE 'alert message%' ORDER BY id_audit";
     assert_eq!(world.db.rows(audit).await.unwrap()[..2], ["alert message resend", "alert message dismiss"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_says_whose_turn_it_is() {
+async fn shows_who_is_on_call() {
     let world = World::start().await;
     for (name, to) in
         [("Kim", "kim@example.org"), ("Robin", "robin@example.org"), ("On call", "daily: Kim, Robin")]
     {
-        let way = json!({ "to": to }).to_string();
+        let channel = json!({ "to": to }).to_string();
         assert_eq!(
-            ask(&world.api(), "PUT", &format!("/api/v1/alerts/ways/{}", name.replace(' ', "%20")), &way)
-                .await
-                .0,
+            socket_request(
+                &world.api_socket(),
+                "PUT",
+                &format!("/api/v1/alerts/ways/{}", name.replace(' ', "%20")),
+                &channel
+            )
+            .await
+            .0,
             200
         );
     }
-    let mut web = Web::signed_in(&world).await;
-    let on_call = async |web: &mut Web| {
-        let ways = json(web, "/api/v1/alerts/ways").await;
-        let way = ways.as_array().unwrap().iter().find(|way| way["name"] == "On call").unwrap().clone();
+    let mut web = WebClient::signed_in(&world).await;
+    let on_call = async |web: &mut WebClient| {
+        let channels = get_json(web, "/api/v1/alerts/ways").await;
+        let channel =
+            channels.as_array().unwrap().iter().find(|channel| channel["name"] == "On call").unwrap().clone();
         (
-            way["on_call"].as_str().unwrap_or_default().to_owned(),
-            way["on_call_until"].as_i64().unwrap_or_default(),
+            channel["on_call"].as_str().unwrap_or_default().to_owned(),
+            channel["on_call_until"].as_i64().unwrap_or_default(),
         )
     };
     let (first, until) = on_call(&mut web).await;
@@ -176,27 +195,34 @@ async fn it_says_whose_turn_it_is() {
     assert!((1..=86_400).contains(&(until - world.now())), "{until}");
     assert!(web.get("/settings/alerts").await.text.contains(&format!("now {first}")));
     assert_eq!(
-        ask(&world.api(), "PUT", &format!("/api/v1/alerts/ways/{first}"), r#"{"disabled": "yes"}"#).await.0,
+        socket_request(
+            &world.api_socket(),
+            "PUT",
+            &format!("/api/v1/alerts/ways/{first}"),
+            r#"{"disabled": "yes"}"#
+        )
+        .await
+        .0,
         200
     );
     assert_ne!(on_call(&mut web).await.0, first, "the other channel should take over the on-call duty");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_compound_alert_is_made_by_program_and_stands_on_its_pages() {
+async fn compound_alert_created_via_api_appears_on_pages() {
     let world = World::start().await;
     fixtures::fill(&world, 2).await;
     let call = async |method: &str, name: &str, body: &str| {
-        ask(&world.api(), method, &format!("/api/v1/alerts/compounds{name}"), body).await
+        socket_request(&world.api_socket(), method, &format!("/api/v1/alerts/compounds{name}"), body).await
     };
-    let when = r#"{"agent": "id:1", "when": "CPU load and Swap used on id:2"}"#;
-    let (status, said) = call("PUT", "/Both", when).await;
-    assert_eq!(status, 200, "{said}");
-    let odd = call("PUT", "/Both", r#"{"when": "CPU load and"}"#).await;
-    assert!(odd.0 == 400 && odd.1.contains("lacks a name"), "{odd:?}");
+    let condition = r#"{"agent": "id:1", "when": "CPU load and Swap used on id:2"}"#;
+    let (status, text) = call("PUT", "/Both", condition).await;
+    assert_eq!(status, 200, "{text}");
+    let invalid = call("PUT", "/Both", r#"{"when": "CPU load and"}"#).await;
+    assert!(invalid.0 == 400 && invalid.1.contains("lacks a name"), "{invalid:?}");
     let all: Value = serde_json::from_str(&call("GET", "", "").await.1).unwrap();
     assert!(all[0]["when"].as_str().unwrap().starts_with("CPU load and Swap used on "), "{all}");
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     assert!(web.get("/settings/alerts").await.text.contains("CPU load and Swap used on "));
     assert!(web.get(&format!("/modules/{}", all[0]["module"])).await.text.contains("critical while"));
     assert_eq!(call("DELETE", "/Both", "").await.0, 200);
@@ -204,40 +230,44 @@ async fn a_compound_alert_is_made_by_program_and_stands_on_its_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_modules_rule_is_put_on_standby_and_forced_by_administrators_only() {
+async fn only_administrators_can_force_a_rule_or_put_it_on_standby() {
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
-    fixtures::alerts(&world).await;
-    let (mut admin, mut viewer) = (Web::signed_in(&world).await, reader(&world).await);
-    let mode = async |web: &mut Web| json(web, "/api/v1/modules/20/alerts").await[0]["mode"].clone();
-    assert_eq!(json(&mut viewer, "/api/v1/modules/20/alerts").await[0]["rule"], "Critical");
+    fixtures::add_alerts(&world).await;
+    let (mut admin, mut viewer) = (WebClient::signed_in(&world).await, sign_in_viewer(&world).await);
+    let mode =
+        async |web: &mut WebClient| get_json(web, "/api/v1/modules/20/alerts").await[0]["mode"].clone();
+    assert_eq!(get_json(&mut viewer, "/api/v1/modules/20/alerts").await[0]["rule"], "Critical");
     assert!(admin.get("/modules/20").await.text.contains("Fire now"));
     assert!(!viewer.get("/modules/20").await.text.contains("Fire now"));
 
-    let csrf = async |web: &mut Web| json(web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
+    let csrf = async |web: &mut WebClient| {
+        get_json(web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned()
+    };
     let form = format!("csrf={}&rule=Critical&mode=standby", csrf(&mut viewer).await);
     assert_eq!(viewer.post("/modules/20/alerts/mode", &form).await.status, 403);
     let form = format!("csrf={}&rule=Critical&mode=standby", csrf(&mut admin).await);
     assert_eq!(admin.post("/modules/20/alerts/mode", &form).await.status, 303);
     assert_eq!(mode(&mut viewer).await, "standby");
-    let (status, error) = ask(&world.api(), "POST", "/api/v1/modules/20/alerts/critical/force", "").await;
+    let (status, error) =
+        socket_request(&world.api_socket(), "POST", "/api/v1/modules/20/alerts/critical/force", "").await;
     assert!(status == 400 && error.contains("on standby"), "{status} {error}");
 
     let rule = "/api/v1/modules/20/alerts/Critical";
-    assert_eq!(ask(&world.api(), "PATCH", rule, r#"{"mode": "asleep"}"#).await.0, 400);
-    assert_eq!(ask(&world.api(), "PATCH", rule, r#"{"mode": "enabled"}"#).await.0, 200);
+    assert_eq!(socket_request(&world.api_socket(), "PATCH", rule, r#"{"mode": "asleep"}"#).await.0, 400);
+    assert_eq!(socket_request(&world.api_socket(), "PATCH", rule, r#"{"mode": "enabled"}"#).await.0, 200);
     assert_eq!(admin.post("/modules/20/alerts/force", &form).await.status, 303);
-    assert_eq!(json(&mut viewer, "/api/v1/alerts/messages").await[0]["rule"], "Critical");
+    assert_eq!(get_json(&mut viewer, "/api/v1/alerts/messages").await[0]["rule"], "Critical");
     let audit = admin.get("/api/v1/audit").await.text;
     assert!(audit.contains("alert force") && audit.contains("alert mode"), "{audit}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_problem_list_is_paged_and_states_its_total() {
+async fn paginates_the_problem_list_and_reports_its_total() {
     let world = World::start().await;
     fixtures::fill(&world, 70).await;
-    let mut web = Web::signed_in(&world).await;
-    let all = json(&mut web, "/api/v1/problems").await;
+    let mut web = WebClient::signed_in(&world).await;
+    let all = get_json(&mut web, "/api/v1/problems").await;
     let total = all.as_array().unwrap().len();
     assert!(total > 2, "{all}");
     let first = web.get("/api/v1/problems?limit=1").await;
@@ -245,38 +275,39 @@ async fn the_problem_list_is_paged_and_states_its_total() {
     let page = web.get("/api/v1/problems?limit=1&offset=1").await;
     assert_eq!(page.header("x-total-count"), total.to_string());
     assert_eq!(serde_json::from_str::<Value>(&page.text).unwrap(), json!([all[1]]));
-    assert_eq!(json(&mut web, &format!("/api/v1/problems?offset={total}")).await, json!([]));
+    assert_eq!(get_json(&mut web, &format!("/api/v1/problems?offset={total}")).await, json!([]));
     assert_eq!(web.get("/api/v1/problems?limit=0").await.status, 400);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_condition_that_an_older_node_cannot_read_waits_for_the_update() {
+async fn rejects_condition_that_an_older_node_cannot_parse() {
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
-    fixtures::alerts(&world).await;
-    let save = async |when: &str| {
-        let body = json!({ "when": when }).to_string();
-        ask(&world.api(), "PUT", "/api/v1/alerts/rules/Critical", &body).await
+    fixtures::add_alerts(&world).await;
+    let save = async |condition: &str| {
+        let body = json!({ "when": condition }).to_string();
+        socket_request(&world.api_socket(), "PUT", "/api/v1/alerts/rules/Critical", &body).await
     };
     assert_eq!(save(">= 90").await.0, 200);
     *world.level.lock().unwrap() = 2;
-    let refused = async {
+    let rejected = async {
         while !save(">= 90").await.1.contains("Finish the update") {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(30), refused).await.unwrap();
+    tokio::time::timeout(std::time::Duration::from_secs(30), rejected).await.unwrap();
     assert_eq!(save("above 90").await.0, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_form_for_a_new_rule_does_not_overwrite_one() {
+async fn new_rule_form_does_not_overwrite_an_existing_rule() {
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
-    fixtures::alerts(&world).await;
-    let mut web = Web::signed_in(&world).await;
+    fixtures::add_alerts(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     assert!(web.get("/settings/rule").await.text.contains(r#"name="create""#));
-    let csrf = json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
-    let refused = web.post("/settings/rule", &format!("csrf={csrf}&create=yes&name=silent&order=save")).await;
-    assert!(refused.status == 409 && refused.text.contains("already in use"), "{}", refused.text);
+    let csrf = get_json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();
+    let rejected =
+        web.post("/settings/rule", &format!("csrf={csrf}&create=yes&name=silent&order=save")).await;
+    assert!(rejected.status == 409 && rejected.text.contains("already in use"), "{}", rejected.text);
 }

@@ -1,7 +1,7 @@
 //! Tests for the API as the CLI uses it: over the local socket, with a real database.
 
 use crate::support::node;
-use node::{World, ask};
+use node::{World, socket_request};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -9,38 +9,38 @@ use std::time::Duration;
 
 async fn call(socket: &Path, method: &str, path: &str, body: Value) -> (u16, Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let (status, text) = ask(socket, method, path, &body).await;
+    let (status, text) = socket_request(socket, method, path, &body).await;
     (status, serde_json::from_str(&text).unwrap_or_else(|e| panic!("{path}: {e}: {text}")))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn checks_are_added_listed_run_and_deleted() {
+async fn adds_lists_runs_and_deletes_checks() {
     let world = World::start().await;
-    let socket = world.api();
+    let socket = world.api_socket();
     assert_eq!(std::fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o660);
     let (status, added) =
         call(&socket, "POST", "/api/v1/checks", json!({"check": "ping 10.0.0.1", "interval_s": 10})).await;
     assert_eq!((status, &added["agent"], &added["name"]), (201, &json!("10.0.0.1"), &json!("ping 10.0.0.1")));
     // Adding the same check again returns the existing one.
-    let (_, again) = call(&socket, "POST", "/api/v1/checks", json!({"check": "ping  10.0.0.1"})).await;
-    assert_eq!(again["id"], added["id"]);
+    let (_, duplicate) = call(&socket, "POST", "/api/v1/checks", json!({"check": "ping  10.0.0.1"})).await;
+    assert_eq!(duplicate["id"], added["id"]);
     let bulk = json!({"checks": [
         {"check": "tcp mail:25", "agent": "10.0.0.1", "interval_s": 30},
         {"check": "tcp mail:587", "agent": "10.0.0.1"},
         {"check": "snmp sw 1.3.6.1.2.1.1.3.0 s3cret"},
     ]});
-    let (status, answer) = call(&socket, "POST", "/api/v1/checks/bulk", bulk).await;
-    assert_eq!((status, answer), (200, json!({"added": 3, "new": 3})));
+    let (status, response) = call(&socket, "POST", "/api/v1/checks/bulk", bulk).await;
+    assert_eq!((status, response), (200, json!({"added": 3, "new": 3})));
 
     let (_, checks) = call(&socket, "GET", "/api/v1/checks", Value::Null).await;
-    let short: Vec<String> = checks
+    let summaries: Vec<String> = checks
         .as_array()
         .unwrap()
         .iter()
         .map(|c| format!("{} {} {} {} {}", c["agent"], c["name"], c["target"], c["interval"], c["status"]))
         .collect();
     assert_eq!(
-        short,
+        summaries,
         [
             r#""10.0.0.1" "ping 10.0.0.1" "10.0.0.1" 10 "not_init""#,
             r#""10.0.0.1" "tcp mail:25" "mail:25" 30 "not_init""#,
@@ -84,15 +84,15 @@ async fn checks_are_added_listed_run_and_deleted() {
     assert_eq!((status, &report["recorded_twice"]), (200, &json!(0)));
     assert_eq!(call(&socket, "DELETE", &format!("/api/v1/modules/{id}"), Value::Null).await.0, 200);
     assert_eq!(call(&socket, "DELETE", "/api/v1/agents/sw", Value::Null).await.0, 200);
-    let (_, left) = call(&socket, "GET", "/api/v1/checks", Value::Null).await;
-    assert_eq!(left.as_array().unwrap().len(), 2);
+    let (_, remaining) = call(&socket, "GET", "/api/v1/checks", Value::Null).await;
+    assert_eq!(remaining.as_array().unwrap().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_done_is_said_with_the_fix() {
+async fn errors_explain_how_to_fix_the_request() {
     let world = World::start().await;
-    let socket = world.api();
-    for (method, path, body, status, part) in [
+    let socket = world.api_socket();
+    for (method, path, body, status, expected) in [
         ("POST", "/api/v1/checks", json!({"check": "pong a"}), 400, "no kind of check"),
         ("POST", "/api/v1/checks", json!({"chek": "ping a"}), 400, "unknown field"),
         (
@@ -109,11 +109,11 @@ async fn what_cannot_be_done_is_said_with_the_fix() {
         ("GET", "/api/v1/ledger?from=5&to=4", Value::Null, 400, "before it begins"),
         ("GET", "/api/v2/x", Value::Null, 404, "nothing at this path"),
     ] {
-        let (got, answer) = call(&socket, method, path, body).await;
-        let said = answer["error"].as_str().unwrap();
+        let (actual_status, response) = call(&socket, method, path, body).await;
+        let error = response["error"].as_str().unwrap();
         assert!(
-            got == status && said.contains(part) && answer["version"] == 1,
-            "{method} {path}: {got} {said}"
+            actual_status == status && error.contains(expected) && response["version"] == 1,
+            "{method} {path}: {actual_status} {error}"
         );
     }
     // A rejected bulk request creates nothing.
@@ -123,9 +123,9 @@ async fn what_cannot_be_done_is_said_with_the_fix() {
     *world.lease.lock().unwrap() = false;
     let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
     loop {
-        let (status, answer) = call(&socket, "POST", "/api/v1/checks", json!({"check": "ping a"})).await;
+        let (status, response) = call(&socket, "POST", "/api/v1/checks", json!({"check": "ping a"})).await;
         if status == 503 {
-            assert!(answer["error"].as_str().unwrap().contains("no lease"), "{answer}");
+            assert!(response["error"].as_str().unwrap().contains("no lease"), "{response}");
             break;
         }
         assert!(tokio::time::Instant::now() < deadline);
@@ -135,10 +135,10 @@ async fn what_cannot_be_done_is_said_with_the_fix() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_question_asked_while_the_database_moves_is_answered_there() {
+async fn retries_a_read_after_a_database_failover() {
     let world = World::start().await;
-    let socket = world.api();
-    let seen = async |state: &str| {
+    let socket = world.api_socket();
+    let wait_for_state = async |state: &str| {
         let waiting = format!(
             "SELECT COUNT(*) FROM information_schema.processlist WHERE state = '{state}' AND db = DATABASE()"
         );
@@ -152,14 +152,14 @@ async fn a_question_asked_while_the_database_moves_is_answered_there() {
         }
     };
     let lock = async { world.db.execute("LOCK TABLES tagent WRITE; DO SLEEP(1.5)").await.unwrap() };
-    let question = async {
-        seen("User sleep").await;
+    let request = async {
+        wait_for_state("User sleep").await;
         call(&socket, "GET", "/api/v1/agents", Value::Null).await
     };
-    let turn = async {
-        seen("Waiting for table metadata lock").await;
-        world.move_database();
+    let failover = async {
+        wait_for_state("Waiting for table metadata lock").await;
+        world.simulate_database_failover();
     };
-    let ((), answer, ()) = tokio::join!(lock, question, turn);
-    assert_eq!(answer, (200, json!([])));
+    let ((), response, ()) = tokio::join!(lock, request, failover);
+    assert_eq!(response, (200, json!([])));
 }

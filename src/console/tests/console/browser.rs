@@ -10,7 +10,7 @@ use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
 
-pub(crate) async fn browser(name: &str) -> Option<Driver> {
+pub(crate) async fn start_browser(name: &str) -> Option<Driver> {
     let driver = Driver::start(name).await;
     if driver.is_none() {
         // Write to stderr directly, because the test harness captures the printed output of passing tests.
@@ -23,19 +23,19 @@ pub(crate) async fn browser(name: &str) -> Option<Driver> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_person_chooses_a_password_before_anything_else() {
-    let Some(driver) = browser("first-password").await else { return };
-    let world = World::start_anew().await;
+async fn first_sign_in_forces_a_password_change() {
+    let Some(driver) = start_browser("first-password").await else { return };
+    let world = World::start_first_boot().await;
     let password = world.password().await;
     let base = format!("https://{}", world.listen);
-    driver.go(&format!("{base}/cluster")).await;
+    driver.goto(&format!("{base}/cluster")).await;
     driver.sign_in(&password).await;
     driver.wait_text("Choose a password of your own").await;
     driver.screenshot("1-must-change").await;
     // Neither a URL nor a keyboard shortcut bypasses the password change.
-    driver.go(&format!("{base}/agents")).await;
+    driver.goto(&format!("{base}/agents")).await;
     driver.wait_text("Choose a password of your own").await;
-    driver.keys("go").await;
+    driver.send_keys("go").await;
     driver.wait_text("Choose a password of your own").await;
     driver.fill("input[name=current]", &password).await;
     driver.fill("input[name=new]", "correct-horse").await;
@@ -43,24 +43,24 @@ async fn a_person_chooses_a_password_before_anything_else() {
     driver.click("button.main").await;
     driver.wait_text("have ended").await;
     driver.screenshot("2-changed").await;
-    driver.keys("gc").await;
+    driver.send_keys("gc").await;
     driver.wait_text("gives out leases").await;
     assert_eq!(
-        driver.complaints().await,
+        driver.console_errors().await,
         Vec::<String>::new(),
         "the browser logged errors (check the content security policy)"
     );
-    driver.end().await;
+    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_person_signs_in_and_watches_a_node_go() {
-    let Some(driver) = browser("console").await else { return };
+async fn signed_in_user_sees_a_node_failure_live() {
+    let Some(driver) = start_browser("console").await else { return };
     let world = World::start().await;
     fixtures::fill(&world, 60).await;
     let password = world.password().await;
     let base = format!("https://{}", world.listen);
-    driver.go(&format!("{base}/cluster")).await;
+    driver.goto(&format!("{base}/cluster")).await;
     driver.wait_text("Sign in to this cluster").await;
     driver.screenshot("1-sign-in").await;
     driver.sign_in(&password).await;
@@ -88,7 +88,7 @@ async fn a_person_signs_in_and_watches_a_node_go() {
     driver.wait_in("#pill", "can lose 0 nodes").await;
     driver.screenshot("3-cluster-node-lost").await;
 
-    driver.go(&base).await;
+    driver.goto(&base).await;
     driver.wait_text("Survival").await;
     driver.screenshot("4-problems").await;
     // Values update without a reload.
@@ -96,15 +96,23 @@ async fn a_person_signs_in_and_watches_a_node_go() {
     world.db.execute("UPDATE tagent_count SET critical_count=critical_count+1, warning_count=warning_count-1 WHERE id_agent=1").await.unwrap();
     driver.wait_text("91.7\u{a0}%").await;
     // The first click on the theme switch takes effect, regardless of the system's color scheme.
-    driver.prefers("dark").await;
-    let colour = "return getComputedStyle(document.documentElement).backgroundColor";
-    let dark = driver.run(colour).await;
+    driver.set_color_scheme("dark").await;
+    let background_script = "return getComputedStyle(document.documentElement).backgroundColor";
+    let dark = driver.run(background_script).await;
     driver.click(".menu summary").await;
     driver.click("button[name=to][value=light]").await;
-    driver.until("the light theme is applied", Duration::from_secs(9), colour, |now| *now != dark).await;
+    driver
+        .wait_until("the light theme is applied", Duration::from_secs(9), background_script, |current| {
+            *current != dark
+        })
+        .await;
     driver.click(".menu summary").await;
     driver.click("button[name=to][value=dark]").await;
-    driver.until("the dark theme is applied", Duration::from_secs(9), colour, |now| *now == dark).await;
+    driver
+        .wait_until("the dark theme is applied", Duration::from_secs(9), background_script, |current| {
+            *current == dark
+        })
+        .await;
     for (name, path) in [
         ("5-problems-dark", "/"),
         ("6-cluster-dark", "/cluster"),
@@ -113,7 +121,7 @@ async fn a_person_signs_in_and_watches_a_node_go() {
         ("9-module-dark", "/modules/20?span=86400"),
         ("10-events-dark", "/events"),
     ] {
-        driver.go(&format!("{base}{path}")).await;
+        driver.goto(&format!("{base}{path}")).await;
         driver.wait_text("Times are UTC").await;
         driver.screenshot(name).await;
     }
@@ -125,19 +133,19 @@ async fn a_person_signs_in_and_watches_a_node_go() {
         ("13-agent", "/agents/1"),
         ("14-events", "/events"),
     ] {
-        driver.go(&format!("{base}{path}")).await;
+        driver.goto(&format!("{base}{path}")).await;
         driver.wait_text("Times are UTC").await;
         driver.screenshot(name).await;
     }
     // Keyboard shortcuts navigate between pages.
-    driver.keys("c").await;
+    driver.send_keys("c").await;
     driver.wait_text("Severity").await;
-    driver.keys("gp").await;
+    driver.send_keys("gp").await;
     driver.wait_text("Survival").await;
     assert_eq!(
-        driver.complaints().await,
+        driver.console_errors().await,
         Vec::<String>::new(),
         "the browser logged errors (check the content security policy)"
     );
-    driver.end().await;
+    driver.quit().await;
 }

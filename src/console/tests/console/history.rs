@@ -1,103 +1,106 @@
 //! Tests for configuring, inspecting and disabling the history database via the API and its page.
 
-use crate::support::node::{World, ask};
-use crate::support::web::Web;
+use crate::support::node::{World, socket_request};
+use crate::support::web::WebClient;
 use elpis_store::Writer;
 use elpis_store::testdb::TestDb;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_history_database_is_named_tested_and_switched_off() {
+async fn configures_tests_and_disables_a_history_database() {
     let world = World::start().await;
-    let socket = world.api();
+    let socket = world.api_socket();
     let call = async |method: &str, path: &str, body: &Value| {
-        let (status, text) = ask(&socket, method, path, &body.to_string()).await;
+        let (status, text) = socket_request(&socket, method, path, &body.to_string()).await;
         (status, serde_json::from_str::<Value>(&text).unwrap())
     };
     let path = "/api/v1/history";
     let status = async || call("GET", path, &Value::Null).await.1;
     assert_eq!(status().await["configured"], false);
-    let old = TestDb::empty().await.unwrap();
-    let url = old.endpoint().url.replace("mysql://", "mysql://root@");
+    let history_db = TestDb::empty().await.unwrap();
+    let url = history_db.endpoint().url.replace("mysql://", "mysql://root@");
 
     // A connection test changes nothing.
-    let (code, look) = call("POST", "/api/v1/history/test", &json!({ "url": url })).await;
+    let (code, test_result) = call("POST", "/api/v1/history/test", &json!({ "url": url })).await;
     assert_eq!(
-        (code, &look["reachable"], &look["problem"], &look["same_host"]),
+        (code, &test_result["reachable"], &test_result["problem"], &test_result["same_host"]),
         (200, &json!(true), &json!(""), &json!(true))
     );
-    assert!(old.connection().await.is_err(), "the connection test must not create the database");
+    assert!(history_db.connection().await.is_err(), "the connection test must not create the database");
     assert_eq!(status().await["configured"], false);
 
-    let named = json!({ "url": url, "password": "never shown", "days": 9 });
-    let (code, answer) = call("PATCH", path, &named).await;
-    assert!(code == 400 && answer["error"].as_str().unwrap().contains("refuses the account"), "{answer}");
-    let named = json!({ "url": url, "days": 9 });
-    let (code, answer) = call("PATCH", path, &named).await;
-    assert!(code == 400 && answer["error"].as_str().unwrap().contains("(--same-host)"), "{answer}");
-    let (code, answer) = call("PATCH", "/api/v1/history?same_host=yes", &named).await;
-    assert_eq!(code, 200, "{answer}");
-    let now = status().await;
-    let shown =
-        ["configured", "moves", "reachable", "days", "rows", "watermark"].map(|name| now[name].clone());
-    assert_eq!(shown, [json!(true), json!(true), json!(true), json!(9), json!(0), json!(0)]);
+    let config = json!({ "url": url, "password": "never shown", "days": 9 });
+    let (code, response) = call("PATCH", path, &config).await;
+    assert!(code == 400 && response["error"].as_str().unwrap().contains("refuses the account"), "{response}");
+    let config = json!({ "url": url, "days": 9 });
+    let (code, response) = call("PATCH", path, &config).await;
+    assert!(code == 400 && response["error"].as_str().unwrap().contains("(--same-host)"), "{response}");
+    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &config).await;
+    assert_eq!(code, 200, "{response}");
+    let initial = status().await;
+    let fields =
+        ["configured", "moves", "reachable", "days", "rows", "watermark"].map(|name| initial[name].clone());
+    assert_eq!(fields, [json!(true), json!(true), json!(true), json!(9), json!(0), json!(0)]);
 
     let texts = json!({ "text_days": 5 });
-    let (code, answer) = call("PATCH", path, &texts).await;
-    assert!(code == 400 && answer["error"].as_str().unwrap().starts_with("text_keep: "), "{answer}");
+    let (code, response) = call("PATCH", path, &texts).await;
+    assert!(code == 400 && response["error"].as_str().unwrap().starts_with("text_keep: "), "{response}");
     let texts = json!({ "text_days": 5, "text_keep": 90, "keep": 1000 });
-    let (code, answer) = call("PATCH", path, &texts).await;
-    assert_eq!((code, answer["objects"][0]["changes"].as_array().unwrap().len()), (200, 3), "{answer}");
+    let (code, response) = call("PATCH", path, &texts).await;
+    assert_eq!((code, response["objects"][0]["changes"].as_array().unwrap().len()), (200, 3), "{response}");
     let purge = "SELECT value FROM tconfig WHERE token LIKE '%purge' ORDER BY token";
-    assert_eq!(old.rows(purge).await.unwrap(), ["1000", "0", "90"]);
+    assert_eq!(history_db.rows(purge).await.unwrap(), ["1000", "0", "90"]);
     assert_eq!(status().await["text_keep"], 90);
     // A retention that is too short for the archive delay is rejected, whichever of the two is changed.
     // Accepting it would leave the history empty.
-    for odd in [json!({ "keep": 10 }), json!({ "days": 1000 })] {
-        let (code, answer) = call("PATCH", path, &odd).await;
-        assert!(code == 400 && answer["error"].as_str().unwrap().starts_with("keep: "), "{answer}");
+    for invalid in [json!({ "keep": 10 }), json!({ "days": 1000 })] {
+        let (code, response) = call("PATCH", path, &invalid).await;
+        assert!(code == 400 && response["error"].as_str().unwrap().starts_with("keep: "), "{response}");
     }
     assert_eq!(
-        (old.rows(purge).await.unwrap().join(" "), status().await["days"].clone()),
+        (history_db.rows(purge).await.unwrap().join(" "), status().await["days"].clone()),
         ("1000 0 90".into(), json!(9))
     );
-    let (code, answer) = call("PATCH", path, &json!({ "event_days": 60, "event_keep": 61 })).await;
-    assert!(code == 400 && answer["error"].as_str().unwrap().starts_with("event_keep: "), "{answer}");
+    let (code, response) = call("PATCH", path, &json!({ "event_days": 60, "event_keep": 61 })).await;
+    assert!(code == 400 && response["error"].as_str().unwrap().starts_with("event_keep: "), "{response}");
     assert_eq!(call("PATCH", path, &json!({ "event_days": 60, "event_keep": 62 })).await.0, 200);
-    let now_set = status().await;
-    assert_eq!([&now_set["event_days"], &now_set["event_keep"]], [60, 62]);
+    let updated = status().await;
+    assert_eq!([&updated["event_days"], &updated["event_keep"]], [60, 62]);
     let rows = "SELECT value FROM tconfig WHERE token LIKE 'history_event%' ORDER BY token";
     assert_eq!(world.db.rows(rows).await.unwrap(), ["60", "1"]);
 
     // Taking over a database that another cluster writes to requires explicit confirmation.
-    old.execute("UPDATE tconfig SET value='theirs' WHERE token='cluster' AND value='u'").await.unwrap();
+    history_db
+        .execute("UPDATE tconfig SET value='theirs' WHERE token='cluster' AND value='u'")
+        .await
+        .unwrap();
     world.db.execute("UPDATE tconfig SET value='0' WHERE token='history_db_enabled'").await.unwrap();
-    let again = json!({ "days": 9 });
-    let (code, answer) = call("PATCH", "/api/v1/history?same_host=yes", &again).await;
-    assert!(code == 409 && answer["error"].as_str().unwrap().contains("(--take-over)"), "{answer}");
+    let reenable = json!({ "days": 9 });
+    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &reenable).await;
+    assert!(code == 409 && response["error"].as_str().unwrap().contains("(--take-over)"), "{response}");
     assert_eq!(status().await["moves"], false);
-    let (code, answer) = call("PATCH", "/api/v1/history?same_host=yes&take_over=yes", &again).await;
+    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes&take_over=yes", &reenable).await;
     assert_eq!(
-        (code, old.rows("SELECT value FROM tconfig WHERE token='cluster'").await.unwrap()),
+        (code, history_db.rows("SELECT value FROM tconfig WHERE token='cluster'").await.unwrap()),
         (200, vec!["u".into()]),
-        "{answer}"
+        "{response}"
     );
 
     // Once the history database holds samples, switching to another one requires explicit confirmation.
-    let (store, job) = (world.db.store().await.unwrap(), Writer::of_job("history", 1));
-    store.take_job(&job, "Moves", "n2").await.unwrap();
+    let (store, job) = (world.db.store().await.unwrap(), Writer::for_job("history", 1));
+    store.acquire_job(&job, "Moves", "n2").await.unwrap();
     let old_sample = format!("INSERT INTO tagent_data VALUES (7, {}, 0, 1.5)", world.now() - 100 * 86_400);
     world.db.execute(&old_sample).await.unwrap();
-    let moved = store.move_history(&job, world.now(), Duration::from_secs(9)).await.unwrap().unwrap();
+    let moved = store.archive_history(&job, world.now(), Duration::from_secs(9)).await.unwrap().unwrap();
     assert_eq!((moved.copied, status().await["rows"].clone()), (1, json!(1)));
     let other = TestDb::empty().await.unwrap();
-    let named = json!({ "url": other.endpoint().url.replace("mysql://", "mysql://root@") });
-    let (code, answer) = call("PATCH", "/api/v1/history?same_host=yes", &named).await;
-    assert!(code == 409 && answer["error"].as_str().unwrap().contains("1 samples lie in"), "{answer}");
-    assert_eq!(status().await["url"], now["url"]);
+    let config = json!({ "url": other.endpoint().url.replace("mysql://", "mysql://root@") });
+    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &config).await;
+    assert!(code == 409 && response["error"].as_str().unwrap().contains("1 samples lie in"), "{response}");
+    assert_eq!(status().await["url"], initial["url"]);
 
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/settings/history").await.text;
     for part in
         ["How far it is", "Events only there", "answers", "root@localhost:3306", "Switch off", "value=\"9\""]
@@ -110,11 +113,11 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let csrf = format!("csrf={}", session["csrf"].as_str().unwrap());
     let done = web.post("/settings/history", &format!("{csrf}&days=8&was.days=9")).await;
     assert_eq!((done.status, status().await["days"].clone()), (303, json!(8)));
-    let odd = web.post("/settings/history", &format!("{csrf}&days=soon&was.days=8")).await;
+    let invalid = web.post("/settings/history", &format!("{csrf}&days=soon&was.days=8")).await;
     assert!(
-        odd.status == 400 && odd.text.contains("is not a duration") && odd.text.contains("soon"),
+        invalid.status == 400 && invalid.text.contains("is not a duration") && invalid.text.contains("soon"),
         "{}",
-        odd.text
+        invalid.text
     );
 
     // The form always submits both fields. A text retention of 0 days means "forever" only when the user has
@@ -141,17 +144,17 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     assert_eq!(code, 201, "{added}");
     let id = world.db.rows("SELECT MAX(id_agent_module) FROM tagent_module").await.unwrap().remove(0);
     let at = world.now() - 10 * 86_400;
-    let course = json!({ "moved": at, "copied": at });
-    let memory = json!({ "id": "gone", "numbers": course, "events": course });
+    let progress = json!({ "moved": at, "copied": at });
+    let memory = json!({ "id": "gone", "numbers": progress, "events": progress });
     world.db.execute(&format!("UPDATE tjob_memory SET value='{memory}' WHERE name='history'")).await.unwrap();
-    let named = "INSERT INTO tconfig (token, value) VALUES ('history_db_host', '127.0.0.1'), ('history_db_port', '1'), \
+    let config = "INSERT INTO tconfig (token, value) VALUES ('history_db_host', '127.0.0.1'), ('history_db_port', '1'), \
         ('history_db_name', 'x'), ('history_db_id', 'gone') ON DUPLICATE KEY UPDATE value=VALUES(value)";
-    world.db.execute(named).await.unwrap();
-    let words = "History can't be reached.";
+    world.db.execute(config).await.unwrap();
+    let warning = "History can't be reached.";
     let page = web.get(&format!("/modules/{id}?span=2592000")).await;
-    assert!(page.status == 200 && page.text.contains(words), "{}", page.text);
+    assert!(page.status == 200 && page.text.contains(warning), "{}", page.text);
     assert!(
-        !web.get(&format!("/modules/{id}?span=86400")).await.text.contains(words),
+        !web.get(&format!("/modules/{id}?span=86400")).await.text.contains(warning),
         "a one-day graph should not need the history database"
     );
     let (_, data) = call("GET", &format!("/api/v1/modules/{id}/data?from={}", at - 9), &Value::Null).await;
@@ -165,7 +168,7 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let recent = web.get(&format!("/api/v1/modules/{id}/history?from={}", at + 9)).await;
     assert_eq!(recent.header("x-history-away"), "");
     let events = web.get("/events").await;
-    assert!(events.status == 200 && events.text.contains(words), "{}", events.text);
+    assert!(events.status == 200 && events.text.contains(warning), "{}", events.text);
     assert_eq!(web.get("/api/v1/events").await.header("x-history-away"), "true");
     let csv = web.get("/api/v1/events?format=csv").await.text;
     assert!(csv.lines().last().is_some_and(|line| line.starts_with("# older events are missing")), "{csv}");
@@ -175,36 +178,38 @@ async fn a_history_database_is_named_tested_and_switched_off() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_that_have_moved_are_found_and_cannot_be_marked() {
+async fn archived_events_are_searchable_but_read_only() {
     let world = World::start().await;
-    let socket = world.api();
-    let old = TestDb::empty().await.unwrap();
-    let url = old.endpoint().url.replace("mysql://", "mysql://root@");
-    let named = json!({ "url": url, "event_days": 9 }).to_string();
-    let (code, answer) = ask(&socket, "PATCH", "/api/v1/history?same_host=yes", &named).await;
-    assert_eq!(code, 200, "{answer}");
+    let socket = world.api_socket();
+    let history_db = TestDb::empty().await.unwrap();
+    let url = history_db.endpoint().url.replace("mysql://", "mysql://root@");
+    let config = json!({ "url": url, "event_days": 9 }).to_string();
+    let (code, response) = socket_request(&socket, "PATCH", "/api/v1/history?same_host=yes", &config).await;
+    assert_eq!(code, 200, "{response}");
     let at = world.now() - 20 * 86_400;
     let insert = format!(
         "INSERT INTO tevent (id_event, event_type, event, utimestamp) VALUES (901, 'system', 'long ago', {at}), \
          (902, 'system', 'lately', {at} + 19 * 86400)"
     );
     world.db.execute(&insert).await.unwrap();
-    let (store, job) = (world.db.store().await.unwrap(), Writer::of_job("history", 1));
-    store.take_job(&job, "Moves", "n2").await.unwrap();
+    let (store, job) = (world.db.store().await.unwrap(), Writer::for_job("history", 1));
+    store.acquire_job(&job, "Moves", "n2").await.unwrap();
     for days in [0, 2] {
-        let now = world.now() + days * 86_400;
-        store.move_history(&job, now, Duration::from_secs(9)).await.unwrap().unwrap();
+        let initial = world.now() + days * 86_400;
+        store.archive_history(&job, initial, Duration::from_secs(9)).await.unwrap().unwrap();
     }
-    let here = "SELECT event FROM tevent WHERE event_type='system' AND id_event>900";
-    assert_eq!(world.db.rows(here).await.unwrap(), ["lately"]);
+    let main_events = "SELECT event FROM tevent WHERE event_type='system' AND id_event>900";
+    assert_eq!(world.db.rows(main_events).await.unwrap(), ["lately"]);
 
-    let (_, list) = ask(&socket, "GET", "/api/v1/events?kind=cluster&search=l", "").await;
+    let (_, list) = socket_request(&socket, "GET", "/api/v1/events?kind=cluster&search=l", "").await;
     let list: Value = serde_json::from_str(&list).unwrap();
-    let of = |id: u64| list.as_array().unwrap().iter().find(|one| one["id"] == id).unwrap()["moved"].clone();
-    assert_eq!((of(901), of(902)), (json!(true), json!(false)), "{list}");
-    let mut web = Web::signed_in(&world).await;
+    let is_archived =
+        |id: u64| list.as_array().unwrap().iter().find(|event| event["id"] == id).unwrap()["moved"].clone();
+    assert_eq!((is_archived(901), is_archived(902)), (json!(true), json!(false)), "{list}");
+    let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/events").await.text;
     assert!(page.contains("long ago") && page.contains("Mark lately") && !page.contains("Mark long ago"));
-    let (code, why) = ask(&socket, "POST", "/api/v1/events/901", r#"{"state": "validated"}"#).await;
-    assert!(code == 404 && why.contains("have moved to the history"), "{why}");
+    let (code, error) =
+        socket_request(&socket, "POST", "/api/v1/events/901", r#"{"state": "validated"}"#).await;
+    assert!(code == 404 && error.contains("have moved to the history"), "{error}");
 }

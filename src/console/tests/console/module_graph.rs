@@ -1,14 +1,14 @@
 //! Tests for a module's history: the time series API and the graph page.
 
 use crate::support::node::World;
-use crate::support::web::Web;
+use crate::support::web::WebClient;
 use serde_json::Value;
 
 const DAY: i64 = 86_400;
 
 /// Starts a console in which module 20 has one sample per hour for the last 40 days, with values that cycle
 /// from 0 to 23. Also returns the current time.
-async fn with_a_past() -> (World, i64) {
+async fn start_with_history() -> (World, i64) {
     let world = World::start().await;
     crate::support::fixtures::fill(&world, 1).await;
     let now = world.now();
@@ -20,10 +20,10 @@ async fn with_a_past() -> (World, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn programs_read_the_past_in_points() {
-    let (world, now) = with_a_past().await;
-    let mut web = Web::signed_in(&world).await;
-    let path = |part: String| format!("/api/v1/modules/20/data?{part}");
+async fn api_returns_history_as_a_time_series() {
+    let (world, now) = start_with_history().await;
+    let mut web = WebClient::signed_in(&world).await;
+    let path = |query: String| format!("/api/v1/modules/20/data?{query}");
 
     // 960 samples exceed the 150 points, so each point aggregates several samples.
     let month = web.get(&path(format!("from={}&to={now}", now - 40 * DAY))).await;
@@ -54,7 +54,7 @@ async fn programs_read_the_past_in_points() {
     assert_eq!((lines.len(), lines[0]), (3, "\u{feff}from,to,min,mean,max,unknown_s"));
     assert!(lines[1].ends_with("Z,2,2,2,0") && lines[2].ends_with("Z,1,1,1,0"), "{lines:?}");
 
-    for (part, status, says) in [
+    for (query, status, expected) in [
         ("points=5001", 400, "1 to 5000"),
         ("points=0", 400, "1 to 5000"),
         ("from=10&to=10", 400, "has to be before the end"),
@@ -63,47 +63,51 @@ async fn programs_read_the_past_in_points() {
         ("from=1798318800000", 400, "looks like milliseconds"),
         ("format=xls", 400, "there are json and csv"),
     ] {
-        let answer = web.get(&path(part.to_owned())).await;
+        let response = web.get(&path(query.to_owned())).await;
         assert!(
-            answer.status == status && answer.text.contains(says),
-            "{part}: {} {}",
-            answer.status,
-            answer.text
+            response.status == status && response.text.contains(expected),
+            "{query}: {} {}",
+            response.status,
+            response.text
         );
     }
     let missing = web.get("/api/v1/modules/77777/data").await;
     assert!(missing.status == 404 && missing.text.contains("there is no module 77777"), "{}", missing.text);
-    assert_eq!(Web::open(&world).await.get("/api/v1/modules/20/data").await.status, 401);
+    assert_eq!(WebClient::open(&world).await.get("/api/v1/modules/20/data").await.status, 401);
 }
 
 /// Prints the server-side response times that are recorded in `docs/measurements.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_year_of_samples_is_answered_quickly() {
-    let (world, now) = with_a_past().await;
+async fn a_year_of_samples_loads_quickly() {
+    let (world, now) = start_with_history().await;
     let rows = format!(
         "INSERT INTO tagent_data SELECT 21, {now}-300*seq, 0, seq MOD 100 FROM seq_1_to_{}",
         365 * 288
     );
     world.db.execute(&rows).await.unwrap();
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     let data = format!("/api/v1/modules/21/data?from={}", now - 365 * DAY);
     for path in ["/modules/21?span=31536000", &data] {
-        let mut took = Vec::new();
+        let mut durations_ms = Vec::new();
         for _ in 0..15 {
-            let answer = web.get(path).await;
-            assert_eq!(answer.status, 200);
-            took.push(answer.header("server-timing").split('=').nth(1).unwrap().parse::<f64>().unwrap());
+            let response = web.get(path).await;
+            assert_eq!(response.status, 200);
+            durations_ms
+                .push(response.header("server-timing").split('=').nth(1).unwrap().parse::<f64>().unwrap());
         }
-        took.sort_by(f64::total_cmp);
-        println!("a year of 105,120 samples: {path}: p50 {} ms, p95 {} ms", took[7], took[13]);
+        durations_ms.sort_by(f64::total_cmp);
+        println!(
+            "a year of 105,120 samples: {path}: p50 {} ms, p95 {} ms",
+            durations_ms[7], durations_ms[13]
+        );
         // The limit is generous because test machines stall. The printed number is the actual measurement.
-        assert!(took[7] <= 5000.0, "{path}: {took:?}");
+        assert!(durations_ms[7] <= 5000.0, "{path}: {durations_ms:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_see_the_past_with_all_that_they_choose() {
-    let (world, now) = with_a_past().await;
+async fn graph_page_shows_all_selected_layers() {
+    let (world, now) = start_with_history().await;
     let hours = format!("INSERT INTO tagent_data SELECT 21, {now}-3600*seq, 0, 5 FROM seq_1_to_{}", 40 * 24);
     world.db.execute(&hours).await.unwrap();
     let events = format!(
@@ -112,7 +116,7 @@ async fn people_see_the_past_with_all_that_they_choose() {
         now
     );
     world.db.execute(&events).await.unwrap();
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
 
     let plain = web.get("/modules/20?span=86400").await.text;
     for part in [
@@ -129,8 +133,8 @@ async fn people_see_the_past_with_all_that_they_choose() {
     );
 
     // All options at once. Every link preserves all of them.
-    let whole = "p95=on&before=on&with=21";
-    let page = web.get(&format!("/modules/20?span=86400&marks=off&{whole}")).await.text;
+    let all_layers = "p95=on&before=on&with=21";
+    let page = web.get(&format!("/modules/20?span=86400&marks=off&{all_layers}")).await.text;
     for part in [
         "class=\"p95\"",
         "curve before",
@@ -144,7 +148,7 @@ async fn people_see_the_past_with_all_that_they_choose() {
     assert!(!page.contains("id=\"happened\""));
     for link in ["?span=3600&amp;marks=off&amp;", "graph.svg?span=86400&amp;marks=off&amp;"] {
         assert!(
-            page.contains(&format!("{link}{}", whole.replace('&', "&amp;"))),
+            page.contains(&format!("{link}{}", all_layers.replace('&', "&amp;"))),
             "{link} not found in {page}"
         );
     }
@@ -152,11 +156,11 @@ async fn people_see_the_past_with_all_that_they_choose() {
     let day = web.get("/modules/20?from=2026-01-01T00%3A00&to=2026-01-02T00%3A00&with=&add=21").await;
     assert!(day.status == 200 && day.text.contains("?from=1767225600&amp;to=1767312000"), "{}", day.text);
 
-    let file = web.get(&format!("/modules/20/graph.svg?span=86400&{whole}")).await;
+    let file = web.get(&format!("/modules/20/graph.svg?span=86400&{all_layers}")).await;
     assert_eq!(file.header("content-type"), "image/svg+xml");
     assert!(file.text.starts_with("<svg xmlns=") && file.text.contains("with-1"), "{}", file.text);
     world.db.execute("UPDATE tagent_module SET id_type_module=3 WHERE id_agent_module=22").await.unwrap();
-    for (path, status, says) in [
+    for (path, status, expected) in [
         ("/modules/20?with=22", 400, "Swap used holds text"),
         ("/modules/20?with=77777", 404, "there is no module 77777"),
         ("/modules/20?with=1,2,3,4,5,6,7,8,9", 400, "too many for one picture"),
@@ -164,14 +168,19 @@ async fn people_see_the_past_with_all_that_they_choose() {
         ("/modules/77777/graph.svg", 404, "there is no module"),
     ] {
         let page = web.get(path).await;
-        assert!(page.status == status && page.text.contains(says), "{path}: {} {}", page.status, page.text);
+        assert!(
+            page.status == status && page.text.contains(expected),
+            "{path}: {} {}",
+            page.status,
+            page.text
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
-    let Some(driver) = crate::browser::browser("past").await else { return };
-    let (world, now) = with_a_past().await;
+async fn dragging_zooms_the_graph_and_keeps_its_layers() {
+    let Some(driver) = crate::browser::start_browser("past").await else { return };
+    let (world, now) = start_with_history().await;
     let events = format!(
         "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \
          (1, 20, {0}-172800, 'going_unknown', 5, 'gone'), (1, 20, {0}-158000, 'going_up_critical', 4, 'it is full'), \
@@ -180,22 +189,26 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
     );
     world.db.execute(&events).await.unwrap();
     let base = format!("https://{}", world.listen);
-    driver.go(&base).await;
+    driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
     driver.wait_text("Survival").await;
     for (width, height) in [(1440, 1000), (390, 844)] {
-        driver.size(width, height).await;
+        driver.set_viewport(width, height).await;
         for theme in ["light", "dark"] {
-            driver.prefers(theme).await;
+            driver.set_color_scheme(theme).await;
             for (name, query) in [
                 ("plain", "span=604800"),
                 ("years", "span=157680000"),
                 ("all", "span=604800&p95=on&before=on&with=21,22,23"),
             ] {
-                driver.go(&format!("{base}/modules/20?{query}")).await;
+                driver.goto(&format!("{base}/modules/20?{query}")).await;
                 driver.wait_text("Times are UTC").await;
-                let wide = driver.run("return document.documentElement.scrollWidth - innerWidth").await;
-                assert!(wide.as_i64().unwrap() <= 0, "{name} {width}: {wide} px wider than the window");
+                let overflow_px =
+                    driver.run("return document.documentElement.scrollWidth - innerWidth").await;
+                assert!(
+                    overflow_px.as_i64().unwrap() <= 0,
+                    "{name} {width}: {overflow_px} px wider than the window"
+                );
                 driver.screenshot(&format!("{width}-{theme}-{name}")).await;
             }
         }
@@ -204,9 +217,9 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
     driver.run("document.querySelector('#other-time').scrollIntoView({ block: 'center' })").await;
     driver.click("#other-time summary").await;
     driver.screenshot("390-other-time").await;
-    driver.size(1440, 1000).await;
+    driver.set_viewport(1440, 1000).await;
     driver.screenshot("1440-other-time").await;
-    driver.go(&format!("{base}/modules/20?span=604800&p95=on")).await;
+    driver.goto(&format!("{base}/modules/20?span=604800&p95=on")).await;
     driver.wait_text("Times are UTC").await;
     // Returns the type, width and color count of the saved image. A blank image has one color, and an
     // unstyled one has two or three.
@@ -221,13 +234,13 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
     let drag = "const svg = document.querySelector('svg[data-from]'), r = svg.getBoundingClientRect(); svg.setPointerCapture = () => {}; \
         const at = (kind, x) => svg.dispatchEvent(new PointerEvent(kind, { clientX: r.left + r.width * x, clientY: r.top + 50, pointerId: 1 })); \
         at('pointerdown', .25); at('pointermove', .5); const read = document.querySelector('.read').textContent; at('pointerup', .5); return read";
-    let read = driver.run(drag).await;
+    let readout = driver.run(drag).await;
     assert!(
-        read.as_str().unwrap().contains('%'),
-        "the readout should show the value under the pointer: {read}"
+        readout.as_str().unwrap().contains('%'),
+        "the readout should show the value under the pointer: {readout}"
     );
     driver
-        .until(
+        .wait_until(
             "the graph zooms to a shorter time range",
             std::time::Duration::from_secs(9),
             "return location.search",
@@ -240,9 +253,9 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
         .await;
     driver.wait_text("Times are UTC").await;
     assert_eq!(
-        driver.complaints().await,
+        driver.console_errors().await,
         Vec::<String>::new(),
         "the browser logged errors (check the content security policy)"
     );
-    driver.end().await;
+    driver.quit().await;
 }

@@ -6,15 +6,18 @@ use crate::support::web;
 use node::World;
 use serde_json::json;
 use std::time::Duration;
-use web::Web;
+use web::WebClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_signed_in_see_anything() {
+async fn pages_and_api_require_sign_in() {
     let world = World::start().await;
     let password = world.password().await;
-    let mut web = Web::open(&world).await;
-    let answer = web.get("/agents?q=a%20b").await;
-    assert_eq!((answer.status, answer.header("location")), (303, "/sign-in?next=%2Fagents%3Fq%3Da%2520b"));
+    let mut web = WebClient::open(&world).await;
+    let response = web.get("/agents?q=a%20b").await;
+    assert_eq!(
+        (response.status, response.header("location")),
+        (303, "/sign-in?next=%2Fagents%3Fq%3Da%2520b")
+    );
     for path in ["/api/v1/agents", "/live/cluster"] {
         assert_eq!(web.get(path).await.status, 401, "{path}");
     }
@@ -22,8 +25,8 @@ async fn only_the_signed_in_see_anything() {
     let page = web.get("/sign-in").await;
     let csp = page.header("content-security-policy");
     assert!(csp.starts_with("default-src 'none'") && !csp.contains("unsafe"), "{csp}");
-    for hash_named in ["/static/style.", "/static/live.", "/static/icon."] {
-        let at = page.text.find(hash_named).unwrap();
+    for asset_prefix in ["/static/style.", "/static/live.", "/static/icon."] {
+        let at = page.text.find(asset_prefix).unwrap();
         let path = page.text[at..].split('"').next().unwrap().to_owned();
         let asset = web.get(&path).await;
         assert!(asset.status == 200 && asset.header("cache-control").contains("immutable"), "{path}");
@@ -32,15 +35,19 @@ async fn only_the_signed_in_see_anything() {
         !page.text.contains(" style=") && !page.text.contains("<style") && !page.text.contains(" onclick=")
     );
 
-    let wrong = web.post("/sign-in", "name=admin&password=wrong&next=%2F").await;
-    assert!(wrong.status == 401 && wrong.text.contains("Name or password is wrong"), "{}", wrong.status);
+    let wrong_password = web.post("/sign-in", "name=admin&password=wrong&next=%2F").await;
+    assert!(
+        wrong_password.status == 401 && wrong_password.text.contains("Name or password is wrong"),
+        "{}",
+        wrong_password.status
+    );
     let form = format!("name=admin&password={password}&next=%2F%2Fevil.example");
     let headers = [("content-type", "application/x-www-form-urlencoded"), ("sec-fetch-site", "cross-site")];
     assert_eq!(web.send("POST", "/sign-in", &form, &headers).await.status, 403);
-    let right = web.post("/sign-in", &form).await;
-    assert_eq!((right.status, right.header("location")), (303, "/"));
+    let correct_password = web.post("/sign-in", &form).await;
+    assert_eq!((correct_password.status, correct_password.header("location")), (303, "/"));
     for part in ["Secure", "HttpOnly", "SameSite=Lax", "Path=/"] {
-        assert!(right.header("set-cookie").contains(part), "{part}");
+        assert!(correct_password.header("set-cookie").contains(part), "{part}");
     }
     assert_eq!(web.get("/").await.status, 200);
 
@@ -68,10 +75,10 @@ async fn only_the_signed_in_see_anything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_password_that_a_machine_made_opens_nothing_but_its_change() {
-    let world = World::start_anew().await;
-    let first = world.password().await;
-    let mut web = Web::signed_in(&world).await;
+async fn generated_password_only_allows_a_password_change() {
+    let world = World::start_first_boot().await;
+    let initial_password = world.password().await;
+    let mut web = WebClient::signed_in(&world).await;
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     assert_eq!(session["must_change_password"], true);
     let csrf = session["csrf"].as_str().unwrap().to_owned();
@@ -99,19 +106,25 @@ async fn a_password_that_a_machine_made_opens_nothing_but_its_change() {
         ("POST", "/api/v1/checks"),
         ("POST", "/api/v1/cluster/add-node"),
     ] {
-        let answer = web.send(method, path, "{}", &[("x-csrf-token", &csrf)]).await;
-        let told = answer.text.contains("must be changed") && answer.text.contains("POST /api/v1/password");
-        assert!(answer.status == 403 && told, "{method} {path}: {} {}", answer.status, answer.text);
+        let response = web.send(method, path, "{}", &[("x-csrf-token", &csrf)]).await;
+        let is_explained =
+            response.text.contains("must be changed") && response.text.contains("POST /api/v1/password");
+        assert!(
+            response.status == 403 && is_explained,
+            "{method} {path}: {} {}",
+            response.status,
+            response.text
+        );
     }
     // Health checks, metrics and the CLI keep working.
     assert_eq!(web.get("/healthz").await.status, 200);
     let token = std::fs::read_to_string(world.dir.path().join("metrics.token")).unwrap();
     let bearer = format!("Bearer {}", token.trim());
     assert_eq!(web.send("GET", "/metrics", "", &[("authorization", &bearer)]).await.status, 200);
-    assert_eq!(node::ask(&world.api(), "GET", "/api/v1/agents", "").await.0, 200);
+    assert_eq!(node::socket_request(&world.api_socket(), "GET", "/api/v1/agents", "").await.0, 200);
 
     // Changing the password via the API unlocks everything immediately.
-    let body = json!({"current": first, "new": "correct-horse"}).to_string();
+    let body = json!({"current": initial_password, "new": "correct-horse"}).to_string();
     let done = web.send("POST", "/api/v1/password", &body, &[("x-csrf-token", &csrf)]).await;
     assert_eq!(done.status, 200, "{}", done.text);
     for path in ["/", "/api/v1/agents", "/account"] {
@@ -120,37 +133,43 @@ async fn a_password_that_a_machine_made_opens_nothing_but_its_change() {
     let account = web.get("/account").await.text;
     assert!(!account.contains("Choose a password") && account.contains(&bearer), "{account}");
     // A user can sign out without changing the password.
-    let (_, text) = node::ask(&world.api(), "POST", "/api/v1/users/admin/password", "{}").await;
-    let given: serde_json::Value = serde_json::from_str(&text).unwrap();
-    let given = given["password"].as_str().unwrap();
-    assert_eq!(web.post("/sign-in", &format!("name=admin&password={given}&next=%2F")).await.status, 303);
+    let (_, text) =
+        node::socket_request(&world.api_socket(), "POST", "/api/v1/users/admin/password", "{}").await;
+    let generated: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let generated = generated["password"].as_str().unwrap();
+    assert_eq!(web.post("/sign-in", &format!("name=admin&password={generated}&next=%2F")).await.status, 303);
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let form = format!("csrf={}", session["csrf"].as_str().unwrap());
     assert_eq!(web.post("/sign-out", &form).await.header("location"), "/sign-in");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
-    let world = World::start_anew().await;
-    let first = world.password().await;
+async fn password_is_changed_by_its_user_and_reset_via_the_local_socket() {
+    let world = World::start_first_boot().await;
+    let initial_password = world.password().await;
     let file = world.dir.path().join("admin.password");
-    let (mut web, mut other) = (Web::signed_in(&world).await, Web::signed_in(&world).await);
+    let (mut web, mut other) = (WebClient::signed_in(&world).await, WebClient::signed_in(&world).await);
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
-    let form = |current: &str, new: &str, again: &str| {
-        format!("csrf={csrf}&current={current}&new={new}&again={again}")
+    let form = |current: &str, new: &str, confirmation: &str| {
+        format!("csrf={csrf}&current={current}&new={new}&again={confirmation}")
     };
     for (form, status, part) in [
         (form("wrong", "correct-horse", "correct-horse"), 403, "current password is wrong"),
-        (form(&first, "short", "short"), 400, "at least 12"),
-        (form(&first, "correct-horse", "correct-house"), 400, "differ"),
-        (form(&first, &first, &first), 400, "the one that you have"),
+        (form(&initial_password, "short", "short"), 400, "at least 12"),
+        (form(&initial_password, "correct-horse", "correct-house"), 400, "differ"),
+        (form(&initial_password, &initial_password, &initial_password), 400, "the one that you have"),
     ] {
-        let answer = web.post("/account", &form).await;
-        assert!(answer.status == status && answer.text.contains(part), "{}: {}", answer.status, answer.text);
+        let response = web.post("/account", &form).await;
+        assert!(
+            response.status == status && response.text.contains(part),
+            "{}: {}",
+            response.status,
+            response.text
+        );
     }
     assert_eq!(web.post("/account", "csrf=0&current=a&new=b&again=b").await.status, 403);
-    let done = web.post("/account", &form(&first, "correct-horse", "correct-horse")).await;
+    let done = web.post("/account", &form(&initial_password, "correct-horse", "correct-horse")).await;
     assert_eq!((done.status, done.header("location")), (303, "/account?changed=1"), "{}", done.text);
     assert!(web.get("/account?changed=1").await.text.contains("have ended"));
     assert_eq!(other.get("/").await.status, 303, "the other session should have ended");
@@ -162,10 +181,13 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let sign_in = async |web: &mut Web, password: &str| {
+    let sign_in = async |web: &mut WebClient, password: &str| {
         web.post("/sign-in", &format!("name=admin&password={password}&next=%2F")).await.status
     };
-    assert_eq!((sign_in(&mut other, &first).await, sign_in(&mut other, "correct-horse").await), (401, 303));
+    assert_eq!(
+        (sign_in(&mut other, &initial_password).await, sign_in(&mut other, "correct-horse").await),
+        (401, 303)
+    );
 
     // The same rules apply to the API.
     let session: serde_json::Value = serde_json::from_str(&other.get("/api/v1/session").await.text).unwrap();
@@ -177,11 +199,11 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
     // A lost password can be reset only through the local socket.
     let reset = "/api/v1/users/admin/password";
     assert_eq!(other.send("POST", reset, "{}", &[("x-csrf-token", &csrf)]).await.status, 404);
-    let (status, text) = node::ask(&world.api(), "POST", reset, "{}").await;
-    let given: serde_json::Value = serde_json::from_str(&text).unwrap();
-    assert_eq!((status, &given["user"]), (200, &json!("admin")), "{text}");
+    let (status, text) = node::socket_request(&world.api_socket(), "POST", reset, "{}").await;
+    let generated: serde_json::Value = serde_json::from_str(&text).unwrap();
+    assert_eq!((status, &generated["user"]), (200, &json!("admin")), "{text}");
     assert_eq!(other.get("/").await.status, 303, "all sessions should have ended");
-    assert_eq!(sign_in(&mut other, given["password"].as_str().unwrap()).await, 303);
+    assert_eq!(sign_in(&mut other, generated["password"].as_str().unwrap()).await, 303);
     assert_eq!(
         other.get("/").await.header("location"),
         "/account",
@@ -192,7 +214,11 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
         ("/api/v1/users/nobody/password", "{}", 404),
         (reset, r#"{"password":"long enough for all"}"#, 200),
     ] {
-        assert_eq!(node::ask(&world.api(), "POST", path, body).await.0, status, "{path} {body}");
+        assert_eq!(
+            node::socket_request(&world.api_socket(), "POST", path, body).await.0,
+            status,
+            "{path} {body}"
+        );
     }
     assert_eq!(sign_in(&mut other, "long+enough+for+all").await, 303);
     assert_eq!(
@@ -203,15 +229,19 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tries_are_limited_and_the_metrics_need_their_token() {
+async fn sign_in_is_rate_limited_and_metrics_require_a_token() {
     let world = World::start().await;
     let password = world.password().await;
-    let mut web = Web::open(&world).await;
+    let mut web = WebClient::open(&world).await;
     for _ in 0..10 {
         assert_eq!(web.post("/sign-in", "name=nobody&password=x").await.status, 401);
     }
-    let right = web.post("/sign-in", &format!("name=admin&password={password}")).await;
-    assert!(right.status == 429 && right.text.contains("Too many"), "{}", right.status);
+    let correct_password = web.post("/sign-in", &format!("name=admin&password={password}")).await;
+    assert!(
+        correct_password.status == 429 && correct_password.text.contains("Too many"),
+        "{}",
+        correct_password.status
+    );
     assert_eq!(web.get("/metrics").await.status, 401);
     let token = std::fs::read_to_string(world.dir.path().join("metrics.token")).unwrap();
     let bearer = format!("Bearer {}", token.trim());
@@ -225,9 +255,9 @@ async fn tries_are_limited_and_the_metrics_need_their_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_page_says_how_it_stands() {
+async fn every_page_shows_the_current_state() {
     let world = World::start().await;
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     let empty = web.get("/").await;
     assert!(empty.text.contains("Nothing is monitored yet") && empty.text.contains("href=\"/checks/add\""));
     assert!(web.get("/agents").await.text.contains("No agents yet"));
@@ -277,17 +307,17 @@ async fn every_page_says_how_it_stands() {
     // Without a lease, every page shows that the console is read-only. The cluster page does not need the
     // database at all.
     *world.lease.lock().unwrap() = false;
-    web.until("/", "Read-only.").await;
+    web.wait_for("/", "Read-only.").await;
     *world.status.lock().unwrap() =
         json!({"version": 1, "state": "no-cluster", "reason": "this node belongs to no cluster"});
-    web.until("/cluster", "no cluster").await;
+    web.wait_for("/cluster", "no cluster").await;
 }
 
 /// Measures the server-side response time with 100,000 modules. The performance target applies to the p95.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pages_are_quick_with_a_hundred_thousand_modules() {
+async fn pages_are_fast_with_a_hundred_thousand_modules() {
     let world = World::start().await;
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     fixtures::fill(&world, 5_000).await;
     for path in [
         "/",
@@ -300,14 +330,15 @@ async fn pages_are_quick_with_a_hundred_thousand_modules() {
         "/modules?agent=web*&state=normal",
         "/events",
     ] {
-        let mut took = Vec::new();
+        let mut durations_ms = Vec::new();
         for _ in 0..60 {
             let page = web.get(path).await;
             assert_eq!(page.status, 200);
-            took.push(page.header("server-timing").split('=').nth(1).unwrap().parse::<f64>().unwrap());
+            durations_ms
+                .push(page.header("server-timing").split('=').nth(1).unwrap().parse::<f64>().unwrap());
         }
-        took.sort_by(f64::total_cmp);
-        let (p50, p95) = (took[30], took[57]);
+        durations_ms.sort_by(f64::total_cmp);
+        let (p50, p95) = (durations_ms[30], durations_ms[57]);
         println!("100,000 modules: {path}: p50 {p50} ms, p95 {p95} ms");
         // Assert on the median, because test machines stall. The printed numbers are the actual measurement.
         assert!(p50 <= 400.0, "{path}: p50 {p50} ms");

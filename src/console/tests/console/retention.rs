@@ -1,12 +1,12 @@
 //! Tests for retention settings and manual purges, via the API and the Retention page.
 
-use crate::support::node::{World, ask};
-use crate::support::web::Web;
+use crate::support::node::{World, socket_request};
+use crate::support::web::WebClient;
 use elpis_store::Writer;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_data_of_an_agent_is_counted_and_then_deleted() {
+async fn counts_and_then_purges_old_data_of_an_agent() {
     let world = World::start().await;
     let now = world.now();
     for sql in [
@@ -18,31 +18,38 @@ async fn old_data_of_an_agent_is_counted_and_then_deleted() {
         world.db.execute(&sql).await.unwrap();
     }
     let store = world.db.store().await.unwrap();
-    let job = Writer::of_job("purge", 1);
-    store.take_job(&job, "Deletes", "n1").await.unwrap();
-    let socket = world.api();
+    let job = Writer::for_job("purge", 1);
+    store.acquire_job(&job, "Deletes", "n1").await.unwrap();
+    let socket = world.api_socket();
     let call = async |method: &str, path: &str, body: Value| {
-        let (status, text) = ask(&socket, method, path, &body.to_string()).await;
+        let (status, text) = socket_request(&socket, method, path, &body.to_string()).await;
         (status, serde_json::from_str::<Value>(&text).unwrap())
     };
     let path = "/api/v1/database/purge";
-    let wish = json!({ "agent": "old <b>", "older_than": 10, "dry_run": true });
-    let (status, said) = call("POST", path, wish).await;
-    assert_eq!((status, &said["numbers"], &said["begins"]), (200, &json!(31), &json!(false)), "{said}");
-    for (wish, status, part) in [
+    let request = json!({ "agent": "old <b>", "older_than": 10, "dry_run": true });
+    let (status, response) = call("POST", path, request).await;
+    assert_eq!(
+        (status, &response["numbers"], &response["begins"]),
+        (200, &json!(31), &json!(false)),
+        "{response}"
+    );
+    for (request, status, part) in [
         (json!({ "older_than": 10 }), 400, "say whose data"),
         (json!({ "agent": "nobody", "older_than": 10 }), 404, "no agent nobody"),
         (json!({ "group": "nobody", "older_than": 10 }), 404, "no group nobody"),
         (json!({ "type": "nothing", "older_than": 10 }), 400, "no module type nothing"),
         (json!({ "agent": "old <b>" }), 400, "0 days are not possible"),
     ] {
-        let (answered, said) = call("POST", path, wish).await;
-        assert!(answered == status && said["error"].as_str().unwrap().contains(part), "{answered} {said}");
+        let (actual_status, response) = call("POST", path, request).await;
+        assert!(
+            actual_status == status && response["error"].as_str().unwrap().contains(part),
+            "{actual_status} {response}"
+        );
     }
-    assert_eq!(store.job(&job).await.unwrap().asked, 0);
+    assert_eq!(store.job(&job).await.unwrap().requested_at, 0);
 
     // On the page, the user must first confirm by typing the row count.
-    let mut web = Web::signed_in(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/settings/keep").await.text;
     for part in ["Thin out numbers", "Delete earlier", "ICMP round trip"] {
         assert!(page.contains(part), "{part}: {page}");
@@ -50,31 +57,38 @@ async fn old_data_of_an_agent_is_counted_and_then_deleted() {
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let form =
         format!("csrf={}&agent=old+%3Cb%3E&group=&type=&older_than=10", session["csrf"].as_str().unwrap());
-    let seen = web.post("/settings/purge", &form).await;
-    assert!(seen.status == 200 && seen.text.contains("old &lt;b&gt;"), "{}", seen.text);
-    assert!(seen.text.contains("31 numbers") && seen.text.contains("Type 31 to confirm"), "{}", seen.text);
-    let wrong = web.post("/settings/purge", &format!("{form}&rows=31&confirm=30")).await;
-    assert!(wrong.text.contains("nothing was deleted"), "{}", wrong.text);
-    assert_eq!(store.job(&job).await.unwrap().asked, 0);
+    let preview = web.post("/settings/purge", &form).await;
+    assert!(preview.status == 200 && preview.text.contains("old &lt;b&gt;"), "{}", preview.text);
+    assert!(
+        preview.text.contains("31 numbers") && preview.text.contains("Type 31 to confirm"),
+        "{}",
+        preview.text
+    );
+    let mismatch = web.post("/settings/purge", &format!("{form}&rows=31&confirm=30")).await;
+    assert!(mismatch.text.contains("nothing was deleted"), "{}", mismatch.text);
+    assert_eq!(store.job(&job).await.unwrap().requested_at, 0);
     let done = web.post("/settings/purge", &format!("{form}&rows=31&confirm=31")).await;
     assert_eq!((done.status, done.header("location")), (303, "/cluster/jobs?done=purging"));
-    assert!(store.job(&job).await.unwrap().asked > 0);
+    assert!(store.job(&job).await.unwrap().requested_at > 0);
     store.purge(&job, now).await.unwrap();
     assert_eq!(world.db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["9"]);
 
     // Settings from earlier releases can still be changed individually.
-    let (_, kept) = call("POST", "/api/v1/keep", json!({ "texts": 3 })).await;
+    let (_, retention) = call("POST", "/api/v1/keep", json!({ "texts": 3 })).await;
     assert_eq!(
-        (&kept["texts"], &kept["compact_after"], &kept["compact_step"]),
+        (&retention["texts"], &retention["compact_after"], &retention["compact_step"]),
         (&json!(3), &json!(30), &json!(1))
     );
-    let (_, kept) = call("POST", "/api/v1/keep", json!({ "compact_after": 20 })).await;
-    assert_eq!((&kept["texts"], &kept["compact_after"]), (&json!(3), &json!(20)));
-    let (status, said) = call("POST", "/api/v1/keep", json!({ "compact_step": 25, "texts": 4 })).await;
-    assert!(status == 400 && said["error"].as_str().unwrap().contains("the maximum is 1 d"), "{said}");
+    let (_, retention) = call("POST", "/api/v1/keep", json!({ "compact_after": 20 })).await;
+    assert_eq!((&retention["texts"], &retention["compact_after"]), (&json!(3), &json!(20)));
+    let (status, response) = call("POST", "/api/v1/keep", json!({ "compact_step": 25, "texts": 4 })).await;
+    assert!(
+        status == 400 && response["error"].as_str().unwrap().contains("the maximum is 1 d"),
+        "{response}"
+    );
     let (status, _) = call("POST", "/api/v1/keep", json!({ "compact_step": 9, "texts": 99_999 })).await;
     assert_eq!((status, store.compaction().await.unwrap().step_h), (400, 1));
-    assert_eq!(store.keep_days().await.unwrap().texts, 3, "a rejected request must not change any setting");
-    let (status, said) = call("POST", "/api/v1/maintenance", json!({})).await;
-    assert!(status == 409 || status == 404, "{said}");
+    assert_eq!(store.retention().await.unwrap().texts, 3, "a rejected request must not change any setting");
+    let (status, response) = call("POST", "/api/v1/maintenance", json!({})).await;
+    assert!(status == 409 || status == 404, "{response}");
 }

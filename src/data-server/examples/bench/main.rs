@@ -107,7 +107,7 @@ struct Options {
 }
 
 impl Options {
-    fn wants(&self, part: Part) -> bool {
+    fn is_selected(&self, part: Part) -> bool {
         self.part.is_empty() || self.part.contains(&part)
     }
 }
@@ -119,81 +119,82 @@ fn main() -> Result<ExitCode> {
         runtime.block_on(null_server::serve(address, options.certificates.as_deref()))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let program = found(&options.program)?;
-    let begin = Instant::now();
+    let program = resolve_program(&options.program)?;
+    let started = Instant::now();
     let Some(against) = &options.against else {
         let mut report = Report::default();
         runtime.block_on(measure(&options, &program, &mut report))?;
-        return report.close(begin.elapsed(), options.json.as_deref());
+        return report.close(started.elapsed(), options.json.as_deref());
     };
     if against == Path::new("zabbix") {
-        zabbix::is_installed()?;
+        zabbix::ensure_installed()?;
         let mut report = Report::default();
         runtime.block_on(versus_zabbix::run(&options, &program, &mut report))?;
-        return report.close(begin.elapsed(), options.json.as_deref());
+        return report.close(started.elapsed(), options.json.as_deref());
     }
     ensure!(
         options.json.is_none(),
         "--json cannot be used with a baseline build: it records results against targets, and a \
          comparison has none"
     );
-    let against = found(against)?;
-    let (mut theirs, mut ours) = (Vec::new(), Vec::new());
-    for turn in 1..=options.turns {
-        for (name, program, reports) in
-            [("baseline build", &against, &mut theirs), ("this build", &program, &mut ours)]
-        {
-            println!("\n== round {turn} of {}: {name}", options.turns);
+    let against = resolve_program(against)?;
+    let (mut baseline_reports, mut current_reports) = (Vec::new(), Vec::new());
+    for round in 1..=options.turns {
+        for (name, program, reports) in [
+            ("baseline build", &against, &mut baseline_reports),
+            ("this build", &program, &mut current_reports),
+        ] {
+            println!("\n== round {round} of {}: {name}", options.turns);
             let mut report = Report::default();
             runtime.block_on(measure(&options, program, &mut report))?;
             reports.push(report);
         }
     }
-    compare::print(&theirs, &ours);
+    compare::print(&baseline_reports, &current_reports);
     Ok(ExitCode::SUCCESS)
 }
 
-fn found(program: &Path) -> Result<PathBuf> {
+fn resolve_program(program: &Path) -> Result<PathBuf> {
     std::fs::canonicalize(program)
         .with_context(|| format!("{} was not found; run `make build` first", program.display()))
 }
 
 async fn measure(options: &Options, program: &Path, report: &mut Report) -> Result<()> {
-    let wanted = |part| options.wants(part);
-    if wanted(Part::Data) {
+    let selected = |part| options.is_selected(part);
+    if selected(Part::Data) {
         data::run(program, options.files, report).await?;
     }
-    if wanted(Part::Tentacle) {
+    if selected(Part::Tentacle) {
         tentacle::run(program, options.seconds, report).await?;
     }
-    if wanted(Part::Tls) {
-        tentacle::tls(program, options.seconds, report).await?;
+    if selected(Part::Tls) {
+        tentacle::run_tls(program, options.seconds, report).await?;
     }
-    if wanted(Part::Copies) {
+    if selected(Part::Copies) {
         replication::run(program, options.seconds, report).await?;
     }
-    if wanted(Part::Whole) {
+    if selected(Part::Whole) {
         end_to_end::run(program, options.seconds, report).await?;
     }
-    if wanted(Part::Alerts) {
-        data::alerts(program, options.files / 2, report).await?;
+    if selected(Part::Alerts) {
+        data::run_alerts(program, options.files / 2, report).await?;
     }
-    if wanted(Part::Past) {
+    if selected(Part::Past) {
         housekeeping::run(program, options.files / 2, report).await?;
     }
-    if wanted(Part::Network) {
+    if selected(Part::Network) {
         network::run(program, options.seconds, report).await?;
     }
-    if wanted(Part::Ledger) {
-        network::ledger(program, options.seconds, report).await?;
+    if selected(Part::Ledger) {
+        network::run_history_overhead(program, options.seconds, report).await?;
     }
-    if wanted(Part::Memory) {
+    if selected(Part::Memory) {
         memory::run(program, report).await?;
     }
-    if wanted(Part::Pages) {
+    if selected(Part::Pages) {
         pages::run(program, options.seconds, report).await?;
     }
-    if wanted(Part::Database) {
+    if selected(Part::Database) {
         database::run(program, options.files / 2, report).await?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 
 use crate::process::Process;
 use anyhow::{Context, Result};
-use elpis_tls::Shown;
+use elpis_tls::CertResolver;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::os::unix::process::parent_id;
@@ -14,14 +14,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 /// Interval between checks that the parent benchmark process is still running.
-const LOOK: Duration = Duration::from_secs(1);
+const PARENT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the null server. If `certificates` names a directory for its certificate, it accepts only TLS.
 pub(crate) fn start(address: SocketAddr, certificates: Option<&Path>) -> Result<Process> {
     let address = address.to_string();
     let mut arguments: Vec<&OsStr> = vec!["--answer".as_ref(), address.as_ref()];
-    if let Some(folder) = certificates {
-        arguments.extend([OsStr::new("--certificates"), folder.as_os_str()]);
+    if let Some(dir) = certificates {
+        arguments.extend([OsStr::new("--certificates"), dir.as_os_str()]);
     }
     Process::start(&std::env::current_exe()?, &arguments)
 }
@@ -30,40 +30,40 @@ pub(crate) fn start(address: SocketAddr, certificates: Option<&Path>) -> Result<
 /// server.
 pub(crate) async fn serve(address: SocketAddr, certificates: Option<&Path>) -> Result<()> {
     let acceptor = match certificates {
-        Some(folder) => {
-            let (certificate, key) = (folder.join("tentacle.crt"), folder.join("tentacle.key"));
-            elpis_tls::make(&certificate, &key, "n5", address.ip())?;
-            let shown = Shown::open(&certificate, &key, None)?;
-            Some(TlsAcceptor::from(std::sync::Arc::new(shown.server(None, &[])?)))
+        Some(dir) => {
+            let (certificate, key) = (dir.join("tentacle.crt"), dir.join("tentacle.key"));
+            elpis_tls::ensure_self_signed(&certificate, &key, "n5", address.ip())?;
+            let resolver = CertResolver::open(&certificate, &key, None)?;
+            Some(TlsAcceptor::from(std::sync::Arc::new(resolver.server_config(None, &[])?)))
         }
         None => None,
     };
     let listener = TcpListener::bind(address).await?;
     let parent = parent_id();
-    let answering = async {
+    let accept_loop = async {
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };
-            tokio::spawn(one(stream, acceptor.clone()));
+            tokio::spawn(handle_connection(stream, acceptor.clone()));
         }
     };
-    let alone = async {
+    let parent_exited = async {
         while parent_id() == parent {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(PARENT_POLL_INTERVAL).await;
         }
     };
-    tokio::select! { () = answering => {}, () = alone => {} }
+    tokio::select! { () = accept_loop => {}, () = parent_exited => {} }
     Ok(())
 }
 
-async fn one(stream: TcpStream, acceptor: Option<TlsAcceptor>) -> Result<()> {
+async fn handle_connection(stream: TcpStream, acceptor: Option<TlsAcceptor>) -> Result<()> {
     stream.set_nodelay(true)?;
     match acceptor {
-        Some(acceptor) => answer(acceptor.accept(stream).await?).await,
-        None => answer(stream).await,
+        Some(acceptor) => acknowledge_files(acceptor.accept(stream).await?).await,
+        None => acknowledge_files(stream).await,
     }
 }
 
-async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
+async fn acknowledge_files(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
     let (mut stream, mut line, mut content) = (BufReader::new(stream), String::new(), Vec::new());
     loop {
         line.clear();

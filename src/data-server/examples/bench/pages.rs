@@ -4,7 +4,7 @@ use crate::load::connector;
 use crate::memory;
 use crate::process::Process;
 use crate::report::{Report, percentile};
-use crate::tentacle::{free_address, open};
+use crate::tentacle::{free_address, wait_for_listener};
 use anyhow::{Context, Result, ensure};
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -19,30 +19,31 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// Number of concurrent clients, chosen to exceed the number of CPUs.
-const READERS: usize = 4;
+const CLIENTS: usize = 4;
 const PAGES: [&str; 5] = ["/", "/agents", "/agents/7", "/modules/20", "/events"];
 
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
-    let world = memory::world().await?;
-    let (folder, address) = (tempfile::tempdir()?, free_address());
-    let (password, listen) = (folder.path().join("password"), address.to_string());
+    let fixture = memory::create_fixture().await?;
+    let (dir, address) = (tempfile::tempdir()?, free_address());
+    let (password, listen) = (dir.path().join("password"), address.to_string());
     let mut arguments: Vec<&OsStr> = ["console", "--listen", &listen, "--socket"].map(OsStr::new).into();
-    arguments.extend([world.node.socket.as_os_str(), "--data".as_ref(), folder.path().as_os_str()]);
+    arguments.extend([fixture.node.socket.as_os_str(), "--data".as_ref(), dir.path().as_os_str()]);
     arguments.extend(["--admin-password".as_ref(), password.as_os_str()]);
     let _console = Process::start(program, &arguments)?;
-    let _servers = memory::run_each(&world, program).await?;
-    open(address).await?;
+    let _servers = memory::run_all_modules(&fixture, program).await?;
+    wait_for_listener(address).await?;
     let cookie = sign_in(address, std::fs::read_to_string(password)?.trim()).await?;
     for page in PAGES {
-        let begin = Instant::now();
-        let end = begin + Duration::from_secs(seconds) / 2;
-        let readers: JoinSet<_> = (0..READERS).map(|_| read(address, cookie.clone(), page, end)).collect();
-        let took_ms = readers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat();
-        let per_s = took_ms.len() as f64 / begin.elapsed().as_secs_f64();
+        let started = Instant::now();
+        let deadline = started + Duration::from_secs(seconds) / 2;
+        let clients: JoinSet<_> =
+            (0..CLIENTS).map(|_| request_repeatedly(address, cookie.clone(), page, deadline)).collect();
+        let latencies_ms = clients.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat();
+        let per_s = latencies_ms.len() as f64 / started.elapsed().as_secs_f64();
         report.rates.push((page, per_s));
-        let result = format!("{per_s:.0} per second, p95 {:.0} ms", percentile(&took_ms, 95.0));
-        report.row(
-            format!("page {page}, {READERS} clients sending requests back to back"),
+        let result = format!("{per_s:.0} per second, p95 {:.0} ms", percentile(&latencies_ms, 95.0));
+        report.add_row(
+            format!("page {page}, {CLIENTS} clients sending requests back to back"),
             "reported",
             result,
             true,
@@ -66,23 +67,30 @@ async fn sign_in(address: SocketAddr, password: &str) -> Result<String> {
         .header(HOST, address.to_string())
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(format!("name=admin&password={password}"))?;
-    let answer = connect(address).await?.send_request(request).await?;
-    let cookie =
-        answer.headers().get(SET_COOKIE).with_context(|| format!("sign-in failed: {}", answer.status()))?;
+    let response = connect(address).await?.send_request(request).await?;
+    let cookie = response
+        .headers()
+        .get(SET_COOKIE)
+        .with_context(|| format!("sign-in failed: {}", response.status()))?;
     Ok(cookie.to_str()?.split(';').next().unwrap_or_default().to_owned())
 }
 
 /// Requests `page` repeatedly until `deadline`. Returns the latency of each request in milliseconds.
-async fn read(address: SocketAddr, cookie: String, page: &str, end: Instant) -> Result<Vec<f64>> {
-    let (mut sender, mut took_ms) = (connect(address).await?, Vec::new());
-    while Instant::now() < end {
-        let begin = Instant::now();
+async fn request_repeatedly(
+    address: SocketAddr,
+    cookie: String,
+    page: &str,
+    deadline: Instant,
+) -> Result<Vec<f64>> {
+    let (mut sender, mut latencies_ms) = (connect(address).await?, Vec::new());
+    while Instant::now() < deadline {
+        let started = Instant::now();
         let request = Request::get(page).header(HOST, address.to_string()).header(COOKIE, &cookie);
         sender.ready().await?;
-        let answer = sender.send_request(request.body(String::new())?).await?;
-        ensure!(answer.status() == StatusCode::OK, "{page}: {}", answer.status());
-        answer.into_body().collect().await?;
-        took_ms.push(begin.elapsed().as_secs_f64() * 1000.0);
+        let response = sender.send_request(request.body(String::new())?).await?;
+        ensure!(response.status() == StatusCode::OK, "{page}: {}", response.status());
+        response.into_body().collect().await?;
+        latencies_ms.push(started.elapsed().as_secs_f64() * 1000.0);
     }
-    Ok(took_ms)
+    Ok(latencies_ms)
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const STOP: Duration = Duration::from_secs(8);
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 pub(crate) struct Process(Child);
@@ -21,7 +21,7 @@ impl Process {
         if std::env::var_os("ELPIS_LOG").is_none() {
             command.env("ELPIS_LOG", "warn,async_snmp=off,sqlx::query=error");
         }
-        Process::of(command)
+        Process::spawn(command)
     }
 
     /// Starts the data server of the node with the given socket and data directory.
@@ -33,7 +33,7 @@ impl Process {
         )
     }
 
-    pub(crate) fn of(mut command: Command) -> Result<Process> {
+    pub(crate) fn spawn(mut command: Command) -> Result<Process> {
         let child = command.spawn();
         Ok(Process(child.with_context(|| format!("cannot start {}", command.get_program().display()))?))
     }
@@ -42,44 +42,44 @@ impl Process {
     /// included.
     pub(crate) fn cpu_s(&self) -> f64 {
         let id = self.0.id();
-        let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-        let ids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-        let used = ids.filter_map(Used::of).filter(|(one, used)| *one == id || used.group == id);
-        used.map(|(_, used)| used.own_s + used.ended_s).sum()
+        let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+        let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+        let usage = ids.filter_map(CpuUsage::read).filter(|(pid, usage)| *pid == id || usage.group == id);
+        usage.map(|(_, usage)| usage.own_s + usage.children_s).sum()
     }
 
     /// Returns a field of `/proc/PID/status` in MiB.
     pub(crate) fn mib(&self, name: &str) -> f64 {
-        self.figure("status", name)
+        self.proc_field_mib("status", name)
     }
 
     /// Returns the proportional set size in MiB. Shared pages, such as those of the executable, are divided
     /// among the processes that map them.
-    pub(crate) fn share_mib(&self) -> f64 {
-        self.figure("smaps_rollup", "Pss")
+    pub(crate) fn pss_mib(&self) -> f64 {
+        self.proc_field_mib("smaps_rollup", "Pss")
     }
 
-    fn figure(&self, file: &str, name: &str) -> f64 {
+    fn proc_field_mib(&self, file: &str, name: &str) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.and_then(|l| l.split_whitespace().next()?.parse::<f64>().ok()).unwrap_or(0.0) / 1024.0
     }
 
     /// Returns the number of bytes written to files so far, excluding socket traffic.
-    pub(crate) fn written(&self) -> u64 {
+    pub(crate) fn bytes_written(&self) -> u64 {
         let io = std::fs::read_to_string(format!("/proc/{}/io", self.0.id())).unwrap_or_default();
         let line = io.lines().find_map(|line| line.strip_prefix("wchar: "));
         line.and_then(|bytes| bytes.parse().ok()).unwrap_or(0)
     }
 
-    pub(crate) fn has_ended(&mut self) -> bool {
+    pub(crate) fn has_exited(&mut self) -> bool {
         !matches!(self.0.try_wait(), Ok(None))
     }
 }
 
 /// Returns the CPU time of any process in seconds, excluding its children.
 pub(crate) fn cpu_s(id: u32) -> f64 {
-    Used::of(id).map_or(0.0, |(_, used)| used.own_s)
+    CpuUsage::read(id).map_or(0.0, |(_, usage)| usage.own_s)
 }
 
 /// Returns the path of the database server's socket.
@@ -89,39 +89,39 @@ pub(crate) fn database_socket(db: &TestDb) -> Result<PathBuf> {
 }
 
 /// Returns the process ID of the database server.
-pub(crate) fn database_id(db: &TestDb) -> Result<u32> {
+pub(crate) fn database_pid(db: &TestDb) -> Result<u32> {
     Ok(std::fs::read_to_string(database_socket(db)?.with_file_name("pid"))?.trim().parse()?)
 }
 
-struct Used {
+struct CpuUsage {
     group: u32,
     own_s: f64,
     /// CPU time of the children that have exited, in seconds.
-    ended_s: f64,
+    children_s: f64,
 }
 
-impl Used {
-    fn of(id: u32) -> Option<(u32, Used)> {
+impl CpuUsage {
+    fn read(id: u32) -> Option<(u32, CpuUsage)> {
         let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
         let fields: Vec<u64> =
             stat.rsplit_once(')')?.1.split_whitespace().map(|field| field.parse().unwrap_or(0)).collect();
-        let seconds = |at: usize| Some((fields.get(at)? + fields.get(at + 1)?) as f64 / 100.0);
+        let seconds = |index: usize| Some((fields.get(index)? + fields.get(index + 1)?) as f64 / 100.0);
         let group = u32::try_from(*fields.get(2)?).ok()?;
-        Some((id, Used { group, own_s: seconds(11)?, ended_s: seconds(13)? }))
+        Some((id, CpuUsage { group, own_s: seconds(11)?, children_s: seconds(13)? }))
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.has_ended() {
+        if self.has_exited() {
             return;
         }
         // The Zabbix watchdog script stops its server when its stdin is closed.
         drop(self.0.stdin.take());
         let _ = Command::new("kill").arg(self.0.id().to_string()).status();
-        let begin = Instant::now();
-        while !self.has_ended() {
-            if begin.elapsed() > STOP {
+        let started = Instant::now();
+        while !self.has_exited() {
+            if started.elapsed() > STOP_TIMEOUT {
                 let _ = self.0.kill();
             }
             std::thread::sleep(Duration::from_millis(20));

@@ -10,82 +10,82 @@ use std::path::Path;
 pub(crate) const AGENTS: u32 = 1_000;
 pub(crate) const MODULES: u32 = 20;
 /// Number of threads that fill the spool. Several are needed because each blocks on disk writes.
-const THREADS: u32 = 16;
+const FILL_THREADS: u32 = 16;
 
 /// A spool in the format that the Tentacle server writes.
-pub(crate) struct Spooled {
+pub(crate) struct BenchSpool {
     intake: Intake,
     /// Number of reports per agent written so far. It also determines their timestamps.
     rounds: u32,
     first_s: i64,
     /// Whether to write each spool entry to its own file.
-    gives_files: bool,
+    uses_entry_files: bool,
 }
 
-impl Spooled {
-    pub(crate) fn open(folder: &Path, first_s: i64) -> Result<Spooled> {
-        let intake = Intake::open(Spool::open(folder, Limits::default())?, ME)?;
+impl BenchSpool {
+    pub(crate) fn open(dir: &Path, first_s: i64) -> Result<BenchSpool> {
+        let intake = Intake::open(Spool::open(dir, Limits::default())?, ME)?;
         intake.spool().set_readiness(&(0..4096).map(|shard| (shard, 1)).collect())?;
-        Ok(Spooled { intake, rounds: 0, first_s, gives_files: false })
+        Ok(BenchSpool { intake, rounds: 0, first_s, uses_entry_files: false })
     }
 
     /// Writes `rounds` reports per agent, in each of which `changing` modules have a new value. Returns the
     /// number of reports.
     pub(crate) fn fill(&mut self, rounds: u32, changing: u32) -> Result<u64> {
         let first = self.rounds;
-        let spooled = &*self;
-        let works = std::thread::scope(|scope| {
+        let spool = &*self;
+        let results = std::thread::scope(|scope| {
             let fill = |thread: u32| {
                 move || -> Result<()> {
                     for round in first..first + rounds {
-                        for agent in (thread..AGENTS).step_by(THREADS as usize) {
-                            spooled.accept(agent, round, changing)?;
+                        for agent in (thread..AGENTS).step_by(FILL_THREADS as usize) {
+                            spool.accept(agent, round, changing)?;
                         }
                     }
                     Ok(())
                 }
             };
-            let threads: Vec<_> = (0..THREADS).map(|thread| scope.spawn(fill(thread))).collect();
+            let threads: Vec<_> = (0..FILL_THREADS).map(|thread| scope.spawn(fill(thread))).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Result<Vec<()>>>()
         });
-        works?;
+        results?;
         self.rounds += rounds;
-        if self.gives_files {
-            self.give_files()?;
+        if self.uses_entry_files {
+            self.write_entry_files()?;
         }
         Ok(u64::from(rounds) * u64::from(AGENTS))
     }
 
     fn accept(&self, agent: u32, round: u32, changing: u32) -> Result<()> {
         let name = format!("bench-{agent:04}");
-        let at = self.first_s + i64::from(round) * 60;
-        let content = content(&name, at, round, changing);
+        let timestamp = self.first_s + i64::from(round) * 60;
+        let xml = report_xml(&name, timestamp, round, changing);
         let shard = Shard::of_agent(&name).number();
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        self.intake.accept(&format!("{name}.{at}.data"), content.as_bytes(), shard, now_ms)?;
+        self.intake.accept(&format!("{name}.{timestamp}.data"), xml.as_bytes(), shard, now_ms)?;
         Ok(())
     }
 
     /// Writes each entry to its own file, for older builds that do not read the journal.
-    pub(crate) fn give_files(&mut self) -> Result<()> {
-        self.gives_files = true;
-        Ok(self.intake.tidy(true)?)
+    pub(crate) fn write_entry_files(&mut self) -> Result<()> {
+        self.uses_entry_files = true;
+        Ok(self.intake.clean_up(true)?)
     }
 
     /// Deletes the entries that were handed over to the data server, as the Tentacle server does.
     pub(crate) fn clear(&self) -> Result<()> {
-        self.intake.delete_all(&self.intake.spool().handed_done()?)?;
-        Ok(self.intake.tidy(true)?)
+        self.intake.delete_all(&self.intake.spool().done_entries()?)?;
+        Ok(self.intake.clean_up(true)?)
     }
 }
 
 /// Returns a report in the format that a software agent writes.
-pub(crate) fn content(agent: &str, at: i64, round: u32, changing: u32) -> String {
+pub(crate) fn report_xml(agent: &str, timestamp: i64, round: u32, changing: u32) -> String {
     let mut text = String::with_capacity(8 << 10);
     let _ = write!(
         text,
         "<?xml version='1.0' encoding='UTF-8'?>\n<agent_data description='' group='' os_name='Linux' \
-         os_version='Debian GNU/Linux 12' interval='60' version='1' timestamp='{at}' agent_name='{agent}' \
+         os_version='Debian GNU/Linux 12' interval='60' version='1' timestamp='{timestamp}' agent_name='{agent}' \
          agent_alias='{agent}' timezone_offset='0' address='10.0.0.1'>\n"
     );
     for module in 0..MODULES {

@@ -8,21 +8,21 @@ mod safe_mode;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use aggregates::{AggregateResult, AggregateWork};
+pub(crate) use aggregates::{AggregateRequests, AggregateResult};
 
-use crate::agent_cache::{Covered, HeldAgent, Roster};
-use crate::batch::Pack;
-use crate::context::FirstAlerts;
-use crate::unknown_detection::Findings;
+use crate::agent_cache::{AgentCache, ApplicableRules, CachedAgent};
+use crate::batch::BatchBuilder;
+use crate::context::InitialAlerting;
+use crate::unknown_detection::UnknownFindings;
 use aggregates::AggregateQueue;
-use elpis_monitor::alert::{Above, Alerting, Cause, Evaluator, Output, Subject};
-use elpis_monitor::{AgentId, Context, Module, ModuleId, Outcome, rejudge};
-use elpis_store::{AgentSeen, LoadedAgent, Message, zone};
+use elpis_monitor::alert::{AlertingConfig, CascadeNode, Cause, Evaluator, Output, Subject};
+use elpis_monitor::{AgentId, Context, Module, ModuleId, Outcome, reevaluate_thresholds};
+use elpis_store::{AgentUpdate, LoadedAgent, NewNotification, zone};
 use std::collections::{BTreeSet, HashMap};
 use std::num::NonZeroU64;
 
 /// The context of an evaluation, and the cluster time in Unix milliseconds.
-pub(super) type Moment<'a> = (&'a Context<'a>, i64);
+pub(super) type EvalContext<'a> = (&'a Context<'a>, i64);
 
 /// The alerting state of one lane.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(super) struct Alerts {
 }
 
 impl Alerts {
-    pub(super) fn new((alerting, cascade): FirstAlerts, ctx: &Context<'_>) -> Alerts {
+    pub(super) fn new((alerting, cascade): InitialAlerting, ctx: &Context<'_>) -> Alerts {
         let mut evaluator = Evaluator::default();
         evaluator.configure(alerting, ctx, &zone(ctx.settings));
         evaluator.set_cascade(cascade, ctx.now);
@@ -66,21 +66,21 @@ impl Alerts {
     }
 
     /// Applies changed rules, channels or downtimes.
-    pub(super) fn configure(&mut self, alerting: Alerting, roster: &Roster, ctx: &Context<'_>) {
-        let Alerting { revision, rules, downtimes, .. } = &alerting;
+    pub(super) fn configure(&mut self, alerting: AlertingConfig, cache: &AgentCache, ctx: &Context<'_>) {
+        let AlertingConfig { revision, rules, downtimes, .. } = &alerting;
         tracing::info!(revision, rules = rules.len(), downtimes = downtimes.len(), "alert rules loaded");
         if self.evaluator.configure(alerting, ctx, &zone(ctx.settings)) {
             self.generation = self.generation.saturating_add(1);
-            self.recheck_all(roster);
+            self.recheck_all(cache);
         }
     }
 
     /// Schedules all modules for re-evaluation, after a change that may affect any of them.
-    pub(super) fn recheck_all(&mut self, roster: &Roster) {
-        self.unchecked_agents = roster.agents().map(|held| held.agent.id).collect();
+    pub(super) fn recheck_all(&mut self, cache: &AgentCache) {
+        self.unchecked_agents = cache.agents().map(|cached| cached.agent.id).collect();
     }
 
-    pub(super) fn set_cascade(&mut self, cascade: HashMap<AgentId, Above>, now: i64) {
+    pub(super) fn set_cascade(&mut self, cascade: HashMap<AgentId, CascadeNode>, now: i64) {
         self.evaluator.set_cascade(cascade, now);
     }
 
@@ -93,95 +93,98 @@ impl Alerts {
     /// schedules its evaluation.
     pub(super) fn load_agent(
         &mut self,
-        roster: &mut Roster,
+        cache: &mut AgentCache,
         loaded: LoadedAgent,
-        moment: Moment<'_>,
-        pack: &mut Pack,
+        eval: EvalContext<'_>,
+        batch: &mut BatchBuilder,
     ) {
-        let (id, ctx) = (loaded.agent.id, moment.0);
-        let renewed = roster.put(loaded, ctx);
-        let Some(agent) = roster.get_mut(id) else { return };
-        for before in &renewed.limits {
-            let Some(at) = agent.position(before.id) else { continue };
-            let Some(held) = agent.modules.get_mut(at) else { continue };
-            let module = held.module();
-            if let Some(outcome) = rejudge(&agent.agent, before, &module, &held.state, ctx) {
-                let cause = if outcome.changed.is_some() { Cause::ThresholdChange } else { Cause::Recheck };
-                held.state = pack.add(&agent.agent, &module, outcome);
-                self.evaluate(agent, at, cause, moment, pack);
+        let (id, ctx) = (loaded.agent.id, eval.0);
+        let changes = cache.upsert(loaded, ctx);
+        let Some(agent) = cache.get_mut(id) else { return };
+        for before in &changes.changed_thresholds {
+            let Some(index) = agent.module_index(before.id) else { continue };
+            let Some(cached) = agent.modules.get_mut(index) else { continue };
+            let module = cached.to_module();
+            if let Some(outcome) = reevaluate_thresholds(&agent.agent, before, &module, &cached.state, ctx) {
+                let cause =
+                    if outcome.status_change.is_some() { Cause::ThresholdChange } else { Cause::Recheck };
+                cached.state = batch.add_outcome(&agent.agent, &module, outcome);
+                self.evaluate(agent, index, cause, eval, batch);
             }
         }
-        self.apply_safe_mode(agent, ctx.now, pack);
+        self.apply_safe_mode(agent, ctx.now, batch);
         self.changed_agents.insert(id);
     }
 
     /// Applies a sample's outcome to the module's state and evaluates the module's alerts.
-    pub(super) fn settle(
+    pub(super) fn apply_outcome(
         &mut self,
-        agent: &mut HeldAgent,
-        (at, module): (usize, &Module),
+        agent: &mut CachedAgent,
+        (index, module): (usize, &Module),
         outcome: Outcome,
-        moment: Moment<'_>,
-        pack: &mut Pack,
+        eval: EvalContext<'_>,
+        batch: &mut BatchBuilder,
     ) {
-        let Some(held) = agent.modules.get_mut(at) else { return };
-        let (cause, has_changed) = (Cause::of_sample(&outcome, None), outcome.changed.is_some());
-        let before = std::mem::replace(&mut held.state, pack.add(&agent.agent, module, outcome));
-        agent.seen.record(module, &held.state);
+        let Some(cached) = agent.modules.get_mut(index) else { return };
+        let (cause, has_changed) = (Cause::from_outcome(&outcome, None), outcome.status_change.is_some());
+        let before = std::mem::replace(&mut cached.state, batch.add_outcome(&agent.agent, module, outcome));
+        agent.last_samples.record(module, &cached.state);
         match cause {
             Some(Cause::Sample { .. }) => {
                 let previous = (before.utimestamp > 0).then_some(before.data.as_str());
-                self.evaluate(agent, at, Cause::Sample { previous }, moment, pack);
+                self.evaluate(agent, index, Cause::Sample { previous }, eval, batch);
             }
-            Some(cause) => self.evaluate(agent, at, cause, moment, pack),
+            Some(cause) => self.evaluate(agent, index, cause, eval, batch),
             None => {}
         }
-        if has_changed && agent.safe == Some(module.id) {
-            self.apply_safe_mode(agent, moment.0.now, pack);
+        if has_changed && agent.safe_mode_module == Some(module.id) {
+            self.apply_safe_mode(agent, eval.0.now, batch);
         }
     }
 
     /// Evaluates a module whose state has changed without a new sample.
-    pub(super) fn state_changed(
+    pub(super) fn on_state_change(
         &mut self,
-        agent: &mut HeldAgent,
-        at: usize,
+        agent: &mut CachedAgent,
+        index: usize,
         cause: Cause<'_>,
-        moment: Moment<'_>,
-        pack: &mut Pack,
+        eval: EvalContext<'_>,
+        batch: &mut BatchBuilder,
     ) {
-        self.evaluate(agent, at, cause, moment, pack);
-        if agent.safe.is_some() && agent.safe == agent.modules.get(at).map(|held| held.id) {
-            self.apply_safe_mode(agent, moment.0.now, pack);
+        self.evaluate(agent, index, cause, eval, batch);
+        if agent.safe_mode_module.is_some()
+            && agent.safe_mode_module == agent.modules.get(index).map(|cached| cached.id)
+        {
+            self.apply_safe_mode(agent, eval.0.now, batch);
         }
     }
 
     /// Applies the results of unknown detection.
-    pub(super) fn take_findings(
+    pub(super) fn apply_findings(
         &mut self,
-        roster: &mut Roster,
-        findings: Findings,
-        moment: Moment<'_>,
-        pack: &mut Pack,
+        cache: &mut AgentCache,
+        findings: UnknownFindings,
+        eval: EvalContext<'_>,
+        batch: &mut BatchBuilder,
     ) {
         // Disable agents first, so that an auto-disabled agent raises no alert.
         for event in findings.auto_disabled {
-            let Some(held) = roster.get_mut(event.agent) else { continue };
-            held.agent.disabled = true;
-            pack.learn(AgentSeen {
+            let Some(cached) = cache.get_mut(event.agent) else { continue };
+            cached.agent.disabled = true;
+            batch.update_agent(AgentUpdate {
                 agent: event.agent,
                 disabled: Some(true),
-                of_check: true,
-                ..AgentSeen::default()
+                from_check: true,
+                ..AgentUpdate::default()
             });
             self.changed_agents.insert(event.agent);
             self.changed_checks.insert(event.agent);
-            pack.event(event);
+            batch.add_event(event);
         }
         for (agent, module) in findings.changed {
-            let Some(agent) = roster.get_mut(agent) else { continue };
-            let Some(at) = agent.position(module) else { continue };
-            self.state_changed(agent, at, Cause::Silence, moment, pack);
+            let Some(agent) = cache.get_mut(agent) else { continue };
+            let Some(index) = agent.module_index(module) else { continue };
+            self.on_state_change(agent, index, Cause::NoData, eval, batch);
         }
     }
 
@@ -195,52 +198,62 @@ impl Alerts {
     /// of a changed agent. Agents of inactive shards are left to their next owner.
     pub(super) fn evaluate_next(
         &mut self,
-        roster: &mut Roster,
-        is_held: impl Fn(u16) -> bool,
-        moment: Moment<'_>,
-        pack: &mut Pack,
+        cache: &mut AgentCache,
+        is_active: impl Fn(u16) -> bool,
+        eval: EvalContext<'_>,
+        batch: &mut BatchBuilder,
     ) {
-        let due = self.evaluator.pop_due(moment.0.now);
+        let due = self.evaluator.pop_due(eval.0.now);
         let next = due.or_else(|| self.cursor.take()).or_else(|| {
             let agent = self.changed_agents.pop_first().or_else(|| self.unchecked_agents.pop())?;
             Some((agent, ModuleId(0)))
         });
         let Some((id, module)) = next else { return };
-        let Some(agent) = roster.get_mut(id).filter(|agent| is_held(agent.shard)) else { return };
-        let at = agent.modules.partition_point(|held| held.id < module);
+        let Some(agent) = cache.get_mut(id).filter(|agent| is_active(agent.shard)) else { return };
+        let index = agent.modules.partition_point(|cached| cached.id < module);
         if due.is_none() {
-            self.cursor = agent.modules.get(at + 1).map(|held| (id, held.id));
-        } else if agent.modules.get(at).is_none_or(|held| held.id != module) {
+            self.cursor = agent.modules.get(index + 1).map(|cached| (id, cached.id));
+        } else if agent.modules.get(index).is_none_or(|cached| cached.id != module) {
             return;
         }
-        self.evaluate(agent, at, Cause::Recheck, moment, pack);
+        self.evaluate(agent, index, Cause::Recheck, eval, batch);
     }
 
     fn evaluate(
         &mut self,
-        agent: &mut HeldAgent,
-        at: usize,
+        agent: &mut CachedAgent,
+        index: usize,
         cause: Cause<'_>,
-        (ctx, now_ms): Moment<'_>,
-        pack: &mut Pack,
+        (ctx, now_ms): EvalContext<'_>,
+        batch: &mut BatchBuilder,
     ) {
-        let HeldAgent { agent, modules, alerts, .. } = agent;
-        let Some(held) = modules.get_mut(at) else { return };
-        if held.covered.generation != Some(self.generation) {
-            let rules = self.evaluator.rules_for(agent, &held.settings.name);
-            held.covered = Covered { generation: Some(self.generation), rules };
+        let CachedAgent { agent, modules, alerts, .. } = agent;
+        let Some(cached) = modules.get_mut(index) else { return };
+        if cached.applicable_rules.generation != Some(self.generation) {
+            let rules = self.evaluator.rules_for(agent, &cached.settings.name);
+            cached.applicable_rules = ApplicableRules { generation: Some(self.generation), rules };
         }
-        let subject = Subject { agent, id: held.id, module: &held.settings, state: &held.state };
-        self.evaluator.evaluate(alerts, (&subject, &held.covered.rules), cause, ctx, &mut self.output);
+        let subject = Subject { agent, id: cached.id, module: &cached.settings, state: &cached.state };
+        self.evaluator.evaluate(
+            alerts,
+            (&subject, &cached.applicable_rules.rules),
+            cause,
+            ctx,
+            &mut self.output,
+        );
         if self.output.is_empty() {
             return;
         }
         let Output { states, notifications, events, ended_acknowledgements, aggregate_requests } =
             &mut self.output;
-        pack.alerts.watches.extend(states.drain(..).map(|(agent, key, state)| (key, (agent, state))));
-        pack.alerts.messages.extend(notifications.drain(..).map(|one| Message::of(one, now_ms)));
-        pack.alerts.over.extend(ended_acknowledgements.drain(..));
-        events.drain(..).for_each(|event| pack.event(event));
+        batch.alerts.states.extend(states.drain(..).map(|(agent, key, state)| (key, (agent, state))));
+        batch.alerts.notifications.extend(
+            notifications
+                .drain(..)
+                .map(|notification| NewNotification::from_notification(notification, now_ms)),
+        );
+        batch.alerts.ended_acks.extend(ended_acknowledgements.drain(..));
+        events.drain(..).for_each(|event| batch.add_event(event));
         aggregate_requests.drain(..).for_each(|request| self.aggregates.push(request));
     }
 }

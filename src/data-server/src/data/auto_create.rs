@@ -1,75 +1,75 @@
 //! Creates the new agents and modules that reports introduce. They are created in batches in a background
 //! task, and only the reports of the affected agents wait.
 
-use super::convert::Facts;
-use super::incoming::{Bad, Parsed};
-use super::lane::{Lane, Stop};
+use super::convert::ReportHeader;
+use super::incoming::{IncomingReport, Rejection};
+use super::lane::{Lane, LaneError};
 use super::limits::modules_allowed;
-use super::resolve::{described, missing};
+use super::resolve::{collect_modules, missing_modules};
 use elpis_agentxml::PackedReport;
 use elpis_monitor::{AgentId, Module};
-use elpis_store::{CommitError, Made, StoreError};
+use elpis_store::{CommitError, Created, StoreError};
 use std::collections::{HashSet, VecDeque};
 
 /// Maximum number of agents and of modules created in one batch. The first agent may exceed the module limit.
-const AGENTS: usize = 256;
-const MODULES: usize = 2_000;
+const MAX_BATCH_AGENTS: usize = 256;
+const MAX_BATCH_MODULES: usize = 2_000;
 /// Maximum number and size of waiting reports. At either limit, no more reports are read until the creation
 /// has finished.
-const REPORTS: usize = 1_000;
-const BYTES: usize = 8 << 20;
+const MAX_WAITING_REPORTS: usize = 1_000;
+const MAX_WAITING_BYTES: usize = 8 << 20;
 
 /// The agent or modules that must be created before a report's values can be processed.
 #[derive(Debug)]
-pub(super) struct Lack {
+pub(super) struct PendingCreate {
     /// The report's key.
     pub(super) report: [u8; 32],
     /// The existing agent, or `None` if the agent must be created too.
-    pub(super) stands: Option<AgentId>,
-    pub(super) facts: Facts,
+    pub(super) existing_agent: Option<AgentId>,
+    pub(super) header: ReportHeader,
     pub(super) modules: Vec<Module>,
 }
 
 /// The result of a request: the report's key, the agent that already existed, and the created agent or
 /// modules.
-pub(super) type Outcome = ([u8; 32], Option<AgentId>, Result<Made, StoreError>);
+pub(super) type CreateOutcome = ([u8; 32], Option<AgentId>, Result<Created, StoreError>);
 
 /// The keys of reports whose agent or modules could not be created, with the error.
-type Refused = Vec<([u8; 32], StoreError)>;
+type CreateFailures = Vec<([u8; 32], StoreError)>;
 
 /// Pending creation requests and the reports that are waiting for them.
 #[derive(Debug, Default)]
-pub(super) struct Lacking {
-    next: Vec<Lack>,
+pub(super) struct PendingCreates {
+    queued: Vec<PendingCreate>,
     /// Number of modules in `queued`.
     modules: usize,
-    is_making: bool,
+    is_creating: bool,
     /// The waiting reports, in order of arrival.
-    reports: VecDeque<Parsed>,
+    reports: VecDeque<IncomingReport>,
     bytes: usize,
     /// Names of the agents that have waiting reports.
     agents: HashSet<String>,
     /// Set when a creation batch has finished. The waiting reports may then proceed, except for the listed
     /// failures.
-    made: Option<Refused>,
+    finished: Option<CreateFailures>,
 }
 
-impl Lacking {
+impl PendingCreates {
     pub(super) fn reports(&self) -> usize {
         self.reports.len()
     }
 
     /// Returns whether the lane must stop reading reports.
     pub(super) fn is_full(&self) -> bool {
-        self.reports.len() >= REPORTS || self.bytes >= BYTES
+        self.reports.len() >= MAX_WAITING_REPORTS || self.bytes >= MAX_WAITING_BYTES
     }
 
     /// Returns whether an earlier report of the same agent is waiting, so that this one must queue behind it.
-    pub(super) fn is_behind(&self, report: &Parsed) -> bool {
+    pub(super) fn has_earlier_report(&self, report: &IncomingReport) -> bool {
         !self.agents.is_empty() && report.agent().is_some_and(|agent| self.agents.contains(agent))
     }
 
-    pub(super) fn wait(&mut self, report: Parsed) {
+    pub(super) fn park(&mut self, report: IncomingReport) {
         self.agents.extend(report.agent().map(str::to_owned));
         self.bytes += report.bytes;
         self.reports.push_back(report);
@@ -77,112 +77,121 @@ impl Lacking {
 
     /// Adds a request to the next batch if possible. Otherwise the request is dropped, and its report repeats
     /// it after the current batch.
-    pub(super) fn add(&mut self, lack: Lack) {
-        let has_room = self.next.len() < AGENTS && self.modules + lack.modules.len() <= MODULES;
-        if !self.is_making && self.made.is_none() && (self.next.is_empty() || has_room) {
-            self.modules += lack.modules.len();
-            self.next.push(lack);
+    pub(super) fn add(&mut self, request: PendingCreate) {
+        let has_room =
+            self.queued.len() < MAX_BATCH_AGENTS && self.modules + request.modules.len() <= MAX_BATCH_MODULES;
+        if !self.is_creating && self.finished.is_none() && (self.queued.is_empty() || has_room) {
+            self.modules += request.modules.len();
+            self.queued.push(request);
         }
     }
 
     /// Starts a batch and returns its requests, if one is due. `is_last` means that no queued report could
     /// add to the batch.
-    fn begin(&mut self, is_last: bool) -> Option<Vec<Lack>> {
-        let is_due = is_last || self.next.len() >= AGENTS || self.modules >= MODULES;
-        if self.next.is_empty() || !is_due {
+    fn start_batch(&mut self, is_last: bool) -> Option<Vec<PendingCreate>> {
+        let is_due = is_last || self.queued.len() >= MAX_BATCH_AGENTS || self.modules >= MAX_BATCH_MODULES;
+        if self.queued.is_empty() || !is_due {
             return None;
         }
-        (self.is_making, self.modules) = (true, 0);
-        Some(std::mem::take(&mut self.next))
+        (self.is_creating, self.modules) = (true, 0);
+        Some(std::mem::take(&mut self.queued))
     }
 
-    fn end(&mut self, refused: Refused) {
-        (self.is_making, self.made) = (false, Some(refused));
+    fn finish_batch(&mut self, failures: CreateFailures) {
+        (self.is_creating, self.finished) = (false, Some(failures));
     }
 
     /// Returns the waiting reports and the failures, once the batch has finished.
-    fn back(&mut self) -> Option<(VecDeque<Parsed>, Refused)> {
-        let refused = self.made.take()?;
+    fn take_finished(&mut self) -> Option<(VecDeque<IncomingReport>, CreateFailures)> {
+        let failures = self.finished.take()?;
         self.agents.clear();
         self.bytes = 0;
-        Some((std::mem::take(&mut self.reports), refused))
+        Some((std::mem::take(&mut self.reports), failures))
     }
 }
 
 impl Lane {
     /// Returns a request for the agent or modules that this report needs, if any are missing.
-    pub(super) fn lack(&self, facts: &Facts, report: &PackedReport, key: [u8; 32]) -> Option<Lack> {
-        let stands = self.names.get(&facts.name).copied();
-        let (mut modules, existing) = match stands {
-            None => (described(report, facts.agent.interval_s, |_| true).0, 0),
+    pub(super) fn create_request_for(
+        &self,
+        header: &ReportHeader,
+        report: &PackedReport,
+        key: [u8; 32],
+    ) -> Option<PendingCreate> {
+        let existing_agent = self.agent_ids.get(&header.name).copied();
+        let (mut modules, existing) = match existing_agent {
+            None => (collect_modules(report, header.agent.interval_s, |_| true).0, 0),
             Some(id) => {
-                let held = self.roster.get(id).filter(|held| held.learns())?;
-                (missing(held, facts, report).0, held.modules.len())
+                let cached = self.cache.get(id).filter(|cached| cached.is_learning())?;
+                (missing_modules(cached, header, report).0, cached.modules.len())
             }
         };
-        modules.truncate(modules_allowed(&self.settings, facts, existing));
-        let is_any = stands.is_none() || !modules.is_empty();
-        is_any.then(|| Lack { report: key, stands, facts: facts.clone(), modules })
+        modules.truncate(modules_allowed(&self.settings, header, existing));
+        let is_needed = existing_agent.is_none() || !modules.is_empty();
+        is_needed.then(|| PendingCreate { report: key, existing_agent, header: header.clone(), modules })
     }
 
     /// Starts creating the missing agents and modules if a batch is due.
-    pub(super) fn make_lacking(&mut self) {
-        if let Some(lacking) = self.lacking.begin(self.reports.waiting.is_empty()) {
-            self.ask_lacking(lacking);
+    pub(super) fn start_creates(&mut self) {
+        if let Some(requests) = self.pending_creates.start_batch(self.reports.waiting.is_empty()) {
+            self.spawn_creates(requests);
         }
     }
 
     /// Caches the created agents and modules. Their reports resume as soon as no lookup is in progress.
-    pub(super) fn take_made(&mut self, made: Result<Vec<Outcome>, CommitError>) -> Result<(), Stop> {
-        let made = made.map_err(|error| {
+    pub(super) fn handle_created(
+        &mut self,
+        created: Result<Vec<CreateOutcome>, CommitError>,
+    ) -> Result<(), LaneError> {
+        let created = created.map_err(|error| {
             tracing::warn!(%error, "cannot create agents");
-            Stop::Again
+            LaneError::Restart
         })?;
-        let mut refused = Vec::new();
-        for (report, agent, made) in made {
-            match made {
+        let mut failures = Vec::new();
+        for (report, agent, created) in created {
+            match created {
                 // The agent's shard was released in the meantime.
-                Ok(Made::Agent(made)) if !self.shards.is_held(made.agent.shard().number()) => {}
-                Ok(Made::Agent(made)) => self.take_agent(*made),
-                Ok(Made::Modules(agent, made)) => {
+                Ok(Created::Agent(created)) if !self.shards.is_active(created.agent.shard().number()) => {}
+                Ok(Created::Agent(created)) => self.update_agent(*created),
+                Ok(Created::Modules(agent, created)) => {
                     // A check already has that name, but its change has not been read yet. Its state must be
                     // loaded from the database.
-                    if self.roster.add_modules(agent, made) {
-                        self.reader.agents(vec![agent]);
+                    if self.cache.add_modules(agent, created) {
+                        self.loader.reload_agents(vec![agent]);
                     }
                 }
                 // The agent was deleted, but the change has not been read yet. The report will create it
                 // again.
-                Err(error) if error.is_absence() => agent.into_iter().for_each(|id| self.forget_agent(id)),
-                Err(error) => refused.push((report, error)),
+                Err(error) if error.is_not_found() => agent.into_iter().for_each(|id| self.evict_agent(id)),
+                Err(error) => failures.push((report, error)),
             }
         }
-        self.lacking.end(refused);
+        self.pending_creates.finish_batch(failures);
         Ok(())
     }
 
     /// Moves the reports whose agents and modules now exist to the front of the queue.
-    pub(super) fn take_back(&mut self) {
+    pub(super) fn resume_after_creates(&mut self) {
         if self.reports.is_first_pinned() {
             return;
         }
-        let Some((reports, refused)) = self.lacking.back() else { return };
+        let Some((reports, failures)) = self.pending_creates.take_finished() else { return };
         for report in reports.into_iter().rev() {
-            match refused.iter().find(|(key, _)| *key == report.key.own) {
+            match failures.iter().find(|(key, _)| *key == report.key.unique) {
                 // The report is a duplicate of one that has just been rejected.
-                Some(_) if self.known.holds(&report.key, report.received_ms.div_euclid(1000), 0) => {
-                    self.answer(report.whence);
+                Some(_) if self.dedup.is_duplicate(&report.key, report.received_ms.div_euclid(1000), 0) => {
+                    self.acknowledge(report.origin);
                 }
                 Some((_, error)) => {
                     let (key, received) = (report.key, report.received_ms.div_euclid(1000));
                     let agent = report.agent().map(str::to_owned);
-                    self.set_aside(report, Bad { why: error.to_string(), line: None, agent });
-                    self.is_in(&key, received);
+                    self.reject(report, Rejection { reason: error.to_string(), line: None, agent });
+                    self.mark_processed(&key, received);
                 }
                 None => self.reports.waiting.push_front(report),
             }
         }
         // Repeat the duplicate lookup, because some reports may have been committed since the last one.
-        self.reports.asked = 0;
+        self.reports.dedup_checked = 0;
     }
 }

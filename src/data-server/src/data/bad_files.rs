@@ -1,9 +1,9 @@
 //! Saves a batch's rejected reports in the spool's `bad/` directory, and raises an event when files there are
 //! deleted or cannot be saved.
 
-use super::open_batch::Finish;
-use super::reports::trouble;
-use crate::context::Base;
+use super::open_batch::SpoolCompletion;
+use super::reports::error_event;
+use crate::context::ServerContext;
 use elpis_monitor::Event;
 use elpis_tentacle::spool::{BadLosses, Spool};
 
@@ -21,12 +21,17 @@ impl BadFiles {
     ///
     /// Must be called before the commit: afterwards the reports count as processed, and a crash would lose
     /// them.
-    pub(super) async fn save(&mut self, base: &Base, spool: &Spool, finish: &[Finish]) -> Option<Event> {
-        let rejected = |finish: &Finish| match finish {
-            Finish::Bad(entry, reason) => Some((entry.clone(), reason.clone())),
-            Finish::Done(_) => None,
+    pub(super) async fn save(
+        &mut self,
+        server: &ServerContext,
+        spool: &Spool,
+        completions: &[SpoolCompletion],
+    ) -> Option<Event> {
+        let rejected = |completions: &SpoolCompletion| match completions {
+            SpoolCompletion::Rejected(entry, reason) => Some((entry.clone(), reason.clone())),
+            SpoolCompletion::Done(_) => None,
         };
-        let rejected: Vec<_> = finish.iter().filter_map(rejected).collect();
+        let rejected: Vec<_> = completions.iter().filter_map(rejected).collect();
         if !rejected.is_empty() {
             let (spool, count) = (spool.clone(), rejected.len());
             let copy = move || {
@@ -40,15 +45,19 @@ impl BadFiles {
             self.unreported.unsaved += losses.unsaved;
             self.unreported.error = losses.error.or(self.unreported.error.take());
         }
-        self.event(&base.link.welcome().name, spool, base.link.cluster_now_ms().div_euclid(1000))
+        self.take_loss_event(
+            &server.link.welcome().name,
+            spool,
+            server.link.cluster_now_ms().div_euclid(1000),
+        )
     }
 
-    fn event(&mut self, node: &str, spool: &Spool, now: i64) -> Option<Event> {
+    fn take_loss_event(&mut self, node: &str, spool: &Spool, now: i64) -> Option<Event> {
         if now < self.reported_at + EVENT_INTERVAL_S {
             return None;
         }
         let BadLosses { deleted, unsaved, error } = std::mem::take(&mut self.unreported);
-        let (files, mib) = (spool.limits().bad_files, spool.limits().bad_bytes >> 20);
+        let (files, mib) = (spool.limits().max_bad_files, spool.limits().max_bad_bytes >> 20);
         let parts = [
             (deleted > 0)
                 .then(|| format!("it is full ({files} files or {mib} MiB); oldest files deleted: {deleted}")),
@@ -61,7 +70,7 @@ impl BadFiles {
             return None;
         }
         self.reported_at = now;
-        Some(trouble(
+        Some(error_event(
             None,
             None,
             "",

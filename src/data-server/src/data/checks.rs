@@ -1,154 +1,164 @@
 //! Handles messages from sources and adds their check results to the open batch.
 
-use super::incoming::Parsed;
+use super::incoming::IncomingReport;
 use super::lane::Lane;
-use super::poison::{Suspicion, key_of_check};
-use super::sources::{Delivery, FromSource};
-use super::subscriptions::checks_of;
+use super::poison::{PoisonState, check_result_key};
+use super::sources::{Delivery, SourceMessage};
+use super::subscriptions::agent_checks;
 use elpis_monitor::{Context, ModuleState, Outcome, Reading, process, process_error};
-use elpis_source_api::Checked;
-use elpis_store::{AgentSeen, ServerKind};
+use elpis_source_api::CheckResult;
+use elpis_store::{AgentUpdate, ServerKind};
 use std::sync::Arc;
 
 /// Maximum interval between updates of the last contact in the agent's row, in seconds.
-const CONTACT_STEP_S: i64 = 30;
+const MAX_CONTACT_UPDATE_INTERVAL_S: i64 = 30;
 
 impl Lane {
-    pub(super) fn hear(&mut self, said: FromSource) {
-        match said {
-            FromSource::Came(id, voice) => {
-                let judged = self.shards.held().map(|(shard, _)| shard).collect();
-                self.attendants.came(id, voice, judged);
+    pub(super) fn handle_source_message(&mut self, message: SourceMessage) {
+        match message {
+            SourceMessage::Connected(id, sender) => {
+                let owned = self.shards.active().map(|(shard, _)| shard).collect();
+                self.subscriptions.add(id, sender, owned);
             }
-            FromSource::Wants(id, shards) => {
-                let now = self.base.link.cluster_now_ms().div_euclid(1000);
-                let new = self.attendants.wants(id, &shards, now);
-                let held: Vec<u16> = new.into_iter().filter(|shard| self.shards.is_held(*shard)).collect();
-                self.feed(&held);
+            SourceMessage::Subscribe(id, shards) => {
+                let now = self.server.link.cluster_now_ms().div_euclid(1000);
+                let new = self.subscriptions.subscribe(id, &shards, now);
+                let active: Vec<u16> =
+                    new.into_iter().filter(|shard| self.shards.is_active(*shard)).collect();
+                self.send_checks(&active);
             }
-            FromSource::UnderWay(id, modules) => self.attendants.under_way(id, modules),
-            FromSource::Finished(id, shards) => self.attendants.finished(id, &shards),
-            FromSource::Gone(id) => self.attendants.gone(id),
-            FromSource::Readings(delivery) => self.delivery = Some(delivery),
+            SourceMessage::InFlight(id, modules) => self.subscriptions.set_in_flight(id, modules),
+            SourceMessage::Drained(id, shards) => self.subscriptions.finish_drain(id, &shards),
+            SourceMessage::Disconnected(id) => self.subscriptions.remove(id),
+            SourceMessage::Readings(delivery) => self.delivery = Some(delivery),
         }
     }
 
     /// Sends the checks of these shards to the subscribed sources.
-    pub(super) fn feed(&mut self, shards: &[u16]) {
-        let roster = &self.roster;
-        self.attendants.feed(shards, |shard| {
-            let agents = roster.shard_agents(shard).iter().filter_map(|agent| roster.get(*agent));
-            agents.map(checks_of).filter(|agent| !agent.checks.is_empty()).collect()
+    pub(super) fn send_checks(&mut self, shards: &[u16]) {
+        let cache = &self.cache;
+        self.subscriptions.send_shard_checks(shards, |shard| {
+            let agents = cache.shard_agents(shard).iter().filter_map(|agent| cache.get(*agent));
+            agents.map(agent_checks).filter(|agent| !agent.checks.is_empty()).collect()
         });
     }
 
     /// Adds the pending delivery to the open batch. A suspected poison result gets a batch of its own.
-    pub(super) fn take_delivery(&mut self) {
+    pub(super) fn process_delivery(&mut self) {
         let Some(Delivery { receipt, run, mut checks, reports }) = self.delivery.take() else { return };
-        let now = self.base.link.cluster_now_ms();
+        let now = self.server.link.cluster_now_ms();
         for report in reports {
-            let parsed = Parsed::of_source(receipt.part(), &run, report, now);
+            let parsed = IncomingReport::from_source(receipt.part(), &run, report, now);
             self.reports.waiting.push_back(parsed);
         }
-        let by = Some(receipt.node().clone()).filter(|node| **node != *self.base.link.welcome().name);
-        let mut is_back = false;
-        let mut taken = 0;
-        for checked in &mut checks {
-            let suspicion = self.suspects.of(&key_of_check(checked.module, checked.slot));
-            let is_suspect = suspicion == Some(Suspicion::Alone);
-            if !self.open.has_room() || self.is_isolating() || (is_suspect && !self.open.is_empty()) {
-                self.open.hurries = true;
+        let remote_node =
+            Some(receipt.node().clone()).filter(|node| **node != *self.server.link.welcome().name);
+        let mut must_redirect = false;
+        let mut processed = 0;
+        for result in &mut checks {
+            let poison_state = self.poison.state(&check_result_key(result.module, result.slot));
+            let is_suspect = poison_state == Some(PoisonState::Suspected);
+            if !self.open_batch.has_room()
+                || self.is_isolating()
+                || (is_suspect && !self.open_batch.is_empty())
+            {
+                self.open_batch.is_urgent = true;
                 break;
             }
-            taken += 1;
-            if let Some(Suspicion::Guilty(why)) = suspicion {
+            processed += 1;
+            if let Some(PoisonState::Confirmed(why)) = poison_state {
                 let text = format!("the database rejected the check's value: {why}");
-                (checked.found, checked.note) = (Err(text), String::new());
+                (result.found, result.note) = (Err(text), String::new());
             }
-            is_back |= !self.take_result(checked, by.as_ref(), now.div_euclid(1000));
-            self.open.is_alone = is_suspect && !self.open.is_empty();
+            must_redirect |= !self.process_result(result, remote_node.as_ref(), now.div_euclid(1000));
+            self.open_batch.is_isolated = is_suspect && !self.open_batch.is_empty();
         }
-        checks.drain(..taken);
-        if is_back {
-            receipt.part().back();
+        checks.drain(..processed);
+        if must_redirect {
+            receipt.part().redirect();
         }
         if checks.is_empty() {
-            self.open.receipts.push(receipt);
+            self.open_batch.receipts.push(receipt);
         } else {
             self.delivery = Some(Delivery { receipt, run, checks, reports: Vec::new() });
         }
     }
 
     /// Processes one check result. Returns `false` if this lane does not own the result's shard.
-    fn take_result(&mut self, checked: &mut Checked, by: Option<&Arc<str>>, now: i64) -> bool {
-        if !self.takes(checked.shard) {
+    fn process_result(&mut self, result: &mut CheckResult, remote_node: Option<&Arc<str>>, now: i64) -> bool {
+        if !self.accepts_results(result.shard) {
             return false;
         }
         // The result is dropped if its module no longer exists.
-        self.record(checked, by, now);
+        self.record_result(result, remote_node, now);
         true
     }
 
-    fn record(&mut self, checked: &mut Checked, by: Option<&Arc<str>>, now: i64) -> Option<()> {
-        let id = self.roster.agent_of(checked.module)?;
-        let agent = self.roster.get_mut(id)?;
-        let at = agent.position(checked.module)?;
-        let is_stopped = agent.stopped_but().is_some_and(|safe| safe != checked.module);
-        let held = agent.modules.get_mut(at)?;
-        if held.settings.disabled || agent.agent.disabled || !held.settings.is_check() {
+    fn record_result(
+        &mut self,
+        result: &mut CheckResult,
+        remote_node: Option<&Arc<str>>,
+        now: i64,
+    ) -> Option<()> {
+        let id = self.cache.agent_of(result.module)?;
+        let agent = self.cache.get_mut(id)?;
+        let index = agent.module_index(result.module)?;
+        let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != result.module);
+        let cached = agent.modules.get_mut(index)?;
+        if cached.settings.disabled || agent.agent.disabled || !cached.settings.is_check() {
             return None;
         }
-        let module = held.module();
+        let module = cached.to_module();
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
-        let found = std::mem::replace(&mut checked.found, Ok(String::new()));
-        let answers = found.is_ok();
-        let outcome = match found {
+        let value = std::mem::replace(&mut result.found, Ok(String::new()));
+        let has_responded = value.is_ok();
+        let outcome = match value {
             // Paused by safe mode: record only that the check ran.
-            _ if is_stopped && checked.slot > held.state.last_slot => {
-                let state = ModuleState { last_slot: checked.slot, ..held.state.clone() };
+            _ if is_paused && result.slot > cached.state.last_slot => {
+                let state = ModuleState { last_slot: result.slot, ..cached.state.clone() };
                 Outcome { state, state_row_changed: true, ..Outcome::default() }
             }
-            _ if is_stopped => return None,
+            _ if is_paused => return None,
             Ok(raw) => {
-                let reading = Reading { time: checked.slot, raw, given_status: None };
+                let reading = Reading { time: result.slot, raw, given_status: None };
                 // `last_error` may hold an informational note, which must not affect the evaluation.
-                let before = std::mem::take(&mut held.state.last_error);
-                let outcome = process(&agent.agent, &module, &held.state, &reading, &ctx);
-                let outcome = remarked(outcome, &before, std::mem::take(&mut checked.note));
-                held.state.last_error = before;
+                let before = std::mem::take(&mut cached.state.last_error);
+                let outcome = process(&agent.agent, &module, &cached.state, &reading, &ctx);
+                let outcome = with_note(outcome, &before, std::mem::take(&mut result.note));
+                cached.state.last_error = before;
                 outcome
             }
-            Err(why) => process_error(&agent.agent, &module, &held.state, checked.slot, &why, &ctx),
+            Err(why) => process_error(&agent.agent, &module, &cached.state, result.slot, &why, &ctx),
         };
         if outcome.duplicate {
             return None;
         }
-        let pack = &mut self.open.pack;
-        let now_ms = self.base.link.cluster_now_ms();
-        if is_stopped {
-            held.state = pack.add(&agent.agent, &module, outcome);
+        let batch = &mut self.open_batch.builder;
+        let now_ms = self.server.link.cluster_now_ms();
+        if is_paused {
+            cached.state = batch.add_outcome(&agent.agent, &module, outcome);
         } else {
-            self.alerts.settle(agent, (at, &module), outcome, (&ctx, now_ms), pack);
+            self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
         }
-        pack.executed(checked.module, checked.slot, checked.forced, by);
-        pack.touch(id, ServerKind::Network, by);
-        if checked.forced
-            && let Some(held) = agent.modules.get_mut(at)
-            && let Some(check) = &mut Arc::make_mut(&mut held.settings).check
+        batch.record_execution(result.module, result.slot, result.forced, remote_node);
+        batch.record_contact(id, ServerKind::Network, remote_node);
+        if result.forced
+            && let Some(cached) = agent.modules.get_mut(index)
+            && let Some(check) = &mut Arc::make_mut(&mut cached.settings).check
         {
             check.forced = false;
         }
         // The contact row records every contact. The agent's row is updated less often, so that it is not
         // written a thousand times per second.
-        let step = i64::from(agent.agent.interval_s / 2).clamp(1, CONTACT_STEP_S);
-        if answers && now - agent.agent.last_contact >= step {
+        let update_interval_s = i64::from(agent.agent.interval_s / 2).clamp(1, MAX_CONTACT_UPDATE_INTERVAL_S);
+        if has_responded && now - agent.agent.last_contact >= update_interval_s {
             agent.agent.last_contact = now;
-            pack.learn(AgentSeen {
+            batch.update_agent(AgentUpdate {
                 agent: id,
                 last_contact: now,
                 last_remote_contact: now,
-                of_check: true,
-                ..AgentSeen::default()
+                from_check: true,
+                ..AgentUpdate::default()
             });
         }
         Some(())
@@ -156,13 +166,13 @@ impl Lane {
 }
 
 /// Attaches a note to the outcome of an accepted value.
-fn remarked(mut outcome: Outcome, before: &str, remark: String) -> Outcome {
+fn with_note(mut outcome: Outcome, before: &str, note: String) -> Outcome {
     if outcome.duplicate || !outcome.state.last_error.is_empty() {
         return outcome;
     }
-    if before != remark {
+    if before != note {
         (outcome.state_row_changed, outcome.only_value_changed) = (true, false);
     }
-    outcome.state.last_error = remark;
+    outcome.state.last_error = note;
     outcome
 }

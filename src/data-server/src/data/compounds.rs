@@ -3,43 +3,50 @@
 
 use super::lane::Lane;
 use elpis_monitor::{
-    Agent, Context, Module, ModuleId, ModuleState, Outcome, Reading, Status, interval_of, process,
+    Agent, Context, Module, ModuleId, ModuleState, Outcome, Reading, Status, effective_interval, process,
 };
 use elpis_store::ServerKind;
 
-const GONE: &str = "one of its input modules was deleted; edit the compound alert";
+const INPUT_DELETED: &str = "one of its input modules was deleted; edit the compound alert";
 
 impl Lane {
     /// Records a value for each compound alert module once per interval, and immediately when the value
     /// changes. A compound alert that cannot be evaluated produces no value, so its module becomes unknown.
-    pub(super) fn take_compounds(&mut self, compounds: &[(ModuleId, Option<bool>)]) {
-        let now_ms = self.base.link.cluster_now_ms();
+    pub(super) fn apply_compounds(&mut self, compounds: &[(ModuleId, Option<bool>)]) {
+        let now_ms = self.server.link.cluster_now_ms();
         let now = now_ms.div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         for (module, has_fired) in compounds {
-            if !self.open.has_room() {
+            if !self.open_batch.has_room() {
                 return;
             }
-            let Some(id) = self.roster.agent_of(*module) else { continue };
-            let Some(agent) = self.roster.get_mut(id) else { continue };
-            let Some(at) = agent.position(*module) else { continue };
-            let Some(held) = agent.modules.get(at) else { continue };
-            let is_stopped = agent.stopped_but().is_some_and(|safe| safe != *module);
-            if is_stopped || !self.shards.is_held(agent.shard) {
+            let Some(id) = self.cache.agent_of(*module) else { continue };
+            let Some(agent) = self.cache.get_mut(id) else { continue };
+            let Some(index) = agent.module_index(*module) else { continue };
+            let Some(cached) = agent.modules.get(index) else { continue };
+            let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != *module);
+            if is_paused || !self.shards.is_active(agent.shard) {
                 continue;
             }
-            let module = held.module();
-            let Some(outcome) = judged(&agent.agent, &module, &held.state, *has_fired, &ctx) else {
+            let module = cached.to_module();
+            let Some(outcome) = evaluate_compound(&agent.agent, &module, &cached.state, *has_fired, &ctx)
+            else {
                 continue;
             };
-            self.alerts.settle(agent, (at, &module), outcome, (&ctx, now_ms), &mut self.open.pack);
-            self.open.pack.touch(id, ServerKind::Data, None);
+            self.alerts.apply_outcome(
+                agent,
+                (index, &module),
+                outcome,
+                (&ctx, now_ms),
+                &mut self.open_batch.builder,
+            );
+            self.open_batch.builder.record_contact(id, ServerKind::Data, None);
         }
     }
 }
 
 /// Returns the outcome for a compound alert module, or `None` if there is nothing new to record.
-fn judged(
+fn evaluate_compound(
     agent: &Agent,
     module: &Module,
     state: &ModuleState,
@@ -50,15 +57,21 @@ fn judged(
         return None;
     }
     let Some(has_fired) = has_fired else {
-        let is_news = state.last_error != GONE;
-        let state = ModuleState { last_error: GONE.to_owned(), ..state.clone() };
-        let refused = Some(GONE.to_owned());
-        return is_news.then(|| Outcome { state, refused, state_row_changed: true, ..Outcome::default() });
+        let is_new_error = state.last_error != INPUT_DELETED;
+        let state = ModuleState { last_error: INPUT_DELETED.to_owned(), ..state.clone() };
+        let refused = Some(INPUT_DELETED.to_owned());
+        return is_new_error.then(|| Outcome {
+            state,
+            rejection: refused,
+            state_row_changed: true,
+            ..Outcome::default()
+        });
     };
     let value = if has_fired { "0" } else { "1" };
-    let is_due = ctx.now - state.utimestamp >= i64::from(interval_of(agent, module));
-    let is_so =
+    let is_due = ctx.now - state.utimestamp >= i64::from(effective_interval(agent, module));
+    let is_unchanged =
         state.data.starts_with(value) && state.status != Status::Unknown && state.last_error.is_empty();
     let reading = Reading { time: ctx.now, raw: value.to_owned(), given_status: None };
-    (state.timestamp < ctx.now && (is_due || !is_so)).then(|| process(agent, module, state, &reading, ctx))
+    (state.timestamp < ctx.now && (is_due || !is_unchanged))
+        .then(|| process(agent, module, state, &reading, ctx))
 }

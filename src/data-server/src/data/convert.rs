@@ -1,23 +1,23 @@
 //! Converts a report's agent header, module settings and values to the monitoring types. No I/O.
 
-use elpis_agentxml::{Clock, PackedModule, PackedReport, XmlError};
+use elpis_agentxml::{PackedModule, PackedReport, TimestampParser, XmlError};
 use elpis_monitor::{
-    Agent, AgentInfo, AgentMode, AgentOwn, End, Module, ModuleType, Reading, Remark, limit, parse_number,
-    status_from_word, was_read_before,
+    Agent, AgentInfo, AgentMode, AgentOverrides, Module, ModuleType, RangeBound, Reading, Remark,
+    is_legacy_parsable, parse_number, parse_status_tag, parse_threshold_bound,
 };
-use elpis_store::ModuleSeen;
+use elpis_store::ModuleUpdate;
 use jiff::tz::TimeZone;
 
 /// Interval of an agent whose reports specify none, in seconds.
-pub(super) const INTERVAL_S: u32 = 300;
+pub(super) const DEFAULT_INTERVAL_S: u32 = 300;
 /// Maximum length of a module name, in characters.
-const LONGEST: usize = 600;
+const MAX_MODULE_NAME_CHARS: usize = 600;
 const MAX_TEXT_CHARS: usize = 16_000;
 /// Maximum number of additional addresses, and of custom fields, stored per agent.
-const MOST: usize = 100;
+const MAX_INFO_ENTRIES: usize = 100;
 /// Module tags that are left out of the extended info, because Elpis interprets them or they mean nothing to
 /// a user.
-const TAKEN: &[&str] = &[
+const KNOWN_TAGS: &[&str] = &[
     "critical_instructions",
     "critical_inverse",
     "cron_interval",
@@ -59,7 +59,7 @@ const TAKEN: &[&str] = &[
 
 /// The header of a report.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Facts {
+pub struct ReportHeader {
     /// The name that identifies the agent.
     pub name: String,
     /// Timestamp of the report in Unix seconds, adjusted by the time zone offset.
@@ -82,7 +82,7 @@ pub struct Facts {
 }
 
 /// Parses the integer at the start of a string: `2.0` is 2.
-fn whole(text: &str) -> Option<i64> {
+fn parse_leading_int(text: &str) -> Option<i64> {
     let text = text.trim();
     let digits = text.trim_start_matches(['+', '-']);
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
@@ -91,14 +91,18 @@ fn whole(text: &str) -> Option<i64> {
 }
 
 /// Returns the reporting interval that the report specifies, in seconds.
-pub(super) fn interval_in(report: &PackedReport) -> Option<u32> {
+pub(super) fn report_interval(report: &PackedReport) -> Option<u32> {
     let seconds = parse_number(report.attribute("interval")?.trim_end_matches([' ', 's']))?;
     Some(seconds as u32).filter(|seconds| *seconds > 0)
 }
 
 /// Parses a report's header. `received` is the receive time in Unix seconds, which is used if the report has
 /// no timestamp.
-pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Result<Facts, XmlError> {
+pub(super) fn parse_header(
+    report: &PackedReport,
+    received: i64,
+    zone: &TimeZone,
+) -> Result<ReportHeader, XmlError> {
     let text = |name: &str| report.attribute(name).unwrap_or_default().trim().to_owned();
     // Names that differ only in trailing whitespace look identical, so treat them as the same agent.
     let name = Some(report.agent_name()?.trim_end()).filter(|name| !name.is_empty());
@@ -107,18 +111,20 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
     let mut remark = |about: &str, text: String| {
         info.remarks.push(Remark { module: String::new(), about: about.to_owned(), text });
     };
-    if let Some(why) = &report.mended {
+    if let Some(why) = &report.repaired {
         remark(
             "characters",
             format!("the agent's reports are not well-formed XML, so only their valid parts are used: {why}"),
         );
     }
-    let offset =
-        report.attribute("timezone_offset").and_then(whole).and_then(|hours| i8::try_from(hours).ok());
+    let offset = report
+        .attribute("timezone_offset")
+        .and_then(parse_leading_int)
+        .and_then(|hours| i8::try_from(hours).ok());
     let offset_h = offset.filter(|hours| (-12..=12).contains(hours)).unwrap_or(0);
-    let stamp = report.attribute("timestamp").filter(|t| !t.contains("AUTO"));
-    let clock = Clock { zone, offset_h, received };
-    let (time, offset_h) = match stamp.map(|stamp| clock.read(stamp)) {
+    let timestamp = report.attribute("timestamp").filter(|t| !t.contains("AUTO"));
+    let clock = TimestampParser { zone, offset_h, received };
+    let (time, offset_h) = match timestamp.map(|timestamp| clock.parse(timestamp)) {
         Some(Ok(time)) => (time, offset_h),
         Some(Err(why)) => {
             remark(
@@ -131,11 +137,12 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
         }
         None => (received, 0),
     };
-    let given = report.attribute("interval");
-    let interval_s = interval_in(report);
-    if let (Some(given), None) = (given, interval_s) {
-        let text =
-            format!("the agent's interval {given:?} is not a number of seconds; assuming {INTERVAL_S} s");
+    let interval_text = report.attribute("interval");
+    let interval_s = report_interval(report);
+    if let (Some(interval_text), None) = (interval_text, interval_s) {
+        let text = format!(
+            "the agent's interval {interval_text:?} is not a number of seconds; assuming {DEFAULT_INTERVAL_S} s"
+        );
         remark("interval", text);
     }
     let mode = match report.attribute("agent_mode").map(str::trim) {
@@ -148,15 +155,15 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
     let addresses = text("address");
     let mut addresses = addresses.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned);
     let address = addresses.next().unwrap_or_default();
-    info.addresses = addresses.take(MOST).collect();
-    info.fields = report.custom_fields.iter().take(MOST).cloned().collect();
+    info.addresses = addresses.take(MAX_INFO_ENTRIES).collect();
+    info.fields = report.custom_fields.iter().take(MAX_INFO_ENTRIES).cloned().collect();
     let agent = Agent {
         name: name.clone(),
         alias,
         address,
-        interval_s: interval_s.unwrap_or(INTERVAL_S),
+        interval_s: interval_s.unwrap_or(DEFAULT_INTERVAL_S),
         mode,
-        os: os_number(&text("os_name")),
+        os: os_id(&text("os_name")),
         os_version: text("os_version"),
         agent_version: text("version"),
         comments: text("description"),
@@ -166,11 +173,11 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
     };
     let (group, parent) = (text("group"), text("parent_agent_name"));
     let group_password = report.attribute("group_password").unwrap_or_default().to_owned();
-    Ok(Facts { name, time, offset_h, agent, interval_s, group, group_password, parent, info })
+    Ok(ReportHeader { name, time, offset_h, agent, interval_s, group, group_password, parent, info })
 }
 
 /// Returns the operating system id for the name in a report. The first match wins.
-fn os_number(name: &str) -> u16 {
+fn os_id(name: &str) -> u16 {
     const NAMES: &[(&str, u16)] = &[
         ("windows", 9),
         ("cisco", 7),
@@ -193,11 +200,11 @@ fn os_number(name: &str) -> u16 {
 }
 
 /// The threshold tags, and the end of the range that each one sets.
-const LIMITS: [(&str, End); 4] = [
-    ("min_warning", End::Lower),
-    ("max_warning", End::Upper),
-    ("min_critical", End::Lower),
-    ("max_critical", End::Upper),
+const THRESHOLD_TAGS: [(&str, RangeBound); 4] = [
+    ("min_warning", RangeBound::Lower),
+    ("max_warning", RangeBound::Upper),
+    ("min_critical", RangeBound::Lower),
+    ("max_critical", RangeBound::Upper),
 ];
 
 /// Builds the module that a report describes, with remarks about its invalid settings. `module_interval` is a
@@ -205,7 +212,7 @@ const LIMITS: [(&str, End); 4] = [
 ///
 /// # Errors
 /// If the module's type is unknown or its name is too long.
-pub(super) fn module_of(
+pub(super) fn parse_module(
     report: PackedModule<'_>,
     agent_interval_s: u32,
 ) -> Result<(Module, Vec<String>), String> {
@@ -217,16 +224,18 @@ pub(super) fn module_of(
     };
     let name = report.name().trim();
     let length = name.chars().count();
-    if length > LONGEST {
-        return Err(format!("not created: its name has {length} characters, but the maximum is {LONGEST}"));
+    if length > MAX_MODULE_NAME_CHARS {
+        return Err(format!(
+            "not created: its name has {length} characters, but the maximum is {MAX_MODULE_NAME_CHARS}"
+        ));
     }
     let mut remarks = Vec::new();
     let text = |name: &str| report.tag(name).unwrap_or_default().trim().to_owned();
-    let mut real = |name: &str| match report.tag(name).map(|typed| (typed, parse_number(typed))) {
+    let mut parse_float = |name: &str| match report.tag(name).map(|input| (input, parse_number(input))) {
         None => 0.0,
         Some((_, Some(number))) => number,
-        Some((typed, None)) => {
-            remarks.push(format!("{name} is ignored: {typed:?} is not a number"));
+        Some((input, None)) => {
+            remarks.push(format!("{name} is ignored: {input:?} is not a number"));
             0.0
         }
     };
@@ -236,31 +245,31 @@ pub(super) fn module_of(
     let mut module = Module::with_defaults(elpis_monitor::AgentId(0), name, module_type);
     module.description = text("description");
     module.extended_info = extended_info(report);
-    module.interval_s = interval_of(report, agent_interval_s);
+    module.interval_s = module_interval(report, agent_interval_s);
     module.cron = text("crontab");
-    (module.min, module.max) = (real("min") as i64, real("max") as i64);
-    module.post_process = real("post_process");
+    (module.min, module.max) = (parse_float("min") as i64, parse_float("max") as i64);
+    module.post_process = parse_float("post_process");
     let ff = &mut module.flip_flop;
-    ff.limit = count(real("min_ff_event"));
+    ff.limit = count(parse_float("min_ff_event"));
     ff.each = flag("each_ff");
-    ff.normal = count(real("min_ff_event_normal"));
-    ff.warning = count(real("min_ff_event_warning"));
-    ff.critical = count(real("min_ff_event_critical"));
+    ff.normal = count(parse_float("min_ff_event_normal"));
+    ff.warning = count(parse_float("min_ff_event_warning"));
+    ff.critical = count(parse_float("min_ff_event_critical"));
     ff.keep_counters = flag("ff_type");
-    ff.timeout_s = count(real("ff_timeout"));
-    ff.interval_s = count(real("module_ff_interval"));
+    ff.timeout_s = count(parse_float("ff_timeout"));
+    ff.interval_s = count(parse_float("module_ff_interval"));
     module.unit = text("unit");
-    let limits = LIMITS.map(|(tag, end)| {
-        let Some(typed) = report.tag(tag) else { return 0.0 };
-        limit(typed, end, &module.unit).unwrap_or_else(|why| {
+    let thresholds = THRESHOLD_TAGS.map(|(tag, end)| {
+        let Some(input) = report.tag(tag) else { return 0.0 };
+        parse_threshold_bound(input, end, &module.unit).unwrap_or_else(|why| {
             remarks.push(format!("{tag} is ignored: {why}"));
             0.0
         })
     });
-    [module.warning.min, module.warning.max, module.critical.min, module.critical.max] = limits;
-    for (threshold, word) in [(&mut module.warning, "warning"), (&mut module.critical, "critical")] {
-        threshold.text = text(&format!("str_{word}")).into();
-        threshold.inverse = flag(&format!("{word}_inverse"));
+    [module.warning.min, module.warning.max, module.critical.min, module.critical.max] = thresholds;
+    for (threshold, level) in [(&mut module.warning, "warning"), (&mut module.critical, "critical")] {
+        threshold.text = text(&format!("str_{level}")).into();
+        threshold.inverse = flag(&format!("{level}_inverse"));
     }
     module.disabled = flag("disabled");
     module.quiet = flag("quiet");
@@ -274,7 +283,7 @@ pub(super) fn module_of(
 /// Formats the module tags that have no other use, such as its group, its labels and anything that a plugin
 /// adds.
 fn extended_info(report: PackedModule<'_>) -> String {
-    let rest = report.tags().filter(|(name, text)| !text.trim().is_empty() && !TAKEN.contains(name));
+    let rest = report.tags().filter(|(name, text)| !text.trim().is_empty() && !KNOWN_TAGS.contains(name));
     let lines: Vec<String> = rest.map(|(name, text)| format!("{name}: {}", text.trim())).collect();
     truncated(&lines.join("\n")).to_owned()
 }
@@ -287,88 +296,96 @@ fn truncated(text: &str) -> &str {
 
 /// Returns the module's interval in seconds, or 0 to use the agent's. `module_interval` is a multiple of the
 /// agent's interval.
-fn interval_of(report: PackedModule<'_>, agent_interval_s: u32) -> u32 {
-    let factor =
-        report.tag("module_interval").and_then(whole).and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
+fn module_interval(report: PackedModule<'_>, agent_interval_s: u32) -> u32 {
+    let factor = report
+        .tag("module_interval")
+        .and_then(parse_leading_int)
+        .and_then(|n| u32::try_from(n).ok())
+        .unwrap_or(1);
     if factor <= 1 { 0 } else { agent_interval_s.saturating_mul(factor) }
 }
 
 /// Returns the updated module if the report changes it. A report can update the description and interval
 /// (unless an operator overrode them), the extended info, and thresholds that version 0.1.0 could not parse.
-pub(super) fn renewed(
+pub(super) fn updated_module(
     report: PackedModule<'_>,
-    stands: &Module,
-    own: &AgentOwn,
+    existing: &Module,
+    overrides: &AgentOverrides,
     agent_interval_s: u32,
-) -> Option<(Module, ModuleSeen)> {
-    let (mut module, mut seen) = (stands.clone(), ModuleSeen { module: stands.id, ..ModuleSeen::default() });
+) -> Option<(Module, ModuleUpdate)> {
+    let (mut module, mut update) =
+        (existing.clone(), ModuleUpdate { module: existing.id, ..ModuleUpdate::default() });
     let description =
         report.tag("description").map(|text| truncated(text.trim())).filter(|new| !new.is_empty());
-    let keeps = |setting| own.keeps(stands.id, setting);
-    if let Some(new) = description.filter(|new| *new != stands.description && !keeps("description")) {
+    let is_overridden = |setting| overrides.is_pinned(existing.id, setting);
+    if let Some(new) = description.filter(|new| *new != existing.description && !is_overridden("description"))
+    {
         new.clone_into(&mut module.description);
-        seen.description = Some(new.to_owned());
+        update.description = Some(new.to_owned());
     }
     let extended = extended_info(report);
-    if !extended.is_empty() && extended != stands.extended_info {
+    if !extended.is_empty() && extended != existing.extended_info {
         module.extended_info.clone_from(&extended);
-        seen.extended_info = Some(extended);
+        update.extended_info = Some(extended);
     }
-    let interval_s = interval_of(report, agent_interval_s);
-    if interval_s != stands.interval_s && !keeps("interval") {
+    let interval_s = module_interval(report, agent_interval_s);
+    if interval_s != existing.interval_s && !is_overridden("interval") {
         module.interval_s = interval_s;
-        seen.interval_s = Some(interval_s);
+        update.interval_s = Some(interval_s);
     }
-    for (n, (tag, end)) in LIMITS.into_iter().enumerate() {
-        let stays = keeps(if n < 2 { "warning" } else { "critical" });
-        let Some(typed) = report.tag(tag).filter(|typed| !stays && !was_read_before(typed)) else { continue };
-        let threshold = if n < 2 { &stands.warning } else { &stands.critical };
-        let held = if n % 2 == 0 { threshold.min } else { threshold.max };
-        if let (Ok(new), true) =
-            (limit(typed, end, &stands.unit), held == 0.0 && threshold.min == threshold.max)
-        {
+    for (n, (tag, end)) in THRESHOLD_TAGS.into_iter().enumerate() {
+        let is_fixed = is_overridden(if n < 2 { "warning" } else { "critical" });
+        let Some(input) = report.tag(tag).filter(|input| !is_fixed && !is_legacy_parsable(input)) else {
+            continue;
+        };
+        let threshold = if n < 2 { &existing.warning } else { &existing.critical };
+        let current = if n % 2 == 0 { threshold.min } else { threshold.max };
+        if let (Ok(new), true) = (
+            parse_threshold_bound(input, end, &existing.unit),
+            current == 0.0 && threshold.min == threshold.max,
+        ) {
             let threshold = if n < 2 { &mut module.warning } else { &mut module.critical };
             *(if n % 2 == 0 { &mut threshold.min } else { &mut threshold.max }) = new;
-            seen.limits[n] = Some(new);
+            update.thresholds[n] = Some(new);
         }
     }
-    (module != *stands).then_some((module, seen))
+    (module != *existing).then_some((module, update))
 }
 
 /// A value from a report.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Value {
+pub(super) struct ReportValue {
     /// The value in the form that is evaluated.
     pub(super) reading: Reading,
     /// Whether the value has no timestamp of its own and uses the report's.
-    pub(super) of_file: bool,
+    pub(super) uses_report_time: bool,
 }
 
 /// Returns a module's values in document order, and remarks about invalid timestamps. A list entry with an
 /// invalid timestamp is skipped, whereas a single value falls back to the report's timestamp.
-pub(super) fn readings(
+pub(super) fn parse_values(
     module: PackedModule<'_>,
-    facts: &Facts,
+    header: &ReportHeader,
     zone: &TimeZone,
     received: i64,
-) -> (Vec<Value>, Vec<String>) {
-    selected_readings(module, facts, zone, received, |_| true)
+) -> (Vec<ReportValue>, Vec<String>) {
+    parse_selected_values(module, header, zone, received, |_| true)
 }
 
 /// Like [`parse_values`], but only for the values whose index in the module is selected.
-pub(super) fn selected_readings(
+pub(super) fn parse_selected_values(
     module: PackedModule<'_>,
-    facts: &Facts,
+    header: &ReportHeader,
     zone: &TimeZone,
     received: i64,
     is_selected: impl Fn(usize) -> bool,
-) -> (Vec<Value>, Vec<String>) {
-    let given_status = module.tag("status").and_then(status_from_word);
-    let clock = Clock { zone, offset_h: facts.offset_h, received };
+) -> (Vec<ReportValue>, Vec<String>) {
+    let given_status = module.tag("status").and_then(parse_status_tag);
+    let clock = TimestampParser { zone, offset_h: header.offset_h, received };
     let (mut values, mut remarks) = (Vec::with_capacity(1), Vec::new());
     for (_, (value, timestamp)) in module.items().enumerate().filter(|(index, _)| is_selected(*index)) {
-        let own = timestamp.map(|own| clock.read(own));
-        let time = match own {
+        let own_time = timestamp.map(|own_time| clock.parse(own_time));
+        let time = match own_time {
             Some(Ok(time)) => Some(time),
             Some(Err(why)) if module.tag("timestamp").is_some() => {
                 remarks.push(format!("the report's timestamp is used for this value: {why}"));
@@ -380,8 +397,8 @@ pub(super) fn selected_readings(
             }
             None => None,
         };
-        let reading = Reading { time: time.unwrap_or(facts.time), raw: value.to_owned(), given_status };
-        values.push(Value { reading, of_file: time.is_none() });
+        let reading = Reading { time: time.unwrap_or(header.time), raw: value.to_owned(), given_status };
+        values.push(ReportValue { reading, uses_report_time: time.is_none() });
     }
     (values, remarks)
 }
@@ -395,9 +412,9 @@ mod tests {
     }
 
     #[test]
-    fn the_header_is_read_with_its_defaults() {
+    fn parses_header_with_defaults() {
         let zone = TimeZone::UTC;
-        let minimal = facts(&report("<agent_data agent_name='a'/>"), 77, &zone).unwrap();
+        let minimal = parse_header(&report("<agent_data agent_name='a'/>"), 77, &zone).unwrap();
         assert_eq!((minimal.time, minimal.interval_s, minimal.agent.interval_s), (77, None, 300));
         assert_eq!(
             (minimal.agent.alias.as_str(), minimal.agent.os, minimal.agent.mode),
@@ -405,22 +422,22 @@ mod tests {
         );
         let full = "<agent_data agent_name='a ' agent_alias='A' timestamp='2023/11/14 22:13:20' timezone_offset='2.0' \
                     os_name='GNU/Linux' interval='60' address='10.0.0.1,10.0.0.2' agent_mode='0'/>";
-        let full = facts(&report(full), 77, &zone).unwrap();
+        let full = parse_header(&report(full), 77, &zone).unwrap();
         assert_eq!((full.time, full.offset_h, full.interval_s), (1_700_000_000 + 7200, 2, Some(60)));
         assert_eq!((full.name.as_str(), full.info.addresses.len(), full.info.remarks.len()), ("a", 1, 0));
         assert_eq!(
             (full.agent.address.as_str(), full.agent.os, full.agent.mode),
             ("10.0.0.1", 1, AgentMode::Normal)
         );
-        assert!(facts(&report("<agent_data/>"), 77, &zone).is_err());
-        assert!(facts(&report("<agent_data agent_name=' '/>"), 77, &zone).is_err());
-        let odd = "<agent_data agent_name='a' timestamp='noon' interval='often'/>";
-        let odd = facts(&report(odd), 77, &zone).unwrap();
-        assert_eq!((odd.time, odd.info.remarks.len()), (77, 2), "{odd:?}");
+        assert!(parse_header(&report("<agent_data/>"), 77, &zone).is_err());
+        assert!(parse_header(&report("<agent_data agent_name=' '/>"), 77, &zone).is_err());
+        let invalid = "<agent_data agent_name='a' timestamp='noon' interval='often'/>";
+        let invalid = parse_header(&report(invalid), 77, &zone).unwrap();
+        assert_eq!((invalid.time, invalid.info.remarks.len()), (77, 2), "{invalid:?}");
     }
 
     #[test]
-    fn a_module_carries_all_its_tags_and_values_their_times() {
+    fn parses_module_tags_and_value_timestamps() {
         let xml = "<agent_data agent_name='a' timestamp='1700000000'><module><name>m</name><type>Generic_Data</type>\
             <min_warning>80%</min_warning><max_warning>90,5</max_warning><module_interval>2</module_interval>\
             <min_ff_event>1</min_ff_event><status>warning</status><rack>B7</rack><datalist><data><value>1</value>\
@@ -430,26 +447,29 @@ mod tests {
             </agent_data>";
         let report = report(xml);
         let modules: Vec<_> = report.modules().collect();
-        let facts = facts(&report, 77, &TimeZone::UTC).unwrap();
-        let (module, remarks) = module_of(modules[0], 60).unwrap();
+        let header = parse_header(&report, 77, &TimeZone::UTC).unwrap();
+        let (module, remarks) = parse_module(modules[0], 60).unwrap();
         assert_eq!((module.warning.min, module.warning.max, module.interval_s), (80.0, 90.5, 120));
         assert_eq!((module.flip_flop.limit, module.extended_info.as_str()), (1, "rack: B7"));
         assert_eq!(remarks, Vec::<String>::new());
-        let (values, remarks) = readings(modules[0], &facts, &TimeZone::UTC, 77);
+        let (values, remarks) = parse_values(modules[0], &header, &TimeZone::UTC, 77);
         let times: Vec<(i64, &str, bool)> =
-            values.iter().map(|v| (v.reading.time, v.reading.raw.as_str(), v.of_file)).collect();
+            values.iter().map(|v| (v.reading.time, v.reading.raw.as_str(), v.uses_report_time)).collect();
         assert_eq!(times, [(1_699_999_999, "1", false), (1_700_000_000, "2", true)]);
         assert_eq!(values[0].reading.given_status, Some(elpis_monitor::Status::Warning));
         assert!(remarks.len() == 1 && remarks[0].contains("never"), "{remarks:?}");
-        assert!(module_of(modules[1], 60).unwrap_err().contains("odd"));
-        let (_, remarks) = module_of(modules[2], 60).unwrap();
+        assert!(parse_module(modules[1], 60).unwrap_err().contains("odd"));
+        let (_, remarks) = parse_module(modules[2], 60).unwrap();
         assert!(remarks[0].contains("min_critical") && remarks[0].contains("a lot"), "{remarks:?}");
-        let (values, remarks) = readings(modules[2], &facts, &TimeZone::UTC, 77);
-        assert_eq!((values[0].reading.time, values[0].of_file, remarks.len()), (1_700_000_000, true, 1));
+        let (values, remarks) = parse_values(modules[2], &header, &TimeZone::UTC, 77);
+        assert_eq!(
+            (values[0].reading.time, values[0].uses_report_time, remarks.len()),
+            (1_700_000_000, true, 1)
+        );
     }
 
     #[test]
-    fn a_file_renews_description_interval_and_limits_that_could_not_be_read() {
+    fn report_updates_description_interval_and_previously_unparsed_thresholds() {
         let module = |tags: &str| {
             let xml = format!(
                 "<agent_data agent_name='a'><module><name>m</name>{tags}<data>1</data></module></agent_data>"
@@ -457,25 +477,25 @@ mod tests {
             Box::leak(Box::new(report(&xml))).modules().next().unwrap()
         };
         let first = module("<description>one</description><min_critical>80</min_critical>");
-        let (stands, _) = module_of(first, 60).unwrap();
-        let none = AgentOwn::default();
-        assert_eq!(renewed(first, &stands, &none, 60), None);
-        assert_eq!(renewed(module("<min_critical>10</min_critical>"), &stands, &none, 60), None);
+        let (existing, _) = parse_module(first, 60).unwrap();
+        let none = AgentOverrides::default();
+        assert_eq!(updated_module(first, &existing, &none, 60), None);
+        assert_eq!(updated_module(module("<min_critical>10</min_critical>"), &existing, &none, 60), None);
         let next = module("<description>two</description><module_interval>3</module_interval>");
-        let (_, seen) = renewed(next, &stands, &none, 60).unwrap();
-        assert_eq!((seen.description.as_deref(), seen.interval_s), (Some("two"), Some(180)));
+        let (_, update) = updated_module(next, &existing, &none, 60).unwrap();
+        assert_eq!((update.description.as_deref(), update.interval_s), (Some("two"), Some(180)));
         // Operator overrides are preserved.
-        let mut own = AgentOwn::default();
-        own.keep(stands.id, "description");
-        own.keep(stands.id, "interval");
-        assert_eq!(renewed(next, &stands, &own, 60), None);
+        let mut overrides = AgentOverrides::default();
+        overrides.pin(existing.id, "description");
+        overrides.pin(existing.id, "interval");
+        assert_eq!(updated_module(next, &existing, &overrides, 60), None);
         // Version 0.1.0 stored 0 for thresholds that it could not parse.
-        let (bare, _) = module_of(module(""), 60).unwrap();
-        let typed = module("<min_critical>90%</min_critical>");
-        let (read, seen) = renewed(typed, &bare, &none, 60).unwrap();
-        assert_eq!((read.critical.min, seen.limits), (90.0, [None, None, Some(90.0), None]));
+        let (bare, _) = parse_module(module(""), 60).unwrap();
+        let input = module("<min_critical>90%</min_critical>");
+        let (read, update) = updated_module(input, &bare, &none, 60).unwrap();
+        assert_eq!((read.critical.min, update.thresholds), (90.0, [None, None, Some(90.0), None]));
         // An operator has disabled the threshold.
-        own.keep(bare.id, "critical");
-        assert_eq!(renewed(typed, &bare, &own, 60), None);
+        overrides.pin(bare.id, "critical");
+        assert_eq!(updated_module(input, &bare, &overrides, 60), None);
     }
 }

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 type ReportKey = [u8; 32];
-type Batch = (Arc<Crashes>, Arc<[ReportKey]>);
+type TrackedBatch = (Arc<CrashTracker>, Arc<[ReportKey]>);
 
 /// Number of crashes after which a report is quarantined.
 pub(super) const MAX_CRASHES: usize = 2;
@@ -31,27 +31,27 @@ const MARKER_FILE: &str = "reports-in-progress";
 const PANIC_FILE: &str = "reports-in-panic";
 /// JSON file with the crashes that are not in the database yet.
 const PENDING_FILE: &str = "crashes.json";
-const FREE: ReportKey = [0; 32];
+const FREE_SLOT: ReportKey = [0; 32];
 
 thread_local! {
     /// The batch that this thread is working on.
-    static BATCH: RefCell<Option<Batch>> = const { RefCell::new(None) };
+    static CURRENT_BATCH: RefCell<Option<TrackedBatch>> = const { RefCell::new(None) };
 }
 
 #[derive(Debug)]
-pub(super) struct Crashes {
-    folder: PathBuf,
+pub(super) struct CrashTracker {
+    dir: PathBuf,
     marker: File,
     marker_failed: AtomicBool,
     /// The start time of the work in each slot of the marker file, or `None` if the slot is free.
     slots: Mutex<Vec<Option<Instant>>>,
     /// Write-locked while processing a report that has crashed once, and read-locked for all other reports.
     processing: RwLock<()>,
-    known: Mutex<Known>,
+    records: Mutex<CrashRecords>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct CrashRecords {
     pending: Vec<ReportCrash>,
     /// The ids of each report's crashes, on any node.
     by_report: HashMap<ReportKey, BTreeSet<u64>>,
@@ -68,42 +68,42 @@ fn read_if_exists(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-impl Crashes {
+impl CrashTracker {
     /// Opens the crash records in `dir`, which must be private to this node's data server.
-    pub(super) fn open(folder: &Path) -> io::Result<Crashes> {
+    pub(super) fn open(dir: &Path) -> io::Result<CrashTracker> {
         let marker =
-            OpenOptions::new().write(true).create(true).truncate(false).open(folder.join(MARKER_FILE))?;
-        let pending = read_if_exists(&folder.join(PENDING_FILE))?;
+            OpenOptions::new().write(true).create(true).truncate(false).open(dir.join(MARKER_FILE))?;
+        let pending = read_if_exists(&dir.join(PENDING_FILE))?;
         // A power failure may leave the file empty. That is harmless: a report that crashes again is counted
         // again.
         let pending = serde_json::from_slice(&pending).unwrap_or_default();
-        Ok(Crashes {
-            folder: folder.to_owned(),
+        Ok(CrashTracker {
+            dir: dir.to_owned(),
             marker,
             marker_failed: AtomicBool::new(false),
             slots: Mutex::default(),
             processing: RwLock::default(),
-            known: Mutex::new(Known { pending, ..Known::default() }),
+            records: Mutex::new(CrashRecords { pending, ..CrashRecords::default() }),
         })
     }
 
     /// Counts a crash for every report that the previous process, or a thread that panicked, left in progress.
     pub(super) fn recover(&self, now: i64) -> io::Result<()> {
         let _idle = self.processing.write().unwrap_or_else(PoisonError::into_inner);
-        let panic_file = self.folder.join(PANIC_FILE);
-        let files = [read_if_exists(&self.folder.join(MARKER_FILE))?, read_if_exists(&panic_file)?];
-        let keys = files.iter().flat_map(|bytes| bytes.as_chunks().0).filter(|key| **key != FREE);
+        let panic_file = self.dir.join(PANIC_FILE);
+        let files = [read_if_exists(&self.dir.join(MARKER_FILE))?, read_if_exists(&panic_file)?];
+        let keys = files.iter().flat_map(|bytes| bytes.as_chunks().0).filter(|key| **key != FREE_SLOT);
         let keys: BTreeSet<ReportKey> = keys.copied().collect();
         let mut id = [0; 8];
         aws_lc_rs::rand::fill(&mut id).map_err(|_| io::Error::other("cannot generate a random crash id"))?;
-        let mut known = lock(&self.known);
-        known.pending.extend(keys.iter().map(|&report| ReportCrash {
+        let mut records = lock(&self.records);
+        records.pending.extend(keys.iter().map(|&report| ReportCrash {
             report,
             id: u64::from_le_bytes(id),
             time: now,
         }));
-        for crash in known.pending.clone() {
-            known.by_report.entry(crash.report).or_default().insert(crash.id);
+        for crash in records.pending.clone() {
+            records.by_report.entry(crash.report).or_default().insert(crash.id);
         }
         lock(&self.slots).clear();
         self.marker.set_len(0)?;
@@ -113,39 +113,39 @@ impl Crashes {
                 "the data server crashed or was killed while processing reports"
             );
             fs::write(panic_file, [])?;
-            self.save(&known)?;
+            self.save(&records)?;
         }
         Ok(())
     }
 
-    fn save(&self, known: &Known) -> io::Result<()> {
-        fs::write(self.folder.join(PENDING_FILE), serde_json::to_vec(&known.pending)?)
+    fn save(&self, records: &CrashRecords) -> io::Result<()> {
+        fs::write(self.dir.join(PENDING_FILE), serde_json::to_vec(&records.pending)?)
     }
 
     /// Returns the crashes that are not in the database yet.
     pub(super) fn pending(&self) -> Vec<ReportCrash> {
-        lock(&self.known).pending.clone()
+        lock(&self.records).pending.clone()
     }
 
     /// Replaces the known crashes with those in the database, plus those that are still pending.
     pub(super) fn update(&self, stored: &[ReportCrash]) -> io::Result<()> {
-        let mut known = lock(&self.known);
-        let pending = known.pending.len();
-        known.pending.retain(|crash| !stored.contains(crash));
+        let mut records = lock(&self.records);
+        let pending = records.pending.len();
+        records.pending.retain(|crash| !stored.contains(crash));
         let mut by_report: HashMap<_, BTreeSet<u64>> = HashMap::new();
-        for crash in stored.iter().chain(&known.pending) {
+        for crash in stored.iter().chain(&records.pending) {
             by_report.entry(crash.report).or_default().insert(crash.id);
         }
-        known.by_report = by_report;
-        if known.pending.len() < pending { self.save(&known) } else { Ok(()) }
+        records.by_report = by_report;
+        if records.pending.len() < pending { self.save(&records) } else { Ok(()) }
     }
 
     /// Returns the number of crashes that occurred while this report was being processed.
     pub(super) fn count(&self, report: &ReportKey) -> usize {
-        lock(&self.known).by_report.get(report).map_or(0, BTreeSet::len)
+        lock(&self.records).by_report.get(report).map_or(0, BTreeSet::len)
     }
 
-    /// Runs synchronous work on one report. After a panic the marker stays, for [`Crashes::recover`] to find.
+    /// Runs synchronous work on one report. After a panic the marker stays, for [`CrashTracker::recover`] to find.
     pub(super) fn track<T>(&self, report: &ReportKey, work: impl FnOnce() -> T) -> T {
         let _guards = match self.count(report) {
             0 => (Some(self.processing.read().unwrap_or_else(PoisonError::into_inner)), None),
@@ -162,7 +162,7 @@ impl Crashes {
         };
         self.mark(slot, report);
         let result = work();
-        self.mark(slot, &FREE);
+        self.mark(slot, &FREE_SLOT);
         lock(&self.slots)[slot] = None;
         result
     }
@@ -195,7 +195,7 @@ impl Crashes {
             // Use a panic hook because it runs even in release builds, which abort on panic.
             std::panic::set_hook(Box::new(move |info| {
                 previous(info);
-                if let Ok(Some((crashes, reports))) = BATCH.try_with(RefCell::take)
+                if let Ok(Some((crashes, reports))) = CURRENT_BATCH.try_with(RefCell::take)
                     && let Err(error) = crashes.record_panic(&reports)
                 {
                     tracing::error!(%error, "cannot record the reports of the batch that panicked");
@@ -204,9 +204,9 @@ impl Crashes {
         });
         let mut work = Box::pin(work);
         let poll = |context: &mut std::task::Context<'_>| {
-            BATCH.set(Some((self.clone(), reports.clone())));
+            CURRENT_BATCH.set(Some((self.clone(), reports.clone())));
             let polled = work.as_mut().poll(context);
-            BATCH.set(None);
+            CURRENT_BATCH.set(None);
             polled
         };
         std::future::poll_fn(poll).await
@@ -215,7 +215,7 @@ impl Crashes {
     fn record_panic(&self, reports: &[ReportKey]) -> io::Result<()> {
         let counted = reports.iter().filter(|report| reports.len() == 1 || self.count(report) == 0);
         let bytes: Vec<u8> = counted.flatten().copied().collect();
-        OpenOptions::new().append(true).create(true).open(self.folder.join(PANIC_FILE))?.write_all(&bytes)
+        OpenOptions::new().append(true).create(true).open(self.dir.join(PANIC_FILE))?.write_all(&bytes)
     }
 }
 
@@ -227,24 +227,24 @@ mod tests {
     const POISON: ReportKey = [1; 32];
     const INNOCENT: ReportKey = [2; 32];
 
-    fn start(folder: &Path) -> Arc<Crashes> {
-        let crashes = Crashes::open(folder).unwrap();
+    fn start(dir: &Path) -> Arc<CrashTracker> {
+        let crashes = CrashTracker::open(dir).unwrap();
         crashes.recover(1_000).unwrap();
         Arc::new(crashes)
     }
 
-    fn crash(crashes: &Crashes) {
+    fn crash(crashes: &CrashTracker) {
         crashes.track(&INNOCENT, || ());
         catch_unwind(AssertUnwindSafe(|| crashes.track(&POISON, || panic!("poison")))).unwrap_err();
     }
 
     #[test]
-    fn only_the_report_in_progress_counts_and_only_once() {
-        let folder = tempfile::tempdir().unwrap();
+    fn counts_crash_once_and_only_for_report_in_progress() {
+        let dir = tempfile::tempdir().unwrap();
         for expected in 1..=2 {
-            crash(&start(folder.path()));
-            start(folder.path());
-            let restarted_again = start(folder.path());
+            crash(&start(dir.path()));
+            start(dir.path());
+            let restarted_again = start(dir.path());
             assert_eq!([POISON, INNOCENT].map(|key| restarted_again.count(&key)), [expected, 0]);
         }
     }
@@ -252,9 +252,9 @@ mod tests {
     #[test]
     fn crashes_on_different_nodes_add_up() {
         let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let [first, second] = folders.each_ref().map(|folder| {
-            crash(&start(folder.path()));
-            start(folder.path())
+        let [first, second] = folders.each_ref().map(|dir| {
+            crash(&start(dir.path()));
+            start(dir.path())
         });
         let stored = first.pending();
         first.update(&stored).unwrap();
@@ -264,23 +264,23 @@ mod tests {
     }
 
     #[test]
-    fn a_report_that_crashed_once_runs_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        crash(&start(folder.path()));
-        let crashes = start(folder.path());
+    fn report_that_crashed_once_runs_exclusively() {
+        let dir = tempfile::tempdir().unwrap();
+        crash(&start(dir.path()));
+        let crashes = start(dir.path());
         assert!(crashes.track(&INNOCENT, || crashes.processing.try_read().is_ok()));
         assert!(crashes.track(&POISON, || crashes.processing.try_read().is_err()));
     }
 
     #[tokio::test]
-    async fn a_batch_that_panics_again_and_again_does_not_quarantine_bystanders() {
-        let folder = tempfile::tempdir().unwrap();
+    async fn repeated_batch_panics_do_not_quarantine_unrelated_reports() {
+        let dir = tempfile::tempdir().unwrap();
         let both = [POISON, INNOCENT];
         for (batch, expected) in [(&both[..], [1, 1]), (&both[..], [1, 1]), (&both[..1], [2, 1])] {
-            let (crashes, batch) = (start(folder.path()), Arc::from(batch));
+            let (crashes, batch) = (start(dir.path()), Arc::from(batch));
             let work = async move { crashes.track_batch(batch, async { panic!("poison") }).await };
             tokio::spawn(work).await.unwrap_err();
-            let restarted = start(folder.path());
+            let restarted = start(dir.path());
             assert_eq!(both.map(|key| restarted.count(&key)), expected);
         }
     }

@@ -1,30 +1,30 @@
 //! Detects duplicate reports, among both committed reports and those in uncommitted batches. No I/O.
 
-use super::incoming::Key;
+use super::incoming::ReportKeys;
 use std::collections::HashMap;
 
 /// The keys of processed reports, each with its receive time in Unix seconds.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct Deduplicator {
     /// The result of the last database lookup for the queued reports.
-    recorded: HashMap<[u8; 32], i64>,
+    stored: HashMap<[u8; 32], i64>,
     /// Keys that were added to a batch and are not yet covered by a lookup.
     pending: HashMap<[u8; 32], i64>,
     /// Pending keys that have been committed, so the next lookup will cover them.
-    stood: Vec<([u8; 32], Option<i64>)>,
+    committed: Vec<([u8; 32], Option<i64>)>,
     /// Pending keys that the lookup in progress covers.
-    answered: Vec<([u8; 32], Option<i64>)>,
+    covered_by_lookup: Vec<([u8; 32], Option<i64>)>,
 }
 
-impl Known {
+impl Deduplicator {
     /// Marks the start of a database lookup, whose result will include everything committed so far.
-    pub(super) fn ask(&mut self) {
-        self.answered = std::mem::take(&mut self.stood);
+    pub(super) fn begin_lookup(&mut self) {
+        self.covered_by_lookup = std::mem::take(&mut self.committed);
     }
 
-    pub(super) fn answer(&mut self, recorded: HashMap<[u8; 32], i64>) {
-        self.recorded = recorded;
-        for (key, at) in self.answered.drain(..) {
+    pub(super) fn finish_lookup(&mut self, stored: HashMap<[u8; 32], i64>) {
+        self.stored = stored;
+        for (key, at) in self.covered_by_lookup.drain(..) {
             if at.is_none_or(|at| self.pending.get(&key) == Some(&at)) {
                 self.pending.remove(&key);
             }
@@ -33,21 +33,23 @@ impl Known {
 
     /// Returns whether the report has already been processed. Identical content counts as a retry within
     /// `retry_s`. After that, it is the next report of an agent whose values have not changed.
-    pub(super) fn holds(&self, key: &Key, received: i64, retry_s: i64) -> bool {
-        let at = |key: &[u8; 32]| self.recorded.get(key).copied().max(self.pending.get(key).copied());
-        let again = |same: &[u8; 32]| at(same).is_some_and(|at| (received - at).abs() <= retry_s);
-        at(&key.own).is_some() || key.content.as_ref().is_some_and(again)
+    pub(super) fn is_duplicate(&self, key: &ReportKeys, received: i64, retry_s: i64) -> bool {
+        let received_at = |key: &[u8; 32]| self.stored.get(key).copied().max(self.pending.get(key).copied());
+        let is_retry = |same: &[u8; 32]| {
+            received_at(same).is_some_and(|received_at| (received - received_at).abs() <= retry_s)
+        };
+        received_at(&key.unique).is_some() || key.content.as_ref().is_some_and(is_retry)
     }
 
     /// Records that a report was added to the open batch.
-    pub(super) fn begin(&mut self, key: &Key, received: i64) {
+    pub(super) fn add_pending(&mut self, key: &ReportKeys, received: i64) {
         self.pending.extend(key.all().map(|key| (key, received)));
     }
 
     /// Records that a batch was committed.
-    pub(super) fn stands(&mut self, reports: &[[u8; 32]], repeats: &[([u8; 32], i64)]) {
-        self.stood.extend(reports.iter().map(|key| (*key, None)));
-        self.stood.extend(repeats.iter().map(|(key, at)| (*key, Some(*at))));
+    pub(super) fn mark_committed(&mut self, reports: &[[u8; 32]], content_keys: &[([u8; 32], i64)]) {
+        self.committed.extend(reports.iter().map(|key| (*key, None)));
+        self.committed.extend(content_keys.iter().map(|(key, at)| (*key, Some(*at))));
     }
 }
 
@@ -56,21 +58,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_counts_once_before_and_after_its_batch_stands() {
-        let mut known = Known::default();
-        let key = Key { own: [1; 32], content: Some([2; 32]) };
-        assert!(!known.holds(&key, 100, 30));
-        known.begin(&key, 100);
-        assert!(known.holds(&key, 100, 30));
-        let again = Key { own: [3; 32], content: Some([2; 32]) };
-        assert!(known.holds(&again, 130, 30) && !known.holds(&again, 131, 30));
+    fn detects_duplicates_before_and_after_commit() {
+        let mut dedup = Deduplicator::default();
+        let key = ReportKeys { unique: [1; 32], content: Some([2; 32]) };
+        assert!(!dedup.is_duplicate(&key, 100, 30));
+        dedup.add_pending(&key, 100);
+        assert!(dedup.is_duplicate(&key, 100, 30));
+        let retry = ReportKeys { unique: [3; 32], content: Some([2; 32]) };
+        assert!(dedup.is_duplicate(&retry, 130, 30) && !dedup.is_duplicate(&retry, 131, 30));
         // The lookup starts before the commit, so its result cannot include the report.
-        known.ask();
-        known.stands(&[[1; 32]], &[([2; 32], 100)]);
-        known.answer(HashMap::new());
-        assert!(known.holds(&key, 100, 30));
-        known.ask();
-        known.answer([([1; 32], 100)].into());
-        assert!(known.holds(&key, 100, 30) && !known.holds(&again, 100, 30));
+        dedup.begin_lookup();
+        dedup.mark_committed(&[[1; 32]], &[([2; 32], 100)]);
+        dedup.finish_lookup(HashMap::new());
+        assert!(dedup.is_duplicate(&key, 100, 30));
+        dedup.begin_lookup();
+        dedup.finish_lookup([([1; 32], 100)].into());
+        assert!(dedup.is_duplicate(&key, 100, 30) && !dedup.is_duplicate(&retry, 100, 30));
     }
 }

@@ -1,7 +1,7 @@
 //! Shares report crashes and limit hits with the other nodes through the database.
 
-use super::crashes::Crashes;
-use crate::context::Base;
+use super::crashes::CrashTracker;
+use crate::context::ServerContext;
 use elpis_monitor::AgentId;
 use elpis_store::{LimitHit, Writer};
 use std::collections::HashMap;
@@ -15,15 +15,15 @@ const MAX_PENDING_HITS: usize = 1_000;
 
 /// Crash records and limit hits. They outlive sessions.
 #[derive(Debug)]
-pub(super) struct Intake {
-    pub(super) crashes: Arc<Crashes>,
+pub(super) struct IntakeSync {
+    pub(super) crashes: Arc<CrashTracker>,
     /// Limit hits that are not in the database yet.
     hits: Mutex<HashMap<AgentId, LimitHit>>,
 }
 
-impl Intake {
-    pub(super) fn new(crashes: Crashes) -> Intake {
-        Intake { crashes: Arc::new(crashes), hits: Mutex::default() }
+impl IntakeSync {
+    pub(super) fn new(crashes: CrashTracker) -> IntakeSync {
+        IntakeSync { crashes: Arc::new(crashes), hits: Mutex::default() }
     }
 
     pub(super) fn record_hit(&self, hit: LimitHit) {
@@ -35,13 +35,13 @@ impl Intake {
 
     /// Writes the pending records and reads the crashes of all nodes. Records that cannot be written stay
     /// pending.
-    pub(super) async fn sync(&self, base: &Base, writer: &Writer) {
-        let now = base.link.cluster_now_ms().div_euclid(1000);
+    pub(super) async fn sync(&self, server: &ServerContext, writer: &Writer) {
+        let now = server.link.cluster_now_ms().div_euclid(1000);
         let crashes = self.crashes.pending();
         let hits: Vec<LimitHit> =
             self.hits.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
         if !crashes.is_empty() || !hits.is_empty() {
-            match base.store.record_intake(writer, &crashes, &hits, now).await {
+            match server.store.record_intake(writer, &crashes, &hits, now).await {
                 Ok(()) => {
                     let mut pending = self.hits.lock().unwrap_or_else(PoisonError::into_inner);
                     pending.retain(|_, hit| !hits.contains(hit));
@@ -50,17 +50,17 @@ impl Intake {
                 Err(error) => tracing::debug!(%error, "cannot record crashes and limit hits; will retry"),
             }
         }
-        match base.store.report_crashes(now).await.map(|stored| self.crashes.update(&stored)) {
+        match server.store.report_crashes(now).await.map(|stored| self.crashes.update(&stored)) {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot save the crash records"),
             Err(error) => tracing::debug!(%error, "cannot read the crash records of other nodes; will retry"),
         }
     }
 
-    pub(super) async fn sync_forever(self: Arc<Self>, base: Arc<Base>, writer: Writer) {
+    pub(super) async fn sync_forever(self: Arc<Self>, server: Arc<ServerContext>, writer: Writer) {
         loop {
             tokio::time::sleep(SYNC_INTERVAL).await;
-            self.sync(&base, &writer).await;
+            self.sync(&server, &writer).await;
         }
     }
 }

@@ -3,24 +3,24 @@
 //! the disk.
 
 use super::alerts::Alerts;
-use super::auto_create::Lacking;
-use super::dedup::Known;
-use super::intake_sync::Intake;
-use super::lookups::Answer;
-use super::open_batch::{BATCH, Finish, Open};
-use super::poison::{Suspects, key_of_check};
-use super::reports::Reports;
-use super::sources::{Delivery, FromSource, Receipt};
-use super::spool_reader::{Broken, Spooled};
-use super::subscriptions::{Attendants, checks_of};
-use super::writer::{self, Job, Wrote};
-use crate::agent_cache::Roster;
-use crate::context::{Base, FirstAlerts, Turn};
-use crate::loader::{Read, Reader};
-use crate::shards::Shards;
-use crate::unknown_detection::Rounds;
-use elpis_monitor::{Agent, AgentId, Context, Module, Settings};
-use elpis_node_api::Map;
+use super::auto_create::PendingCreates;
+use super::dedup::Deduplicator;
+use super::intake_sync::IntakeSync;
+use super::lookups::LookupResult;
+use super::open_batch::{BATCH_SIZE, OpenBatch, SpoolCompletion};
+use super::poison::{PoisonTracker, check_result_key};
+use super::reports::ReportQueue;
+use super::sources::{Delivery, Receipt, SourceMessage};
+use super::spool_reader::{ReaderPanicked, SpoolReader};
+use super::subscriptions::{Subscriptions, agent_checks};
+use super::writer::{self, WriteJob, WriteOutcome};
+use crate::agent_cache::AgentCache;
+use crate::context::{InitialAlerting, ServerContext, SessionEnd};
+use crate::loader::{LoadResult, Loader};
+use crate::shards::ShardTracker;
+use crate::unknown_detection::UnknownDetector;
+use elpis_monitor::{Agent, AgentId, Context, GlobalSettings, Module};
+use elpis_node_api::ClusterMap;
 use elpis_store::{LoadedAgent, Writer};
 use elpis_tentacle::spool::Spool;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -31,44 +31,44 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-const TICK: Duration = Duration::from_secs(1);
-const ROUND: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_SLEEP: Duration = Duration::from_millis(250);
 /// Maximum time for sources to drain shards that are being released.
-const ABANDON: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The parameters of a new lane.
-pub(super) struct Start {
-    pub(super) base: Arc<Base>,
+pub(super) struct LaneParams {
+    pub(super) server: Arc<ServerContext>,
     pub(super) spool: Spool,
     pub(super) writer: Writer,
     pub(super) session: CancellationToken,
     pub(super) stopping: CancellationToken,
-    pub(super) settings: Settings,
-    pub(super) alerting: FirstAlerts,
-    pub(super) flushes: Arc<AtomicU64>,
-    pub(super) suspects: Arc<Suspects>,
-    pub(super) intake: Arc<Intake>,
-    pub(super) from_sources: mpsc::Receiver<FromSource>,
-    pub(super) beat: Arc<AtomicU64>,
+    pub(super) settings: GlobalSettings,
+    pub(super) alerting: InitialAlerting,
+    pub(super) flush_counter: Arc<AtomicU64>,
+    pub(super) poison: Arc<PoisonTracker>,
+    pub(super) intake: Arc<IntakeSync>,
+    pub(super) from_sources: mpsc::Receiver<SourceMessage>,
+    pub(super) loop_counter: Arc<AtomicU64>,
     pub(super) number: u16,
     pub(super) lanes: u16,
 }
 
 /// The reason why a lane cannot continue.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Stop {
+pub(super) enum LaneError {
     /// The session has ended or the in-memory state is stale, so a new session is needed.
-    Again,
+    Restart,
 }
 
 /// Acknowledgements to send once a batch is committed.
 #[derive(Debug, Default)]
-pub(super) struct Ticket {
-    pub(super) finish: Vec<Finish>,
+pub(super) struct BatchAcks {
+    pub(super) completions: Vec<SpoolCompletion>,
     receipts: Vec<Receipt>,
     /// The latest map revision whose shards were all loaded.
     revision: u64,
-    stored: bool,
+    has_data: bool,
 }
 
 /// Shards that are being released: the sources finish their checks, pending data is committed, and then the
@@ -76,393 +76,413 @@ pub(super) struct Ticket {
 #[derive(Debug)]
 struct Drain {
     shards: Vec<u16>,
-    abandon_at: Instant,
+    deadline: Instant,
     /// The number of batches that must be committed before the release, or `None` while sources are still
     /// delivering.
-    batches: Option<u64>,
+    required_batches: Option<u64>,
 }
 
 pub(super) struct Lane {
-    pub(super) base: Arc<Base>,
+    pub(super) server: Arc<ServerContext>,
     pub(super) writer: Writer,
     pub(super) session: CancellationToken,
-    pub(super) settings: Settings,
+    pub(super) settings: GlobalSettings,
     pub(super) offset_s: i64,
-    start: Rest,
+    runtime: LaneRuntime,
     // Shards and cached agents.
-    map: Arc<Map>,
+    map: Arc<ClusterMap>,
     revision: u64,
-    pub(super) shards: Shards,
-    pub(super) roster: Roster,
-    pub(super) names: HashMap<String, AgentId>,
+    pub(super) shards: ShardTracker,
+    pub(super) cache: AgentCache,
+    pub(super) agent_ids: HashMap<String, AgentId>,
     /// Agents whose parent was not found, with the time of the last lookup (cluster time, Unix seconds).
-    pub(super) orphans: HashMap<AgentId, i64>,
+    pub(super) parent_lookups: HashMap<AgentId, i64>,
     /// Agents that changed while their shard was being loaded.
-    changed: BTreeMap<u16, BTreeSet<AgentId>>,
+    changed_while_loading: BTreeMap<u16, BTreeSet<AgentId>>,
     drains: Vec<Drain>,
-    rounds: Rounds,
+    unknown_detector: UnknownDetector,
     next_tick: Instant,
     // Input.
     pub(super) spool: Spool,
-    pub(super) spooled: Spooled,
+    pub(super) spool_reader: SpoolReader,
     /// Whether shards were loaded that the scanner does not know about yet.
-    shards_came: bool,
-    pub(super) reports: Reports,
-    pub(super) known: Known,
-    pub(super) lacking: Lacking,
-    pub(super) suspects: Arc<Suspects>,
-    pub(super) intake: Arc<Intake>,
+    has_new_shards: bool,
+    pub(super) reports: ReportQueue,
+    pub(super) dedup: Deduplicator,
+    pub(super) pending_creates: PendingCreates,
+    pub(super) poison: Arc<PoisonTracker>,
+    pub(super) intake: Arc<IntakeSync>,
     pub(super) alerts: Alerts,
-    from_sources: mpsc::Receiver<FromSource>,
-    pub(super) attendants: Attendants,
+    from_sources: mpsc::Receiver<SourceMessage>,
+    pub(super) subscriptions: Subscriptions,
     pub(super) delivery: Option<Delivery>,
     // Background reads.
-    pub(super) reader: Reader,
-    reads: mpsc::Receiver<Read>,
-    pub(super) answers_in: mpsc::Sender<Answer>,
-    answers: mpsc::Receiver<Answer>,
-    pub(super) is_asking: bool,
+    pub(super) loader: Loader,
+    loads: mpsc::Receiver<LoadResult>,
+    pub(super) lookup_tx: mpsc::Sender<LookupResult>,
+    lookup_rx: mpsc::Receiver<LookupResult>,
+    pub(super) is_lookup_pending: bool,
     // Output.
-    pub(super) open: Open,
-    queue: mpsc::Sender<Job>,
-    written: mpsc::Receiver<(Job, Wrote)>,
-    sealed: u64,
-    pub(super) done: u64,
-    last_sealed: Instant,
+    pub(super) open_batch: OpenBatch,
+    write_queue: mpsc::Sender<WriteJob>,
+    write_results: mpsc::Receiver<(WriteJob, WriteOutcome)>,
+    sealed_batches: u64,
+    pub(super) committed_batches: u64,
+    last_sealed_at: Instant,
 }
 
 /// The remaining fields of [`LaneParams`].
-struct Rest {
+struct LaneRuntime {
     stopping: CancellationToken,
-    flushes: Arc<AtomicU64>,
-    beat: Arc<AtomicU64>,
+    flush_counter: Arc<AtomicU64>,
+    loop_counter: Arc<AtomicU64>,
     number: u16,
     lanes: u16,
 }
 
 impl Lane {
-    pub(super) fn new(start: Start) -> Lane {
-        let Start { base, spool, writer, session, settings, suspects, from_sources, number, lanes, .. } =
-            start;
-        let (out, reads) = mpsc::channel(4);
-        let reader = Reader { base: base.clone(), out, session: session.clone() };
-        let (wrote, written) = mpsc::channel(4);
-        let (answers_in, answers) = mpsc::channel(1);
-        let part = if number == 0 { "batch 1" } else { "batch 2" };
-        let queue = writer::start(
-            base.clone(),
-            (spool.clone(), start.intake.crashes.clone()),
-            part,
-            wrote,
+    pub(super) fn new(params: LaneParams) -> Lane {
+        let LaneParams {
+            server, spool, writer, session, settings, poison, from_sources, number, lanes, ..
+        } = params;
+        let (load_tx, loads) = mpsc::channel(4);
+        let loader = Loader { server: server.clone(), results_tx: load_tx, session: session.clone() };
+        let (result_tx, write_results) = mpsc::channel(4);
+        let (lookup_tx, lookup_rx) = mpsc::channel(1);
+        let operation = if number == 0 { "batch 1" } else { "batch 2" };
+        let write_queue = writer::start(
+            server.clone(),
+            (spool.clone(), params.intake.crashes.clone()),
+            operation,
+            result_tx,
             session.clone(),
         );
         let now = Instant::now();
-        let now_s = base.link.cluster_now_ms().div_euclid(1000);
+        let now_s = server.link.cluster_now_ms().div_euclid(1000);
         let offset_s = elpis_store::local_offset_s(&settings, now_s);
         let ctx = Context { now: now_s, local_offset_s: offset_s, mute: false, settings: &settings };
-        let alerts = Alerts::new(start.alerting, &ctx);
+        let alerts = Alerts::new(params.alerting, &ctx);
         Lane {
-            start: Rest { stopping: start.stopping, flushes: start.flushes, beat: start.beat, number, lanes },
-            base,
+            runtime: LaneRuntime {
+                stopping: params.stopping,
+                flush_counter: params.flush_counter,
+                loop_counter: params.loop_counter,
+                number,
+                lanes,
+            },
+            server,
             writer,
             session,
             settings,
             offset_s,
             map: Arc::default(),
             revision: 0,
-            shards: Shards::default(),
-            roster: Roster::default(),
-            names: HashMap::new(),
-            orphans: HashMap::new(),
-            changed: BTreeMap::new(),
+            shards: ShardTracker::default(),
+            cache: AgentCache::default(),
+            agent_ids: HashMap::new(),
+            parent_lookups: HashMap::new(),
+            changed_while_loading: BTreeMap::new(),
             drains: Vec::new(),
-            rounds: Rounds::default(),
+            unknown_detector: UnknownDetector::default(),
             next_tick: now,
-            spooled: Spooled::new(spool.clone(), start.intake.crashes.clone()),
+            spool_reader: SpoolReader::new(spool.clone(), params.intake.crashes.clone()),
             spool,
-            shards_came: false,
-            reports: Reports::default(),
-            known: Known::default(),
-            lacking: Lacking::default(),
-            suspects,
-            intake: start.intake,
+            has_new_shards: false,
+            reports: ReportQueue::default(),
+            dedup: Deduplicator::default(),
+            pending_creates: PendingCreates::default(),
+            poison,
+            intake: params.intake,
             alerts,
             from_sources,
-            attendants: Attendants::default(),
+            subscriptions: Subscriptions::default(),
             delivery: None,
-            reader,
-            reads,
-            answers_in,
-            answers,
-            is_asking: false,
-            open: Open::default(),
-            queue,
-            written,
-            sealed: 0,
-            done: 0,
-            last_sealed: now,
+            loader,
+            loads,
+            lookup_tx,
+            lookup_rx,
+            is_lookup_pending: false,
+            open_batch: OpenBatch::default(),
+            write_queue,
+            write_results,
+            sealed_batches: 0,
+            committed_batches: 0,
+            last_sealed_at: now,
         }
     }
 
     /// Starts polling for operator changes after sequence number `seq`.
-    pub(super) fn follow(&self, seq: u64) {
-        self.reader.follow(seq, self.alerts.revision());
+    pub(super) fn watch_changes(&self, seq: u64) {
+        self.loader.watch_changes(seq, self.alerts.revision());
     }
 
-    pub(super) async fn run(mut self) -> Turn {
-        match self.work().await {
-            Ok(ended) => Turn::End(ended),
-            Err(Stop::Again) => Turn::Again,
+    pub(super) async fn run(mut self) -> SessionEnd {
+        match self.run_loop().await {
+            Ok(ended) => SessionEnd::Exit(ended),
+            Err(LaneError::Restart) => SessionEnd::Restart,
         }
     }
 
-    async fn work(&mut self) -> Result<crate::Ended, Stop> {
-        let mut maps = self.base.link.map();
+    async fn run_loop(&mut self) -> Result<crate::ExitReason, LaneError> {
+        let mut maps = self.server.link.map();
         maps.mark_changed();
         loop {
-            self.start.beat.fetch_add(1, Ordering::Relaxed);
-            let until = self.next_at();
-            let reports = self.reports.waiting.len() + self.lacking.reports();
-            let is_free = self.delivery.is_none() && reports < BATCH;
-            let takes_more = is_free && self.open.has_room() && !self.is_stopping();
+            self.runtime.loop_counter.fetch_add(1, Ordering::Relaxed);
+            let until = self.next_wakeup();
+            let reports = self.reports.waiting.len() + self.pending_creates.reports();
+            let is_free = self.delivery.is_none() && reports < BATCH_SIZE;
+            let accepts_messages = is_free && self.open_batch.has_room() && !self.is_stopping();
             tokio::select! {
                 changed = maps.changed() => {
-                    changed.map_err(|_| Stop::Again)?;
+                    changed.map_err(|_| LaneError::Restart)?;
                     self.map = maps.borrow_and_update().clone();
-                    self.obey()?;
+                    self.apply_shard_map()?;
                 }
-                Some((job, wrote)) = self.written.recv() => self.take_written(job, wrote)?,
-                Some(read) = self.reads.recv() => self.take_read(read),
-                Some(answer) = self.answers.recv() => self.take_answer(answer)?,
-                read = self.spooled.back() => {
-                    self.reports.waiting.extend(read.map_err(|Broken| Stop::Again)?);
+                Some((job, outcome)) = self.write_results.recv() => self.handle_write_result(job, outcome)?,
+                Some(read) = self.loads.recv() => self.handle_loaded(read),
+                Some(lookup_result) = self.lookup_rx.recv() => self.handle_lookup_result(lookup_result)?,
+                read = self.spool_reader.recv() => {
+                    self.reports.waiting.extend(read.map_err(|ReaderPanicked| LaneError::Restart)?);
                 }
-                Some(said) = self.from_sources.recv(), if takes_more => self.hear(said),
+                Some(message) = self.from_sources.recv(), if accepts_messages => self.handle_source_message(message),
                 () = tokio::time::sleep_until(until) => {}
             }
             self.tick();
-            self.hand_over();
-            self.take_reports().await?;
-            self.make_lacking();
-            self.ask_for_late();
-            self.take_delivery();
+            self.submit_batch();
+            self.process_reports().await?;
+            self.start_creates();
+            self.request_late_series();
+            self.process_delivery();
             self.evaluate_alerts();
-            self.hand_over();
-            self.read_files();
+            self.submit_batch();
+            self.read_spool();
             self.resume_deferred();
             self.finish_drains()?;
-            if self.is_stopping() && self.spooled.next_at().is_some() && self.is_idle() {
-                return Ok(crate::Ended::Stopped);
+            if self.is_stopping() && self.spool_reader.next_read_at().is_some() && self.is_idle() {
+                return Ok(crate::ExitReason::Stopped);
             }
         }
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.start.stopping.is_cancelled()
+        self.runtime.stopping.is_cancelled()
     }
 
     /// Handles the result of writing a batch.
-    fn take_written(&mut self, job: Job, wrote: Wrote) -> Result<(), Stop> {
-        let Job { sealed, ticket } = job;
-        let own = sealed.batch.flush.iter().flat_map(|flush| &flush.executions);
-        let checks = own
-            .chain(sealed.batch.runs_elsewhere.values().flatten())
-            .map(|(module, slot)| key_of_check(*module, *slot));
-        match wrote {
-            Wrote::Done => {}
-            Wrote::Fenced | Wrote::Stale => return Err(Stop::Again),
-            Wrote::Refused(why) => {
+    fn handle_write_result(&mut self, job: WriteJob, outcome: WriteOutcome) -> Result<(), LaneError> {
+        let WriteJob { sealed, acks } = job;
+        let local_runs = sealed.batch.flush.iter().flat_map(|flush| &flush.executions);
+        let checks = local_runs
+            .chain(sealed.batch.remote_runs.values().flatten())
+            .map(|(module, slot)| check_result_key(*module, *slot));
+        match outcome {
+            WriteOutcome::Committed => {}
+            WriteOutcome::Fenced | WriteOutcome::Stale => return Err(LaneError::Restart),
+            WriteOutcome::Rejected(why) => {
                 let keys: Vec<_> = sealed.batch.reports.iter().copied().chain(checks).collect();
-                self.suspects.refused(&keys, &why);
-                return Err(Stop::Again);
+                self.poison.record_rejection(&keys, &why);
+                return Err(LaneError::Restart);
             }
         }
-        self.done += 1;
-        if ticket.stored {
-            self.base.link.progress().stored(self.base.link.cluster_now_ms(), ticket.revision);
+        self.committed_batches += 1;
+        if acks.has_data {
+            self.server.link.progress().record_stored(self.server.link.cluster_now_ms(), acks.revision);
         }
-        if !self.suspects.is_empty() {
+        if !self.poison.is_empty() {
             let keys: Vec<_> = sealed.batch.reports.iter().copied().chain(checks).collect();
-            self.suspects.stands(&keys);
+            self.poison.mark_committed(&keys);
         }
-        self.known.stands(&sealed.batch.reports, &sealed.batch.repeats);
-        self.spooled.finished(ticket.finish.iter().map(Finish::place));
-        ticket.receipts.into_iter().for_each(Receipt::stands);
+        self.dedup.mark_committed(&sealed.batch.reports, &sealed.batch.untimed_reports);
+        self.spool_reader.finished(acks.completions.iter().map(SpoolCompletion::entry_key));
+        acks.receipts.into_iter().for_each(Receipt::ack);
         Ok(())
     }
 
     fn is_idle(&self) -> bool {
-        self.sealed == self.done && self.open.is_empty()
+        self.sealed_batches == self.committed_batches && self.open_batch.is_empty()
     }
 
     /// Returns the number of batches that cover all input processed so far.
     pub(super) fn batches_so_far(&self) -> u64 {
-        self.sealed + u64::from(!self.open.is_empty())
+        self.sealed_batches + u64::from(!self.open_batch.is_empty())
     }
 
-    fn next_at(&self) -> Instant {
+    fn next_wakeup(&self) -> Instant {
         let now = Instant::now();
-        let mut until = (now + ROUND).min(self.next_tick);
-        if self.may_read()
-            && let Some(at) = self.spooled.next_at()
+        let mut until = (now + MAX_SLEEP).min(self.next_tick);
+        if self.can_read()
+            && let Some(at) = self.spool_reader.next_read_at()
         {
             until = until.min(at);
         }
-        if self.sealed == self.done && !self.open.is_empty() && !self.is_growing() {
-            until = until.min(self.open.due_at(self.last_sealed));
+        if self.sealed_batches == self.committed_batches
+            && !self.open_batch.is_empty()
+            && !self.is_batch_growing()
+        {
+            until = until.min(self.open_batch.due_at(self.last_sealed_at));
         }
-        until = until.min(self.next_turn_at(now).unwrap_or(until));
+        until = until.min(self.next_deferred_at(now).unwrap_or(until));
         if self.has_alerts_to_evaluate() {
             until = now;
         }
         // Do not sleep if queued work can proceed without an external event.
-        let waits = self.delivery.is_some() || !self.reports.waiting.is_empty();
-        if waits && self.open.is_empty() && !self.is_asking {
+        let has_queued_work = self.delivery.is_some() || !self.reports.waiting.is_empty();
+        if has_queued_work && self.open_batch.is_empty() && !self.is_lookup_pending {
             until = now;
         }
         until
     }
 
-    fn may_read(&self) -> bool {
-        let open = self.base.link.gate().session_if_valid() == Some(self.writer.session);
-        open && self.reports.waiting.is_empty()
+    fn can_read(&self) -> bool {
+        let has_lease = self.server.link.lease_guard().session_if_valid() == Some(self.writer.session);
+        has_lease
+            && self.reports.waiting.is_empty()
             && self.drains.is_empty()
-            && !self.open.is_full()
-            && !self.lacking.is_full()
+            && !self.open_batch.is_full()
+            && !self.pending_creates.is_full()
             && !self.reports.is_full()
             && !self.is_stopping()
     }
 
     /// Returns whether the open batch should wait for the reports that are being read.
-    fn is_growing(&self) -> bool {
-        self.open.is_light() && self.spooled.has_more && self.may_read()
+    fn is_batch_growing(&self) -> bool {
+        self.open_batch.is_light() && self.spool_reader.has_more && self.can_read()
     }
 
-    fn read_files(&mut self) {
-        if self.may_read() {
-            self.spooled.read(self.open.to_read(), self.reports.deferred.paused_shards());
+    fn read_spool(&mut self) {
+        if self.can_read() {
+            self.spool_reader
+                .start_read(self.open_batch.values_to_read(), self.reports.deferred.paused_shards());
         }
     }
 
     /// Passes the open batch to the writer if the writer is idle and the batch is due.
-    fn hand_over(&mut self) {
-        if self.sealed != self.done || self.open.is_empty() || self.is_growing() {
+    fn submit_batch(&mut self) {
+        if self.sealed_batches != self.committed_batches
+            || self.open_batch.is_empty()
+            || self.is_batch_growing()
+        {
             return;
         }
         let now = Instant::now();
-        let hurries = !self.drains.is_empty() || self.is_stopping();
-        if now < self.open.due_at(self.last_sealed) && !hurries {
+        let is_urgent = !self.drains.is_empty() || self.is_stopping();
+        if now < self.open_batch.due_at(self.last_sealed_at) && !is_urgent {
             return;
         }
-        let Ok(permit) = self.queue.try_reserve() else { return };
-        let Open { pack, finish, receipts, .. } = std::mem::take(&mut self.open);
-        let now_s = self.base.link.cluster_now_ms().div_euclid(1000);
-        let number = self.start.flushes.fetch_add(1, Ordering::Relaxed) + 1;
-        let (stored, roster) = (!pack.is_empty(), &self.roster);
-        let seen = |agent| roster.get(agent).map(|held| &held.seen);
-        let sealed = pack.seal(self.writer.clone(), number, now_s, seen);
-        (self.sealed, self.last_sealed) = (self.sealed + 1, now);
-        permit.send(Job { sealed, ticket: Ticket { finish, receipts, revision: self.revision, stored } });
+        let Ok(permit) = self.write_queue.try_reserve() else { return };
+        let OpenBatch { builder, completions, receipts, .. } = std::mem::take(&mut self.open_batch);
+        let now_s = self.server.link.cluster_now_ms().div_euclid(1000);
+        let number = self.runtime.flush_counter.fetch_add(1, Ordering::Relaxed) + 1;
+        let (has_data, cache) = (!builder.is_empty(), &self.cache);
+        let last_samples = |agent| cache.get(agent).map(|cached| &cached.last_samples);
+        let sealed = builder.seal(self.writer.clone(), number, now_s, last_samples);
+        (self.sealed_batches, self.last_sealed_at) = (self.sealed_batches + 1, now);
+        permit.send(WriteJob {
+            sealed,
+            acks: BatchAcks { completions, receipts, revision: self.revision, has_data },
+        });
     }
 
     /// Loads, drains and releases shards to match the map. Losing a shard without a handover invalidates all
     /// in-memory state, none of which may be written any more.
-    fn obey(&mut self) -> Result<(), Stop> {
-        let (number, lanes) = (self.start.number, self.start.lanes);
-        let mine = |shards: Vec<(u16, u64)>| -> Vec<(u16, u64)> {
+    fn apply_shard_map(&mut self) -> Result<(), LaneError> {
+        let (number, lanes) = (self.runtime.number, self.runtime.lanes);
+        let for_this_lane = |shards: Vec<(u16, u64)>| -> Vec<(u16, u64)> {
             shards.into_iter().filter(|(shard, _)| shard % lanes == number).collect()
         };
-        let owned = mine(self.base.link.owned(&self.map));
-        let orders = self.shards.obey(&owned, &mine(self.base.link.releasing(&self.map)));
-        if !orders.forget.is_empty() {
-            tracing::warn!(shards = orders.forget.len(), "shards were lost without a handover");
-            return Err(Stop::Again);
+        let owned = for_this_lane(self.server.link.owned(&self.map));
+        let actions = self.shards.reconcile(&owned, &for_this_lane(self.server.link.releasing(&self.map)));
+        if !actions.lost.is_empty() {
+            tracing::warn!(shards = actions.lost.len(), "shards were lost without a handover");
+            return Err(LaneError::Restart);
         }
-        if !orders.ack.is_empty() {
-            self.base.link.released(&orders.ack);
+        if !actions.ack.is_empty() {
+            self.server.link.ack_released(&actions.ack);
         }
-        if !orders.drain.is_empty() {
-            self.attendants.leave(&orders.drain);
-            let abandon_at = Instant::now() + ABANDON;
-            self.drains.push(Drain { shards: orders.drain, abandon_at, batches: None });
+        if !actions.drain.is_empty() {
+            self.subscriptions.start_drain(&actions.drain);
+            let deadline = Instant::now() + DRAIN_TIMEOUT;
+            self.drains.push(Drain { shards: actions.drain, deadline, required_batches: None });
         }
-        if !orders.load.is_empty() {
-            tracing::info!(shards = orders.load.len(), revision = self.map.revision, "taking over shards");
-            self.reader.shards(self.map.clone(), orders.load);
+        if !actions.load.is_empty() {
+            tracing::info!(shards = actions.load.len(), revision = self.map.revision, "taking over shards");
+            self.loader.load_shards(self.map.clone(), actions.load);
         }
-        self.note_revision();
+        self.update_revision();
         Ok(())
     }
 
-    fn note_revision(&mut self) {
+    fn update_revision(&mut self) {
         if !self.shards.is_loading() {
             self.revision = self.map.revision;
         }
     }
 
     /// Returns whether check results for this shard are still accepted.
-    pub(super) fn takes(&self, shard: u16) -> bool {
-        let drains =
-            || self.drains.iter().any(|drain| drain.batches.is_none() && drain.shards.contains(&shard));
-        self.shards.is_held(shard) || drains()
+    pub(super) fn accepts_results(&self, shard: u16) -> bool {
+        let drains = || {
+            self.drains.iter().any(|drain| drain.required_batches.is_none() && drain.shards.contains(&shard))
+        };
+        self.shards.is_active(shard) || drains()
     }
 
-    fn finish_drains(&mut self) -> Result<(), Stop> {
+    fn finish_drains(&mut self) -> Result<(), LaneError> {
         if self.drains.is_empty() {
             return Ok(());
         }
-        let (now, so_far, mut given) = (Instant::now(), self.batches_so_far(), Vec::new());
+        let (now, batch_count, mut released) = (Instant::now(), self.batches_so_far(), Vec::new());
         for drain in &mut self.drains {
-            if drain.batches.is_none()
-                && (now >= drain.abandon_at || !self.attendants.are_finishing(&drain.shards))
+            if drain.required_batches.is_none()
+                && (now >= drain.deadline || !self.subscriptions.is_draining(&drain.shards))
             {
-                drain.batches = Some(so_far);
+                drain.required_batches = Some(batch_count);
             }
         }
         // Wait until the scanner is idle: it must drop these shards before they can be assigned here again.
-        let Some(scanner) = self.spooled.scanner() else { return Ok(()) };
+        let Some(scanner) = self.spool_reader.scanner() else { return Ok(()) };
         for drain in &mut self.drains {
-            if drain.batches.is_some_and(|batches| self.done >= batches) {
-                given.append(&mut drain.shards);
+            if drain.required_batches.is_some_and(|batches| self.committed_batches >= batches) {
+                released.append(&mut drain.shards);
             }
         }
-        if given.is_empty() {
+        if released.is_empty() {
             return Ok(());
         }
         self.drains.retain(|drain| !drain.shards.is_empty());
-        for &shard in &given {
-            scanner.remove(shard);
-            for agent in self.roster.shard_agents(shard) {
-                if let Some(held) = self.roster.get(*agent) {
-                    self.names.remove(held.agent.name.trim_end());
+        for &shard in &released {
+            scanner.remove_shard(shard);
+            for agent in self.cache.shard_agents(shard) {
+                if let Some(cached) = self.cache.get(*agent) {
+                    self.agent_ids.remove(cached.agent.name.trim_end());
                 }
             }
-            self.roster.remove_shard(shard);
+            self.cache.remove_shard(shard);
         }
-        let acks: Vec<(u16, u64)> = given.iter().filter_map(|shard| self.shards.drained(*shard)).collect();
+        let acks: Vec<(u16, u64)> =
+            released.iter().filter_map(|shard| self.shards.mark_drained(*shard)).collect();
         if !acks.is_empty() {
             tracing::info!(shards = acks.len(), "shards released");
-            self.base.link.released(&acks);
+            self.server.link.ack_released(&acks);
         }
-        self.obey()
+        self.apply_shard_map()
     }
 
     fn tick(&mut self) {
         let now = Instant::now();
         // Add newly loaded shards to the scanner as soon as it is idle.
-        if let (true, Some(scanner)) = (self.shards_came, self.spooled.scanner()) {
-            self.shards_came = false;
-            for (shard, epoch) in self.shards.held() {
-                scanner.keep(shard, epoch);
+        if let (true, Some(scanner)) = (self.has_new_shards, self.spool_reader.scanner()) {
+            self.has_new_shards = false;
+            for (shard, epoch) in self.shards.active() {
+                scanner.add_shard(shard, epoch);
             }
         }
         if now < self.next_tick {
             return;
         }
-        self.next_tick = now + TICK;
+        self.next_tick = now + TICK_INTERVAL;
         self.reports.deferred.expire(now);
         self.summarize_rejections();
-        let now_s = self.base.link.cluster_now_ms().div_euclid(1000);
+        let now_s = self.server.link.cluster_now_ms().div_euclid(1000);
         self.offset_s = elpis_store::local_offset_s(&self.settings, now_s);
         self.alerts.tick(&Context {
             now: now_s,
@@ -470,11 +490,11 @@ impl Lane {
             mute: false,
             settings: &self.settings,
         });
-        let has_lease = self.base.link.gate().session_if_valid() == Some(self.writer.session);
-        if !has_lease || !self.open.has_room() || self.base.health.is_away() {
+        let has_lease = self.server.link.lease_guard().session_if_valid() == Some(self.writer.session);
+        if !has_lease || !self.open_batch.has_room() || self.server.health.is_unavailable() {
             // Pause unknown detection, because recent data may still be waiting in the spool or at its
             // source.
-            self.rounds.blind(now_s);
+            self.unknown_detector.pause(now_s);
         } else if !self.is_stopping() {
             self.detect_unknown(now_s);
         }
@@ -482,100 +502,115 @@ impl Lane {
 
     fn detect_unknown(&mut self, now: i64) {
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
-        let (shards, attendants, pack) = (&self.shards, &self.attendants, &mut self.open.pack);
+        let (shards, subscriptions, batch) =
+            (&self.shards, &self.subscriptions, &mut self.open_batch.builder);
         // Missing data means nothing for a check that no source runs, or that is currently running.
         let since = |shard, module: &Module| match module.is_check() {
-            true => attendants.since(shard).filter(|_| !attendants.is_under_way(module.id)),
+            true => subscriptions.subscribed_since(shard).filter(|_| !subscriptions.is_in_flight(module.id)),
             false => Some(0),
         };
-        let write = |agent: &Agent, module: &Module, outcome| pack.add(agent, module, outcome);
-        let findings = self.rounds.look(&mut self.roster, |shard| shards.is_held(shard), since, &ctx, write);
-        self.alerts.take_findings(&mut self.roster, findings, (&ctx, self.base.link.cluster_now_ms()), pack);
+        let write = |agent: &Agent, module: &Module, outcome| batch.add_outcome(agent, module, outcome);
+        let findings = self.unknown_detector.scan_next(
+            &mut self.cache,
+            |shard| shards.is_active(shard),
+            since,
+            &ctx,
+            write,
+        );
+        self.alerts.apply_findings(
+            &mut self.cache,
+            findings,
+            (&ctx, self.server.link.cluster_now_ms()),
+            batch,
+        );
     }
 
-    fn take_read(&mut self, read: Read) {
-        match read {
-            Read::Shards { shards, agents } => {
-                self.shards_came = true;
-                let taken: BTreeSet<u16> = shards
+    fn handle_loaded(&mut self, loaded: LoadResult) {
+        match loaded {
+            LoadResult::Shards { shards, agents } => {
+                self.has_new_shards = true;
+                let activated: BTreeSet<u16> = shards
                     .into_iter()
-                    .filter(|(shard, epoch)| self.shards.loaded(*shard, *epoch))
+                    .filter(|(shard, epoch)| self.shards.mark_loaded(*shard, *epoch))
                     .map(|(shard, _)| shard)
                     .collect();
                 for agent in agents {
-                    if taken.contains(&agent.agent.shard().number()) {
-                        self.put_agent(agent);
+                    if activated.contains(&agent.agent.shard().number()) {
+                        self.cache_agent(agent);
                     }
                 }
-                let again: Vec<AgentId> =
-                    taken.iter().filter_map(|shard| self.changed.remove(shard)).flatten().collect();
-                if !again.is_empty() {
-                    self.reader.agents(again);
+                let to_reload: Vec<AgentId> = activated
+                    .iter()
+                    .filter_map(|shard| self.changed_while_loading.remove(shard))
+                    .flatten()
+                    .collect();
+                if !to_reload.is_empty() {
+                    self.loader.reload_agents(to_reload);
                 }
-                self.note_revision();
-                let taken: Vec<u16> = taken.into_iter().collect();
-                self.attendants.judges(&taken);
-                self.feed(&taken);
+                self.update_revision();
+                let activated: Vec<u16> = activated.into_iter().collect();
+                self.subscriptions.announce_ownership(&activated);
+                self.send_checks(&activated);
             }
-            Read::Agents { asked, agents } => {
-                let there: BTreeSet<AgentId> = agents.iter().map(|agent| agent.agent.id).collect();
+            LoadResult::Agents { requested, agents } => {
+                let found: BTreeSet<AgentId> = agents.iter().map(|agent| agent.agent.id).collect();
                 for agent in agents {
-                    if self.shards.is_held(agent.agent.shard().number()) {
-                        self.take_agent(agent);
+                    if self.shards.is_active(agent.agent.shard().number()) {
+                        self.update_agent(agent);
                     }
                 }
-                for gone in asked.into_iter().filter(|id| !there.contains(id)) {
-                    self.forget_agent(gone);
+                for deleted in requested.into_iter().filter(|id| !found.contains(id)) {
+                    self.evict_agent(deleted);
                 }
             }
-            Read::Changed(agents) => {
-                let (held, other): (Vec<_>, Vec<_>) =
-                    agents.into_iter().partition(|(shard, _)| self.shards.is_held(*shard));
+            LoadResult::Changed(agents) => {
+                let (active, other): (Vec<_>, Vec<_>) =
+                    agents.into_iter().partition(|(shard, _)| self.shards.is_active(*shard));
                 for (shard, agent) in other {
                     if self.shards.is_loading_shard(shard) {
-                        self.changed.entry(shard).or_default().insert(agent);
+                        self.changed_while_loading.entry(shard).or_default().insert(agent);
                     }
                 }
-                if !held.is_empty() {
-                    self.reader.agents(held.into_iter().map(|(_, agent)| agent).collect());
+                if !active.is_empty() {
+                    self.loader.reload_agents(active.into_iter().map(|(_, agent)| agent).collect());
                 }
             }
-            Read::Settings(settings) => self.take_settings(*settings),
-            Read::Alerting(alerting) => self.take_alerting(*alerting),
-            Read::Cascade(cascade) => {
-                self.alerts.set_cascade(cascade, self.base.link.cluster_now_ms().div_euclid(1000));
+            LoadResult::Settings(settings) => self.apply_settings(*settings),
+            LoadResult::Alerting(alerting) => self.apply_alerting(*alerting),
+            LoadResult::Cascade(cascade) => {
+                self.alerts.set_cascade(cascade, self.server.link.cluster_now_ms().div_euclid(1000));
             }
-            Read::Aggregates(results) => self.take_aggregates(results),
-            Read::Compounds(compounds) => self.take_compounds(&compounds),
+            LoadResult::Aggregates(results) => self.apply_aggregates(results),
+            LoadResult::Compounds(compounds) => self.apply_compounds(&compounds),
         }
     }
 
-    pub(super) fn forget_agent(&mut self, agent: AgentId) {
-        let Some(held) = self.roster.get(agent) else { return };
-        self.names.remove(held.agent.name.trim_end());
-        let none = elpis_source_api::AgentChecks { checks: Vec::new(), ..checks_of(held) };
-        self.attendants.feed_agent(&none);
-        self.roster.remove(agent);
+    pub(super) fn evict_agent(&mut self, agent: AgentId) {
+        let Some(cached) = self.cache.get(agent) else { return };
+        self.agent_ids.remove(cached.agent.name.trim_end());
+        let no_checks = elpis_source_api::AgentChecks { checks: Vec::new(), ..agent_checks(cached) };
+        self.subscriptions.send_agent_checks(&no_checks);
+        self.cache.remove(agent);
     }
 
     /// Caches the current version of an agent and sends its checks to the subscribed sources.
-    pub(super) fn take_agent(&mut self, loaded: LoadedAgent) {
+    pub(super) fn update_agent(&mut self, loaded: LoadedAgent) {
         let id = loaded.agent.id;
-        let had_checks = self.roster.get(id).is_some_and(|held| !checks_of(held).checks.is_empty());
-        self.put_agent(loaded);
-        let Some(held) = self.roster.get(id) else { return };
-        let checks = checks_of(held);
+        let had_checks = self.cache.get(id).is_some_and(|cached| !agent_checks(cached).checks.is_empty());
+        self.cache_agent(loaded);
+        let Some(cached) = self.cache.get(id) else { return };
+        let checks = agent_checks(cached);
         if had_checks || !checks.checks.is_empty() {
-            self.attendants.feed_agent(&checks);
+            self.subscriptions.send_agent_checks(&checks);
         }
     }
 
-    fn put_agent(&mut self, loaded: LoadedAgent) {
-        let (id, now_ms) = (loaded.agent.id, self.base.link.cluster_now_ms());
+    fn cache_agent(&mut self, loaded: LoadedAgent) {
+        let (id, now_ms) = (loaded.agent.id, self.server.link.cluster_now_ms());
         // The database treats names that differ only in trailing spaces as equal.
-        self.names.insert(loaded.agent.name.trim_end().to_owned(), id);
+        self.agent_ids.insert(loaded.agent.name.trim_end().to_owned(), id);
         let now = now_ms.div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
-        self.alerts.load_agent(&mut self.roster, loaded, (&ctx, now_ms), &mut self.open.pack);
+        self.alerts.load_agent(&mut self.cache, loaded, (&ctx, now_ms), &mut self.open_batch.builder);
     }
 }

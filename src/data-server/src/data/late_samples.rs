@@ -2,11 +2,12 @@
 //! keep arriving.
 
 use super::lane::Lane;
-use super::resolve::Resolved;
-use crate::agent_cache::{HELD_S, Held, LateCurve};
-use crate::batch::Pack;
+use super::resolve::ResolvedReport;
+use crate::agent_cache::{CachedModule, CachedSeries, SERIES_TTL_S};
+use crate::batch::BatchBuilder;
 use elpis_monitor::{
-    Agent, AgentId, Context, Curve, ModuleId, Outcome, Reading, Silence, Taken, correct, interval_of,
+    AcceptedSample, Agent, AgentId, Context, DataGap, ModuleId, Outcome, Reading, RecentSeries,
+    effective_interval, reevaluate_counter,
 };
 use elpis_store::StoredRows;
 use std::collections::{HashMap, HashSet};
@@ -14,91 +15,101 @@ use std::collections::{HashMap, HashSet};
 impl Lane {
     /// Returns the modules whose stored series this report's late samples need but the cache lacks, each with
     /// the required start time. Numeric modules are in the first list and text modules in the second.
-    pub(super) fn curves_wanted(&self, resolved: &Resolved) -> [Vec<(ModuleId, i64)>; 2] {
-        let mut wanted: [Vec<(ModuleId, i64)>; 2] = Default::default();
-        let Some(held) = self.roster.get(resolved.agent) else { return wanted };
+    pub(super) fn series_to_load(&self, resolved: &ResolvedReport) -> [Vec<(ModuleId, i64)>; 2] {
+        let mut needed: [Vec<(ModuleId, i64)>; 2] = Default::default();
+        let Some(cached) = self.cache.get(resolved.agent) else { return needed };
         let mut listed = HashSet::new();
         for (module, reading) in &resolved.values {
-            let Some(held) = held.position(*module).and_then(|at| held.modules.get(at)) else { continue };
-            let is_late = reading.time < Taken::newest(&held.state).time.max(held.state.timestamp);
-            let reaches = held.fed.curve.as_ref().is_some_and(|held| held.curve.reaches(reading.time));
-            if !is_late || reaches || !held.settings.history_data || self.settings.lifo {
+            let Some(cached) = cached.module_index(*module).and_then(|index| cached.modules.get(index))
+            else {
+                continue;
+            };
+            let is_late =
+                reading.time < AcceptedSample::newest(&cached.state).time.max(cached.state.timestamp);
+            let is_covered = cached
+                .report_state
+                .late_series
+                .as_ref()
+                .is_some_and(|cached| cached.series.covers(reading.time));
+            if !is_late || is_covered || !cached.settings.history_data || self.settings.lifo {
                 continue;
             }
             // Load from the start of the data gap: the agent's other buffered samples cannot be older than
             // that.
-            let begin = held.fed.silence.as_ref().map_or(reading.time, |silence| silence.before.time);
+            let start = cached.report_state.gap.as_ref().map_or(reading.time, |gap| gap.before.time);
             // Values are sorted by time, so a module's first value is its oldest.
             if listed.insert(*module) {
-                wanted[usize::from(held.settings.is_text())].push((*module, begin.min(reading.time)));
+                needed[usize::from(cached.settings.is_text())].push((*module, start.min(reading.time)));
             }
         }
-        wanted
+        needed
     }
 
     /// Caches the series that were loaded from the database.
-    pub(super) fn take_curves(
+    pub(super) fn cache_series(
         &mut self,
         agent: AgentId,
-        wanted: Vec<(ModuleId, i64)>,
+        needed: Vec<(ModuleId, i64)>,
         stored: &HashMap<ModuleId, StoredRows>,
     ) {
-        let now = self.base.link.cluster_now_ms().div_euclid(1000);
-        let Some(agent) = self.roster.get_mut(agent) else { return };
-        for (module, since) in wanted {
-            let Some(at) = agent.position(module) else { continue };
-            let (Some(held), Some((rows, whole))) = (agent.modules.get_mut(at), stored.get(&module)) else {
+        let now = self.server.link.cluster_now_ms().div_euclid(1000);
+        let Some(agent) = self.cache.get_mut(agent) else { return };
+        for (module, since) in needed {
+            let Some(index) = agent.module_index(module) else { continue };
+            let (Some(cached), Some((rows, is_complete))) =
+                (agent.modules.get_mut(index), stored.get(&module))
+            else {
                 continue;
             };
-            let silence = held.fed.silence.as_deref().copied();
-            let curve = Curve::new(&held.state, silence, since, rows.iter().cloned(), *whole);
-            held.fed.curve = Some(Box::new(LateCurve { curve, joined: now }));
+            let gap = cached.report_state.gap.as_deref().copied();
+            let series = RecentSeries::new(&cached.state, gap, since, rows.iter().cloned(), *is_complete);
+            cached.report_state.late_series = Some(Box::new(CachedSeries { series, last_merged: now }));
         }
     }
 }
 
 /// Merges a late sample into its module's series. Returns the reason if the sample is rejected.
-pub(super) fn join(
+pub(super) fn merge_late_sample(
     agent: &Agent,
-    held: &mut Held,
+    cached: &mut CachedModule,
     reading: &Reading,
     ctx: &Context<'_>,
-    pack: &mut Pack,
+    batch: &mut BatchBuilder,
 ) -> Option<String> {
-    let module = held.module();
-    let Some(late) = held.fed.curve.as_mut() else {
+    let module = cached.to_module();
+    let Some(late) = cached.report_state.late_series.as_mut() else {
         return Some(
             "it is older than the latest value, and the stored history for its time could not be read"
                 .to_owned(),
         );
     };
-    late.joined = ctx.now;
-    let joined = match late.curve.join(&module, &reading.raw, reading.time) {
+    late.last_merged = ctx.now;
+    let joined = match late.series.insert_late(&module, &reading.raw, reading.time) {
         Ok(joined) => joined,
         Err(why) => return Some(why),
     };
-    pack.reshape(held.id, joined.rows);
-    held.state.last_try = joined.last_stored.unwrap_or(held.state.last_try);
+    batch.add_late_rows(cached.id, joined.rows);
+    cached.state.last_try = joined.last_stored.unwrap_or(cached.state.last_try);
     if let Some(number) = joined.newest {
-        let outcome = correct(agent, &module, &held.state, number, ctx);
-        held.state = pack.add(agent, &module, outcome);
+        let outcome = reevaluate_counter(agent, &module, &cached.state, number, ctx);
+        cached.state = batch.add_outcome(agent, &module, outcome);
     }
     None
 }
 
 /// Records the end of a data gap, which late samples may fill later, and keeps a cached series up to date.
-pub(super) fn follow(agent: &Agent, held: &mut Held, outcome: &Outcome, now: i64) {
-    let (before, after) = (Taken::newest(&held.state), Taken::newest(&outcome.state));
-    let interval_s = i64::from(interval_of(agent, &held.settings));
+pub(super) fn track_sample(agent: &Agent, cached: &mut CachedModule, outcome: &Outcome, now: i64) {
+    let (before, after) = (AcceptedSample::newest(&cached.state), AcceptedSample::newest(&outcome.state));
+    let interval_s = i64::from(effective_interval(agent, &cached.settings));
     if before.time > 0 && after.time - before.time > interval_s * 3 / 2 {
-        held.fed.silence = Some(Box::new(Silence { before, after }));
+        cached.report_state.gap = Some(Box::new(DataGap { before, after }));
     }
-    if let Some(late) = &mut held.fed.curve {
-        if late.joined + HELD_S < now {
-            held.fed.curve = None;
+    if let Some(late) = &mut cached.report_state.late_series {
+        if late.last_merged + SERIES_TTL_S < now {
+            cached.report_state.late_series = None;
         } else if after.time > before.time {
             let value = outcome.row.as_ref().map(|(_, value)| value);
-            late.curve.follow(&outcome.state, value, held.settings.is_text());
+            late.series.append(&outcome.state, value, cached.settings.is_text());
         }
     }
 }

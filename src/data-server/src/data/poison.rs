@@ -6,19 +6,19 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
 /// Maximum number of tracked items. Above this, all entries are cleared and have to be detected again.
-const MOST: usize = 10_000;
+const MAX_SUSPECTS: usize = 10_000;
 
 /// The poison state of a report or check result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Suspicion {
+pub(super) enum PoisonState {
     /// The item was in a rejected batch and must be retried on its own.
-    Alone,
+    Suspected,
     /// The item is poison, for this reason.
-    Guilty(String),
+    Confirmed(String),
 }
 
 /// Returns the key of a check result.
-pub(super) fn key_of_check(module: ModuleId, slot: i64) -> [u8; 32] {
+pub(super) fn check_result_key(module: ModuleId, slot: i64) -> [u8; 32] {
     let mut key = [0; 32];
     key[..4].copy_from_slice(&module.0.to_be_bytes());
     key[4..12].copy_from_slice(&slot.to_be_bytes());
@@ -27,25 +27,25 @@ pub(super) fn key_of_check(module: ModuleId, slot: i64) -> [u8; 32] {
 
 /// Poison states by key. They live as long as the process, because a rejected batch ends the session.
 #[derive(Debug, Default)]
-pub(super) struct Suspects(Mutex<HashMap<[u8; 32], Suspicion>>);
+pub(super) struct PoisonTracker(Mutex<HashMap<[u8; 32], PoisonState>>);
 
-impl Suspects {
+impl PoisonTracker {
     /// Records that the database rejected a batch with these keys.
-    pub(super) fn refused(&self, keys: &[[u8; 32]], why: &str) {
+    pub(super) fn record_rejection(&self, keys: &[[u8; 32]], reason: &str) {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if suspects.len() + keys.len() > MOST {
+        if suspects.len() + keys.len() > MAX_SUSPECTS {
             suspects.clear();
         }
         match keys {
             [one] => {
-                suspects.insert(*one, Suspicion::Guilty(why.to_owned()));
+                suspects.insert(*one, PoisonState::Confirmed(reason.to_owned()));
             }
-            many => suspects.extend(many.iter().map(|key| (*key, Suspicion::Alone))),
+            many => suspects.extend(many.iter().map(|key| (*key, PoisonState::Suspected))),
         }
     }
 
     /// Clears the state of items that have been committed, as stored or as rejected.
-    pub(super) fn stands(&self, keys: &[[u8; 32]]) {
+    pub(super) fn mark_committed(&self, keys: &[[u8; 32]]) {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !suspects.is_empty() {
             keys.iter().for_each(|key| {
@@ -58,7 +58,7 @@ impl Suspects {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    pub(super) fn of(&self, key: &[u8; 32]) -> Option<Suspicion> {
+    pub(super) fn state(&self, key: &[u8; 32]) -> Option<PoisonState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 }
@@ -68,15 +68,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_alone_is_guilty_and_what_stands_is_free() {
-        let suspects = Suspects::default();
+    fn confirms_item_rejected_alone_and_clears_committed_items() {
+        let suspects = PoisonTracker::default();
         let keys = [[1; 32], [2; 32], [3; 32]];
-        suspects.refused(&keys, "too long");
-        assert!(keys.iter().all(|key| suspects.of(key) == Some(Suspicion::Alone)));
-        suspects.stands(&keys[..1]);
-        suspects.refused(&keys[1..2], "too long");
-        assert_eq!(suspects.of(&keys[0]), None);
-        assert_eq!(suspects.of(&keys[1]), Some(Suspicion::Guilty("too long".to_owned())));
-        assert_eq!(suspects.of(&keys[2]), Some(Suspicion::Alone));
+        suspects.record_rejection(&keys, "too long");
+        assert!(keys.iter().all(|key| suspects.state(key) == Some(PoisonState::Suspected)));
+        suspects.mark_committed(&keys[..1]);
+        suspects.record_rejection(&keys[1..2], "too long");
+        assert_eq!(suspects.state(&keys[0]), None);
+        assert_eq!(suspects.state(&keys[1]), Some(PoisonState::Confirmed("too long".to_owned())));
+        assert_eq!(suspects.state(&keys[2]), Some(PoisonState::Suspected));
     }
 }

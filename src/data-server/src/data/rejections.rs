@@ -35,9 +35,9 @@ impl RejectionEvents {
             self.events.clear();
         }
         let name: String = agent.unwrap_or_default().chars().take(100).collect();
-        let of_agent = self.events.get(&name).copied().unwrap_or(0);
-        if of_agent < MAX_EVENTS_PER_AGENT && self.events.values().sum::<usize>() < MAX_EVENTS {
-            self.events.insert(name, of_agent + 1);
+        let agent_events = self.events.get(&name).copied().unwrap_or(0);
+        if agent_events < MAX_EVENTS_PER_AGENT && self.events.values().sum::<usize>() < MAX_EVENTS {
+            self.events.insert(name, agent_events + 1);
             return true;
         }
         let summary = self.summary.get_or_insert_with(|| Summary { since: now, ..Summary::default() });
@@ -54,10 +54,10 @@ impl RejectionEvents {
         let Summary { reports, agents, last_reason, .. } =
             self.summary.take_if(|summary| now >= summary.since + SUMMARY_DELAY_S)?;
         let agents = Vec::from_iter(agents).join(", ");
-        let among =
+        let agent_list =
             if agents.is_empty() { String::new() } else { format!(", including reports from {agents}") };
         Some(format!(
-            "Further reports rejected and moved to bad/ on node {node}: {reports}{among}. Last reason: \
+            "Further reports rejected and moved to bad/ on node {node}: {reports}{agent_list}. Last reason: \
              {last_reason}"
         ))
     }

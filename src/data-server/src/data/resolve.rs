@@ -1,16 +1,17 @@
 //! Maps the values of a report to its agent and modules, and applies the changes that learning mode allows.
 
-use super::convert::{Facts, module_of, renewed, selected_readings};
+use super::convert::{ReportHeader, parse_module, parse_selected_values, updated_module};
 use super::lane::Lane;
 use super::limits;
-use super::parts::Parts;
-use super::reports::{DAY_S, trouble};
-use crate::agent_cache::{Held, HeldAgent};
+use super::parts::ReportParts;
+use super::reports::{DAY_S, error_event};
+use crate::agent_cache::{CachedAgent, CachedModule};
 use elpis_agentxml::{PackedModule, PackedReport};
 use elpis_monitor::{
-    AgentId, AgentMode, FileTime, Module, ModuleId, ModuleType, Reading, Remark, Standing, plain_name,
+    AgentId, AgentMode, Module, ModuleId, ModuleType, Reading, Remark, ReportTime, ReportTiming,
+    normalize_name,
 };
-use elpis_store::{AgentSeen, LimitKind, ModuleSeen};
+use elpis_store::{AgentUpdate, LimitKind, ModuleUpdate};
 use foldhash::HashSetExt as _;
 use jiff::tz::TimeZone;
 use std::cell::{Cell, LazyCell, OnceCell};
@@ -19,66 +20,68 @@ use std::hash::{BuildHasher as _, DefaultHasher, Hash, Hasher};
 
 /// A report whose values have been assigned to modules.
 #[derive(Debug)]
-pub(super) struct Resolved {
+pub(super) struct ResolvedReport {
     pub(super) agent: AgentId,
     pub(super) values: Vec<(ModuleId, Reading)>,
-    pub(super) learn: AgentSeen,
+    pub(super) update: AgentUpdate,
     /// The reason why some modules were not created, if the agent has reached its module limit.
     pub(super) over_limit: Option<String>,
 }
 
 /// Looks up an agent's report-fed modules by name. An exact match wins; otherwise case and surrounding
 /// whitespace are ignored.
-struct Names<'a> {
-    modules: &'a [Held],
+struct ModuleIndex<'a> {
+    modules: &'a [CachedModule],
     /// Index of the most likely next match: reports usually list modules in the order in which they were
     /// created.
     next: Cell<usize>,
     exact: OnceCell<HashMap<&'a str, usize>>,
-    plain: OnceCell<HashMap<String, usize>>,
+    normalized: OnceCell<HashMap<String, usize>>,
 }
 
-impl<'a> Names<'a> {
-    fn of(held: &'a HeldAgent) -> Names<'a> {
-        Names {
-            modules: &held.modules,
+impl<'a> ModuleIndex<'a> {
+    fn new(cached: &'a CachedAgent) -> ModuleIndex<'a> {
+        ModuleIndex {
+            modules: &cached.modules,
             next: Cell::default(),
             exact: OnceCell::new(),
-            plain: OnceCell::new(),
+            normalized: OnceCell::new(),
         }
     }
 
-    fn find(&self, name: &str) -> Option<&'a Held> {
+    fn find(&self, name: &str) -> Option<&'a CachedModule> {
         let next = self.next.get();
-        let is_next = |held: &Held| held.settings.name == name && !held.settings.is_check();
-        let at = if self.modules.get(next).is_some_and(is_next) { next } else { self.look_up(name)? };
-        self.next.set(at + 1);
-        self.modules.get(at)
+        let is_next = |cached: &CachedModule| cached.settings.name == name && !cached.settings.is_check();
+        let index = if self.modules.get(next).is_some_and(is_next) { next } else { self.look_up(name)? };
+        self.next.set(index + 1);
+        self.modules.get(index)
     }
 
     fn look_up(&self, name: &str) -> Option<usize> {
-        let fed = || self.modules.iter().enumerate().filter(|(_, held)| !held.settings.is_check());
-        let exact = || fed().map(|(at, held)| (held.settings.name.as_str(), at)).collect();
-        let plain = || {
-            let mut plain = HashMap::new();
-            for (at, held) in fed() {
-                plain.entry(plain_name(&held.settings.name)).or_insert(at);
+        let report_modules =
+            || self.modules.iter().enumerate().filter(|(_, cached)| !cached.settings.is_check());
+        let exact =
+            || report_modules().map(|(index, cached)| (cached.settings.name.as_str(), index)).collect();
+        let normalized = || {
+            let mut normalized = HashMap::new();
+            for (index, cached) in report_modules() {
+                normalized.entry(normalize_name(&cached.settings.name)).or_insert(index);
             }
-            plain
+            normalized
         };
         let exact = self.exact.get_or_init(exact).get(name);
-        exact.or_else(|| self.plain.get_or_init(plain).get(&plain_name(name))).copied()
+        exact.or_else(|| self.normalized.get_or_init(normalized).get(&normalize_name(name))).copied()
     }
 }
 
 /// Returns the parent module that the report specifies, or id 0 to unlink it. Returns `None` if the report
 /// specifies no parent or no module has that name.
-fn parent_in(names: &Names<'_>, module: PackedModule<'_>) -> Option<ModuleId> {
+fn parent_module(names: &ModuleIndex<'_>, module: PackedModule<'_>) -> Option<ModuleId> {
     if module.tag("module_parent_unlink").is_some_and(|text| text.trim() == "1") {
         return Some(ModuleId(0));
     }
     let parent = names.find(module.tag("module_parent").filter(|name| !name.trim().is_empty())?)?;
-    Some(parent.id).filter(|_| plain_name(&parent.settings.name) != plain_name(module.name()))
+    Some(parent.id).filter(|_| normalize_name(&parent.settings.name) != normalize_name(module.name()))
 }
 
 /// Hashes a module's settings in a report, to detect cheaply that they are the same as in the previous
@@ -100,21 +103,24 @@ fn remark(module: &str, about: &str, text: String) -> Remark {
 
 /// Builds one remark for all modules of a report that were ignored for the same reason.
 fn modules_not_created(about: &str, names: &[&str], why: &str) -> Remark {
-    const LISTED: usize = 3;
+    const MAX_LISTED: usize = 3;
     let listed: Vec<String> =
-        names.iter().take(LISTED).map(|name| name.trim().chars().take(40).collect()).collect();
-    let more =
-        if names.len() > LISTED { format!(" and {} more", names.len() - LISTED) } else { String::new() };
+        names.iter().take(MAX_LISTED).map(|name| name.trim().chars().take(40).collect()).collect();
+    let more = if names.len() > MAX_LISTED {
+        format!(" and {} more", names.len() - MAX_LISTED)
+    } else {
+        String::new()
+    };
     let listed = listed.join(", ") + &more;
     // The names are part of `about`, because an existing remark with the same `about` is not updated.
     remark("", &format!("{about}: {listed}"), format!("new modules are ignored ({listed}): {why}"))
 }
 
 /// A change that a report makes to the settings of an existing module.
-struct Change {
+struct ModuleChange {
     module: ModuleId,
-    settings: u64,
-    renewed: Option<(Module, ModuleSeen)>,
+    settings_hash: u64,
+    updated: Option<(Module, ModuleUpdate)>,
 }
 
 impl Lane {
@@ -124,327 +130,353 @@ impl Lane {
     /// Returns `None` if the report must be ignored, for example because the agent is disabled.
     pub(super) fn resolve(
         &mut self,
-        facts: &Facts,
-        (report, parts): (&PackedReport, Option<&Parts>),
+        header: &ReportHeader,
+        (report, parts): (&PackedReport, Option<&ReportParts>),
         zone: &TimeZone,
         received: i64,
-    ) -> Option<Resolved> {
-        let now = self.base.link.cluster_now_ms().div_euclid(1000);
-        let id = *self.names.get(&facts.name)?;
-        let held = self.roster.get_mut(id)?;
-        let (agent, own) = (&mut held.agent, &held.own);
-        let mut learn = AgentSeen {
+    ) -> Option<ResolvedReport> {
+        let now = self.server.link.cluster_now_ms().div_euclid(1000);
+        let id = *self.agent_ids.get(&header.name)?;
+        let cached = self.cache.get_mut(id)?;
+        let (agent, overrides) = (&mut cached.agent, &cached.overrides);
+        let mut update = AgentUpdate {
             agent: id,
             last_contact: now,
-            last_remote_contact: facts.time,
-            ..AgentSeen::default()
+            last_remote_contact: header.time,
+            ..AgentUpdate::default()
         };
         match (agent.disabled, agent.mode) {
             (true, AgentMode::AutoDisable) => {
                 agent.disabled = false;
-                learn.disabled = Some(false);
+                update.disabled = Some(false);
             }
             (true, _) => return None,
             (false, _) => {}
         }
         agent.last_contact = now;
-        agent.last_remote_contact = facts.time;
-        let learning = agent.mode != AgentMode::Normal;
+        agent.last_remote_contact = header.time;
+        let is_learning = agent.mode != AgentMode::Normal;
         let (mut remarks, mut over_limit) = (Vec::new(), None);
-        if learning {
-            learn_header(agent, facts, own.keeps(ModuleId(0), "interval"), &mut learn);
+        if is_learning {
+            learn_header(agent, header, overrides.is_pinned(ModuleId(0), "interval"), &mut update);
             let ignored;
-            (ignored, remarks) = missing(held, facts, report);
-            if !ignored.is_empty() && limits::modules_allowed(&self.settings, facts, held.modules.len()) == 0
+            (ignored, remarks) = missing_modules(cached, header, report);
+            if !ignored.is_empty()
+                && limits::modules_allowed(&self.settings, header, cached.modules.len()) == 0
             {
                 let limit = self.settings.max_modules_per_agent;
                 let why = format!(
                     "the agent has reached the limit of {limit} modules (setting max_modules_per_agent)"
                 );
                 remarks.insert(0, remark("", "module limit", format!("new modules are ignored: {why}")));
-                let hit = limits::hit(LimitKind::Modules, limit, &held.agent, now);
+                let hit = limits::hit(LimitKind::Modules, limit, &cached.agent, now);
                 over_limit = Some(hit.to_string());
                 self.intake.record_hit(hit);
             }
-            learn.parent = self.parent_of(id, facts);
+            update.parent = self.update_parent(id, header);
         }
-        let held = self.roster.get_mut(id)?;
-        let interval_s = held.agent.interval_s;
-        let standing = held.past.take(FileTime { said: facts.time, received }, interval_s);
+        let cached = self.cache.get_mut(id)?;
+        let interval_s = cached.agent.interval_s;
+        let timing = cached.clock_skew.record(ReportTime { reported: header.time, received }, interval_s);
         let mut values = Vec::with_capacity(report.modules().len());
         let mut seen = foldhash::HashSet::with_capacity(report.modules().len());
         let (mut changes, mut parents) = (Vec::new(), Vec::new());
-        let names = Names::of(held);
+        let names = ModuleIndex::new(cached);
         let (mut next_value, mut not_created) = (0, Vec::new());
         for module in report.modules() {
             let first_value = next_value;
             next_value += module.items().len();
-            let Some(stands) = names.find(module.name()) else {
+            let Some(existing) = names.find(module.name()) else {
                 not_created.push(module.name());
                 continue;
             };
-            if stands.settings.disabled {
+            if existing.settings.disabled {
                 continue;
             }
-            let name = &stands.settings.name;
-            let is_first = seen.insert(stands.id);
+            let name = &existing.settings.name;
+            let is_first = seen.insert(existing.id);
             if !is_first {
                 let text = "appears more than once in the report; all its values are processed in order";
                 remarks.push(remark(name, "twice", text.to_owned()));
             }
             let is_in_part = |index| parts.is_none_or(|parts| parts.includes(first_value + index));
-            let (read, odd) = selected_readings(module, facts, zone, received, is_in_part);
-            remarks.extend(odd.into_iter().map(|text| remark(name, "time", text)));
-            let newest = stands.state.timestamp;
-            values.extend(read.into_iter().map(|value| {
+            let (module_values, time_errors) =
+                parse_selected_values(module, header, zone, received, is_in_part);
+            remarks.extend(time_errors.into_iter().map(|text| remark(name, "time", text)));
+            let newest = existing.state.timestamp;
+            values.extend(module_values.into_iter().map(|value| {
                 let mut reading = value.reading;
-                if let Standing::Current { shift_s } = standing {
+                if let ReportTiming::Current { shift_s } = timing {
                     reading.time += shift_s;
                     // The report is current, so its values must not count as late even if the agent's clock
                     // went backwards.
-                    reading.time = if value.of_file { reading.time.max(newest) } else { reading.time };
+                    reading.time =
+                        if value.uses_report_time { reading.time.max(newest) } else { reading.time };
                 }
-                (stands.id, reading)
+                (existing.id, reading)
             }));
-            parents.extend(parent_in(&names, module).map(|parent| (stands.id, parent)));
+            parents.extend(parent_module(&names, module).map(|parent| (existing.id, parent)));
             let settings = settings_hash(module, interval_s);
-            if is_first && settings != stands.fed.settings {
-                remarks.extend(settings_remarks(name, module, &stands.settings, interval_s));
-                let renewed =
-                    if learning { renewed(module, &stands.module(), &held.own, interval_s) } else { None };
-                changes.push(Change { module: stands.id, settings, renewed });
+            if is_first && settings != existing.report_state.settings_hash {
+                remarks.extend(settings_remarks(name, module, &existing.settings, interval_s));
+                let renewed = if is_learning {
+                    updated_module(module, &existing.to_module(), &cached.overrides, interval_s)
+                } else {
+                    None
+                };
+                changes.push(ModuleChange { module: existing.id, settings_hash: settings, updated: renewed });
             }
         }
-        if !learning && !not_created.is_empty() {
+        if !is_learning && !not_created.is_empty() {
             let why = "the agent's mode is fixed. Set it to learning to create them";
             remarks.insert(0, modules_not_created("fixed mode", &not_created, why));
         }
-        let alive = held.modules.iter().filter(|held| held.settings.module_type == ModuleType::KEEP_ALIVE);
-        for held in alive.filter(|held| !held.settings.disabled) {
+        let keep_alive_modules =
+            cached.modules.iter().filter(|cached| cached.settings.module_type == ModuleType::KEEP_ALIVE);
+        for cached in keep_alive_modules.filter(|cached| !cached.settings.disabled) {
             // The report proves that the agent is alive, however old its values are.
-            let time = match standing {
-                Standing::Current { shift_s } => facts.time + shift_s,
-                Standing::Late => received,
+            let time = match timing {
+                ReportTiming::Current { shift_s } => header.time + shift_s,
+                ReportTiming::Late => received,
             };
             let reading =
-                Reading { time: time.max(held.state.timestamp), raw: "1".to_owned(), given_status: None };
-            values.push((held.id, reading));
+                Reading { time: time.max(cached.state.timestamp), raw: "1".to_owned(), given_status: None };
+            values.push((cached.id, reading));
         }
-        self.note(id, facts, report, standing, remarks, (changes, parents));
+        self.record_changes(id, header, report, timing, remarks, (changes, parents));
         // Data lists may have the newest value first.
         values.sort_by_key(|(_, reading)| reading.time);
-        Some(Resolved { agent: id, values, learn, over_limit })
+        Some(ResolvedReport { agent: id, values, update, over_limit })
     }
 
     /// Stores the report's changes to modules and to the agent's info, and raises one event for each new
     /// remark.
-    fn note(
+    fn record_changes(
         &mut self,
         id: AgentId,
-        facts: &Facts,
+        header: &ReportHeader,
         report: &PackedReport,
-        standing: Standing,
+        timing: ReportTiming,
         mut remarks: Vec<Remark>,
-        (changes, parents): (Vec<Change>, Vec<(ModuleId, ModuleId)>),
+        (changes, parents): (Vec<ModuleChange>, Vec<(ModuleId, ModuleId)>),
     ) {
-        let now = self.base.link.cluster_now_ms().div_euclid(1000);
-        let mut looked_at = HashSet::new();
-        for Change { module, settings, renewed } in changes {
-            let Some(held) = self.roster.get_mut(id) else { return };
-            let Some(at) = held.position(module) else { continue };
-            let Some(stands) = held.modules.get_mut(at) else { continue };
-            looked_at.insert(stands.settings.name.clone());
-            stands.fed.settings = settings;
-            if let Some((module, seen)) = renewed {
-                self.roster.renew(module);
-                self.open.pack.renew(seen);
+        let now = self.server.link.cluster_now_ms().div_euclid(1000);
+        let mut rechecked = HashSet::new();
+        for ModuleChange { module, settings_hash: settings, updated: renewed } in changes {
+            let Some(cached) = self.cache.get_mut(id) else { return };
+            let Some(index) = cached.module_index(module) else { continue };
+            let Some(existing) = cached.modules.get_mut(index) else { continue };
+            rechecked.insert(existing.settings.name.clone());
+            existing.report_state.settings_hash = settings;
+            if let Some((module, module_update)) = renewed {
+                self.cache.update_module(module);
+                self.open_batch.builder.update_module(module_update);
             }
         }
-        let Some(held) = self.roster.get_mut(id) else { return };
-        let mut info = held.info.clone();
+        let Some(cached) = self.cache.get_mut(id) else { return };
+        let mut info = cached.info.clone();
         // Scripts may also send reports for an agent, with fewer details. Do not clear the details that they
         // omit.
-        if !facts.agent.address.is_empty() {
-            info.addresses.clone_from(&facts.info.addresses);
+        if !header.agent.address.is_empty() {
+            info.addresses.clone_from(&header.info.addresses);
         }
-        if !facts.info.fields.is_empty() {
-            info.fields.clone_from(&facts.info.fields);
+        if !header.info.fields.is_empty() {
+            info.fields.clone_from(&header.info.fields);
         }
         info.set_parents(&parents);
         // A fixed main address is not replaced, so the report's first address becomes an additional address.
-        let first = &facts.agent.address;
-        if held.agent.fixed_ip && !first.is_empty() && *first != held.agent.address {
+        let first = &header.agent.address;
+        if cached.agent.fixed_ip && !first.is_empty() && *first != cached.agent.address {
             info.addresses.insert(0, first.clone());
-            info.addresses.retain(|address| *address != held.agent.address);
+            info.addresses.retain(|address| *address != cached.agent.address);
         }
-        let behind_s = match standing {
-            Standing::Current { shift_s } => shift_s,
-            Standing::Late => info.clock_behind_s,
+        let behind_s = match timing {
+            ReportTiming::Current { shift_s } => shift_s,
+            ReportTiming::Late => info.clock_behind_s,
         };
         // Ignore small changes: the measured skew jitters by a second or two.
         if (behind_s - info.clock_behind_s).abs() > 30 || behind_s == 0 {
             info.clock_behind_s = behind_s;
         }
         // Put these first, because the number of stored remarks is limited.
-        remarks.splice(..0, info.record_unsupported(&report.unused, now));
-        remarks.extend(facts.info.remarks.iter().cloned());
+        remarks.splice(..0, info.record_unsupported(&report.unused_sections, now));
+        remarks.extend(header.info.remarks.iter().cloned());
         // Remarks about values are re-evaluated for every report, and remarks about settings only when the
         // settings change.
-        let of_values = |old: &Remark| matches!(old.about.as_str(), "time" | "twice" | "file" | "type");
+        let is_about_values = |old: &Remark| matches!(old.about.as_str(), "time" | "twice" | "file" | "type");
         let names = LazyCell::new(|| {
-            report.modules().map(|module| plain_name(module.name())).collect::<HashSet<_>>()
+            report.modules().map(|module| normalize_name(module.name())).collect::<HashSet<_>>()
         });
-        let in_file = |old: &Remark| names.contains(&plain_name(&old.module));
-        let again = |old: &Remark| {
-            old.module.is_empty() || looked_at.contains(&old.module) || (of_values(old) && in_file(old))
+        let is_in_report = |old: &Remark| names.contains(&normalize_name(&old.module));
+        let is_rechecked = |old: &Remark| {
+            old.module.is_empty()
+                || rechecked.contains(&old.module)
+                || (is_about_values(old) && is_in_report(old))
         };
-        let new = info.renew(again, remarks);
-        if info == held.info && !self.base.store.has_missed_info(id) {
+        let new = info.update_remarks(is_rechecked, remarks);
+        if info == cached.info && !self.server.store.take_missed_info(id) {
             return;
         }
-        held.info.clone_from(&info);
-        let agent = held.agent.clone();
-        let module =
-            |name: &str| held.modules.iter().find(|held| held.settings.name == name).map(|held| held.id);
+        cached.info.clone_from(&info);
+        let agent = cached.agent.clone();
+        let module = |name: &str| {
+            cached.modules.iter().find(|cached| cached.settings.name == name).map(|cached| cached.id)
+        };
         // A remark that keeps reappearing, as when two scripts report for one agent, raises only one event
         // per day.
-        held.told.retain(|_, at| now - *at < DAY_S);
-        let is_news = |remark: &&Remark| {
+        cached.remark_events.retain(|_, index| now - *index < DAY_S);
+        let is_unreported = |remark: &&Remark| {
             let mut hasher = DefaultHasher::new();
             (&remark.module, &remark.about).hash(&mut hasher);
             // Keep the first timestamp. Otherwise a remark that reappears all day would never raise another
             // event.
-            let before = held.told.len();
-            held.told.entry(hasher.finish()).or_insert(now);
-            held.told.len() > before
+            let before = cached.remark_events.len();
+            cached.remark_events.entry(hasher.finish()).or_insert(now);
+            cached.remark_events.len() > before
         };
-        let new: Vec<Remark> = new.iter().filter(is_news).cloned().collect();
+        let new: Vec<Remark> = new.iter().filter(is_unreported).cloned().collect();
         let events: Vec<_> = new
             .iter()
-            .map(|remark| trouble(Some(&agent), module(&remark.module), &remark.module, &remark.text, now))
+            .map(|remark| {
+                error_event(Some(&agent), module(&remark.module), &remark.module, &remark.text, now)
+            })
             .collect();
-        self.base.link.progress().refused(events.len() as u64);
-        events.into_iter().for_each(|event| self.open.pack.event(event));
-        self.open.pack.inform(id, info);
+        self.server.link.progress().add_rejected(events.len() as u64);
+        events.into_iter().for_each(|event| self.open_batch.builder.add_event(event));
+        self.open_batch.builder.set_agent_info(id, info);
     }
 
     /// Returns the agent's id and its parent's name if the parent is not cached and a database lookup is due.
-    pub(super) fn parent_to_find(&mut self, facts: &Facts) -> Option<(AgentId, String)> {
-        let now = self.base.link.cluster_now_ms().div_euclid(1000);
-        let id = *self.names.get(&facts.name)?;
-        let (held, name) = (self.roster.get(id).filter(|held| held.learns())?, &facts.parent);
-        let is_found = self.reports.parent.is_some_and(|(agent, _)| agent == id);
-        if is_found || !names_parent(held, facts) || self.names.contains_key(name) {
+    pub(super) fn parent_to_look_up(&mut self, header: &ReportHeader) -> Option<(AgentId, String)> {
+        let now = self.server.link.cluster_now_ms().div_euclid(1000);
+        let id = *self.agent_ids.get(&header.name)?;
+        let (cached, name) = (self.cache.get(id).filter(|cached| cached.is_learning())?, &header.parent);
+        let is_found = self.reports.parent_lookup.is_some_and(|(agent, _)| agent == id);
+        if is_found || !specifies_new_parent(cached, header) || self.agent_ids.contains_key(name) {
             return None;
         }
-        let interval_s = i64::from(held.agent.interval_s);
-        if self.orphans.get(&id).is_some_and(|asked| now - asked < interval_s * 10) {
+        let interval_s = i64::from(cached.agent.interval_s);
+        if self.parent_lookups.get(&id).is_some_and(|looked_up_at| now - looked_up_at < interval_s * 10) {
             return None;
         }
-        self.orphans.insert(id, now);
+        self.parent_lookups.insert(id, now);
         Some((id, name.clone()))
     }
 
     /// Applies the parent agent that the report specifies, and returns it if it has changed.
-    fn parent_of(&mut self, id: AgentId, facts: &Facts) -> Option<AgentId> {
-        let found = self.reports.parent.take().filter(|(agent, _)| *agent == id);
-        let held = self.roster.get_mut(id).filter(|held| names_parent(held, facts))?;
-        let parent = self.names.get(&facts.parent).copied().or_else(|| found?.1)?;
-        self.orphans.remove(&id);
-        let before = held.agent.parent;
-        held.parent.clone_from(&facts.parent);
-        held.agent.parent = parent;
+    fn update_parent(&mut self, id: AgentId, header: &ReportHeader) -> Option<AgentId> {
+        let found = self.reports.parent_lookup.take().filter(|(agent, _)| *agent == id);
+        let cached = self.cache.get_mut(id).filter(|cached| specifies_new_parent(cached, header))?;
+        let parent = self.agent_ids.get(&header.parent).copied().or_else(|| found?.1)?;
+        self.parent_lookups.remove(&id);
+        let before = cached.agent.parent;
+        cached.parent_name.clone_from(&header.parent);
+        cached.agent.parent = parent;
         Some(parent).filter(|parent| *parent != before)
     }
 }
 
 /// Returns whether the report specifies a new parent agent that no operator setting overrides.
-fn names_parent(held: &HeldAgent, facts: &Facts) -> bool {
-    let says_nothing = facts.parent.is_empty() || facts.parent == held.parent || facts.parent == facts.name;
-    !says_nothing && !held.own.keeps(ModuleId(0), "parent")
+fn specifies_new_parent(cached: &CachedAgent, header: &ReportHeader) -> bool {
+    let is_unchanged =
+        header.parent.is_empty() || header.parent == cached.parent_name || header.parent == header.name;
+    !is_unchanged && !cached.overrides.is_pinned(ModuleId(0), "parent")
 }
 
 /// Returns the report's modules that the agent does not have yet, and remarks about those that cannot be
 /// created.
-pub(super) fn missing(held: &HeldAgent, facts: &Facts, report: &PackedReport) -> (Vec<Module>, Vec<Remark>) {
-    let names = Names::of(held);
+pub(super) fn missing_modules(
+    cached: &CachedAgent,
+    header: &ReportHeader,
+    report: &PackedReport,
+) -> (Vec<Module>, Vec<Remark>) {
+    let names = ModuleIndex::new(cached);
     let is_new = |name: &str| names.find(name).is_none();
     if !report.modules().any(|module| is_new(module.name())) {
         return (Vec::new(), Vec::new());
     }
-    let keeps = held.own.keeps(ModuleId(0), "interval");
-    let interval_s = facts.interval_s.filter(|_| !keeps).unwrap_or(held.agent.interval_s);
-    let checks = held.modules.iter().filter(|held| held.settings.is_check());
-    let checks: HashSet<String> = checks.map(|held| plain_name(&held.settings.name)).collect();
-    let is_check = |name: &str| checks.contains(&plain_name(name));
-    let (missing, mut remarks) = described(report, interval_s, |name| is_new(name) && !is_check(name));
+    let is_overridden = cached.overrides.is_pinned(ModuleId(0), "interval");
+    let interval_s = header.interval_s.filter(|_| !is_overridden).unwrap_or(cached.agent.interval_s);
+    let checks = cached.modules.iter().filter(|cached| cached.settings.is_check());
+    let checks: HashSet<String> = checks.map(|cached| normalize_name(&cached.settings.name)).collect();
+    let is_check = |name: &str| checks.contains(&normalize_name(name));
+    let (missing_modules, mut remarks) =
+        collect_modules(report, interval_s, |name| is_new(name) && !is_check(name));
     let text = "a network check already has this name, so the module in the report is ignored";
-    let of_checks = report.modules().filter(|module| is_new(module.name()) && is_check(module.name()));
-    remarks.extend(of_checks.map(|module| remark(module.name(), "file", text.to_owned())));
-    (missing, remarks)
+    let name_conflicts = report.modules().filter(|module| is_new(module.name()) && is_check(module.name()));
+    remarks.extend(name_conflicts.map(|module| remark(module.name(), "file", text.to_owned())));
+    (missing_modules, remarks)
 }
 
 /// Copies the header values that an agent in learning mode adopts from its reports.
 fn learn_header(
     agent: &mut elpis_monitor::Agent,
-    facts: &Facts,
-    keeps_interval: bool,
-    learn: &mut AgentSeen,
+    header: &ReportHeader,
+    is_interval_overridden: bool,
+    update: &mut AgentUpdate,
 ) {
-    let new = &facts.agent;
+    let new = &header.agent;
     let differs = |old: &str, new: &str| !new.is_empty() && old != new;
     if differs(&agent.address, &new.address) && !agent.fixed_ip {
         agent.address.clone_from(&new.address);
-        learn.address = Some(new.address.clone());
+        update.address = Some(new.address.clone());
     }
     if differs(&agent.os_version, &new.os_version) {
         agent.os_version.clone_from(&new.os_version);
-        learn.os_version = Some(new.os_version.clone());
+        update.os_version = Some(new.os_version.clone());
     }
     if differs(&agent.agent_version, &new.agent_version) {
         agent.agent_version.clone_from(&new.agent_version);
-        learn.agent_version = Some(new.agent_version.clone());
+        update.agent_version = Some(new.agent_version.clone());
     }
-    let interval_s = facts.interval_s.filter(|interval| *interval != agent.interval_s && !keeps_interval);
+    let interval_s =
+        header.interval_s.filter(|interval| *interval != agent.interval_s && !is_interval_overridden);
     if let Some(interval_s) = interval_s {
         agent.interval_s = interval_s;
-        learn.interval_s = Some(interval_s);
+        update.interval_s = Some(interval_s);
     }
-    if agent.timezone_offset_h != facts.offset_h {
-        agent.timezone_offset_h = facts.offset_h;
-        learn.timezone_offset_h = Some(facts.offset_h);
+    if agent.timezone_offset_h != header.offset_h {
+        agent.timezone_offset_h = header.offset_h;
+        update.timezone_offset_h = Some(header.offset_h);
     }
 }
 
 /// Returns remarks about invalid module settings. Patterns are checked as stored in the module, even if the
 /// report now has different ones.
-fn settings_remarks(name: &str, file: PackedModule<'_>, stands: &Module, interval_s: u32) -> Vec<Remark> {
-    let of_file = module_of(file, interval_s).map_or_else(|_| Vec::new(), |(_, remarks)| remarks);
-    let of_file = of_file.into_iter().map(|text| {
+fn settings_remarks(
+    name: &str,
+    reported: PackedModule<'_>,
+    existing: &Module,
+    interval_s: u32,
+) -> Vec<Remark> {
+    let from_report = parse_module(reported, interval_s).map_or_else(|_| Vec::new(), |(_, remarks)| remarks);
+    let from_report = from_report.into_iter().map(|text| {
         let about = text.split(' ').next().unwrap_or_default().to_owned();
         remark(name, &about, text)
     });
-    let patterns = [("str_critical", &stands.critical), ("str_warning", &stands.warning)];
-    let patterns = patterns.into_iter().filter(|_| stands.is_text()).filter_map(|(about, threshold)| {
+    let patterns = [("str_critical", &existing.critical), ("str_warning", &existing.warning)];
+    let patterns = patterns.into_iter().filter(|_| existing.is_text()).filter_map(|(about, threshold)| {
         threshold
             .text
             .syntax_error()
             .map(|why| remark(name, about, format!("{why}; the module's status is unknown")))
     });
-    of_file.chain(patterns).collect()
+    from_report.chain(patterns).collect()
 }
 
 /// Returns the report's modules whose names pass the filter, without duplicates, and remarks about invalid
 /// modules.
-pub(super) fn described(
+pub(super) fn collect_modules(
     report: &PackedReport,
     interval_s: u32,
-    wanted: impl Fn(&str) -> bool,
+    is_selected: impl Fn(&str) -> bool,
 ) -> (Vec<Module>, Vec<Remark>) {
     let (mut names, mut found, mut remarks) = (HashSet::new(), Vec::new(), Vec::new());
-    for module in report.modules().filter(|module| wanted(module.name())) {
-        match module_of(module, interval_s) {
-            Ok((described, _)) if names.insert(plain_name(module.name())) => found.push(described),
+    for module in report.modules().filter(|module| is_selected(module.name())) {
+        match parse_module(module, interval_s) {
+            Ok((collect_modules, _)) if names.insert(normalize_name(module.name())) => {
+                found.push(collect_modules)
+            }
             Ok(_) => {}
             Err(why) => {
                 let name: String = module.name().chars().take(100).collect();

@@ -1,166 +1,169 @@
 //! Finds and reads the spooled reports of the active shards. Performs blocking disk I/O, so it runs on a
 //! blocking thread.
 
-use super::crashes::{Crashes, MAX_CRASHES, QUARANTINE_REASON};
-use super::incoming::{Bad, Parsed};
-use elpis_agentxml::{Limits, agent_name_in, read};
+use super::crashes::{CrashTracker, MAX_CRASHES, QUARANTINE_REASON};
+use super::incoming::{IncomingReport, Rejection};
+use elpis_agentxml::{Limits, extract_agent_name, read};
 use elpis_tentacle::spool::{Entry, EntryId, Spool, SpoolError, Stored, Tail};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 /// Lower and upper bound on the number of files listed ahead per shard.
-const LISTED_MIN: usize = 64;
-const LISTED_MAX: usize = 2_000;
+const MIN_LISTED_PER_SHARD: usize = 64;
+const MAX_LISTED_PER_SHARD: usize = 2_000;
 /// Number of files listed ahead across all shards, unless that leaves less than the minimum per shard.
-const LISTED_ALL: usize = 100_000;
+const MAX_LISTED_TOTAL: usize = 100_000;
 /// Minimum interval between polls of the journal and the shard directories.
-const LIST_EVERY: Duration = Duration::from_millis(100);
+const LIST_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which all shard directories are checked, even if the spool signals no change.
-const LIST_ALL_EVERY: Duration = Duration::from_secs(20);
+const FULL_LIST_INTERVAL: Duration = Duration::from_secs(20);
 /// Maximum number of files per read.
-const FILES: usize = 500;
+const MAX_FILES_PER_READ: usize = 500;
 /// Maximum number of bytes per read.
-const BYTES: usize = 16 << 20;
+const MAX_BYTES_PER_READ: usize = 16 << 20;
 /// Number of files read from one shard before moving on to the next.
-const A_TURN: usize = 32;
+const FILES_PER_SHARD_ROUND: usize = 32;
 
 #[derive(Debug, Default)]
-struct Slot {
+struct ShardQueue {
     epoch: u64,
     ready: bool,
     /// Modification time of the shard's directory at the last listing.
-    changed: Option<SystemTime>,
+    modified: Option<SystemTime>,
     /// Whether to list the directory again even if its modification time is unchanged, because that time is
     /// coarse.
-    again: bool,
+    needs_relist: bool,
     /// Whether all of the shard's pending journal entries must be read again.
-    reread: bool,
+    needs_journal_reread: bool,
     waiting: BTreeMap<EntryId, Entry>,
     /// The first file that has not been listed. No entry from this id on may be returned until it is listed.
-    unlisted: Option<EntryId>,
+    first_unlisted: Option<EntryId>,
     /// Entries that were passed to the lane and are not finished yet.
-    out: BTreeSet<EntryId>,
+    in_flight: BTreeSet<EntryId>,
 }
 
 /// Tracks the pending spool entries of one lane's shards.
 #[derive(Debug)]
 pub(super) struct Scanner {
     spool: Spool,
-    crashes: Arc<Crashes>,
+    crashes: Arc<CrashTracker>,
     journal: Tail,
     limits: Limits,
-    slots: BTreeMap<u16, Slot>,
+    queues: BTreeMap<u16, ShardQueue>,
     next_list: Instant,
     next_full_list: Instant,
     /// The spool's change timestamp at the last listing.
-    news: Option<SystemTime>,
+    changed_at: Option<SystemTime>,
     /// Whether the next listing must check all directories, because one was skipped or the change timestamp
     /// is too coarse to rely on.
-    unsure: bool,
+    needs_full_list: bool,
     /// Whether some shard is not ready yet or must be listed again.
-    due: bool,
+    is_list_due: bool,
     /// Number of waiting entries across all shards.
     listed: usize,
     /// The shard at which the next read starts.
-    turn: u16,
+    next_shard: u16,
 }
 
 impl Scanner {
-    pub(super) fn new(spool: Spool, crashes: Arc<Crashes>) -> Scanner {
+    pub(super) fn new(spool: Spool, crashes: Arc<CrashTracker>) -> Scanner {
         Scanner {
             journal: spool.tail(),
             spool,
             crashes,
             limits: Limits::default(),
-            slots: BTreeMap::new(),
+            queues: BTreeMap::new(),
             next_list: Instant::now(),
             next_full_list: Instant::now(),
-            news: None,
-            unsure: true,
-            due: true,
+            changed_at: None,
+            needs_full_list: true,
+            is_list_due: true,
             listed: 0,
-            turn: 0,
+            next_shard: 0,
         }
     }
 
     /// Starts scanning a shard in the given epoch, unless it is already being scanned in that epoch.
-    pub(super) fn keep(&mut self, shard: u16, epoch: u64) {
-        if self.slots.get(&shard).is_none_or(|slot| slot.epoch != epoch) {
-            self.remove(shard);
-            self.slots.insert(shard, Slot { epoch, ..Slot::default() });
-            self.due = true;
+    pub(super) fn add_shard(&mut self, shard: u16, epoch: u64) {
+        if self.queues.get(&shard).is_none_or(|queue| queue.epoch != epoch) {
+            self.remove_shard(shard);
+            self.queues.insert(shard, ShardQueue { epoch, ..ShardQueue::default() });
+            self.is_list_due = true;
         }
     }
 
-    pub(super) fn remove(&mut self, shard: u16) {
-        if let Some(slot) = self.slots.remove(&shard) {
-            self.listed -= slot.waiting.len();
+    pub(super) fn remove_shard(&mut self, shard: u16) {
+        if let Some(queue) = self.queues.remove(&shard) {
+            self.listed -= queue.waiting.len();
         }
     }
 
     /// Records that an entry has been removed from the spool.
-    pub(super) fn finished(&mut self, shard: u16, id: EntryId) {
-        if let Some(slot) = self.slots.get_mut(&shard) {
-            slot.out.remove(&id);
+    pub(super) fn mark_finished(&mut self, shard: u16, id: EntryId) {
+        if let Some(queue) = self.queues.get_mut(&shard) {
+            queue.in_flight.remove(&id);
         }
     }
 
     /// Requeues an unprocessed entry. It is returned again after the next listing, and later entries wait
     /// behind it.
-    pub(super) fn again(&mut self, entry: Entry) {
-        let Some(slot) = self.slots.get_mut(&entry.shard) else { return };
-        slot.out.remove(&entry.id);
-        slot.unlisted = slot.unlisted.into_iter().chain([entry.id]).min();
-        (slot.again, self.due) = (true, true);
-        self.listed += usize::from(slot.waiting.insert(entry.id, entry).is_none());
+    pub(super) fn requeue(&mut self, entry: Entry) {
+        let Some(queue) = self.queues.get_mut(&entry.shard) else { return };
+        queue.in_flight.remove(&entry.id);
+        queue.first_unlisted = queue.first_unlisted.into_iter().chain([entry.id]).min();
+        (queue.needs_relist, self.is_list_due) = (true, true);
+        self.listed += usize::from(queue.waiting.insert(entry.id, entry).is_none());
     }
 
     /// Polls for new entries, at most ten times per second, then reads reports up to the limits of `values`
     /// values and [`MAX_FILES_PER_READ`] files. Skips the `paused` shards.
-    pub(super) fn gather(&mut self, values: usize, paused: &HashSet<u16>) -> Vec<Parsed> {
+    pub(super) fn read_reports(&mut self, values: usize, paused: &HashSet<u16>) -> Vec<IncomingReport> {
         if Instant::now() >= self.next_list {
             self.list();
-            self.next_list = Instant::now() + LIST_EVERY;
+            self.next_list = Instant::now() + LIST_INTERVAL;
         }
-        let (mut found, mut taken, mut bytes) = (Vec::new(), 0, 0);
+        let (mut found, mut values_read, mut bytes) = (Vec::new(), 0, 0);
         if self.listed == 0 {
             return found;
         }
-        let in_turn = self.slots.range(self.turn..).chain(self.slots.range(..self.turn));
-        let waits = in_turn.filter(|(shard, slot)| !slot.waiting.is_empty() && !paused.contains(shard));
-        let shards: Vec<u16> = waits.map(|(shard, _)| *shard).collect();
+        let rotation = self.queues.range(self.next_shard..).chain(self.queues.range(..self.next_shard));
+        let pending = rotation.filter(|(shard, queue)| !queue.waiting.is_empty() && !paused.contains(shard));
+        let shards: Vec<u16> = pending.map(|(shard, _)| *shard).collect();
         loop {
             let before = found.len();
             for &shard in &shards {
-                for in_turn in 0..A_TURN {
-                    if taken >= values || found.len() >= FILES || bytes >= BYTES {
+                for rotation in 0..FILES_PER_SHARD_ROUND {
+                    if values_read >= values
+                        || found.len() >= MAX_FILES_PER_READ
+                        || bytes >= MAX_BYTES_PER_READ
+                    {
                         // Move on to the next shard, so that a shard that fills every read cannot starve the
                         // others.
-                        self.turn = shard + u16::from(in_turn > 0);
+                        self.next_shard = shard + u16::from(rotation > 0);
                         return found;
                     }
-                    let Some(slot) = self.slots.get_mut(&shard) else { break };
-                    let next = slot.next();
-                    self.due |= slot.again;
+                    let Some(queue) = self.queues.get_mut(&shard) else { break };
+                    let next = queue.pop_next();
+                    self.is_list_due |= queue.needs_relist;
                     let Some((id, entry)) = next else { break };
                     self.listed -= 1;
-                    slot.out.insert(id);
+                    queue.in_flight.insert(id);
                     let parsed = match self.spool.read(&entry) {
                         // The entry was removed concurrently.
-                        Err(error) if error.is_gone() => {
-                            self.finished(shard, id);
+                        Err(error) if error.is_not_found() => {
+                            self.mark_finished(shard, id);
                             continue;
                         }
-                        Err(error) if !matches!(error, SpoolError::Damaged { .. }) => {
+                        Err(error) if !matches!(error, SpoolError::Corrupt { .. }) => {
                             tracing::warn!(entry = %id, %error, "cannot read a spooled report; retrying");
-                            self.again(entry);
+                            self.requeue(entry);
                             break;
                         }
                         stored => self.parse(entry, stored),
                     };
                     bytes += parsed.bytes;
-                    taken += parsed.values();
+                    values_read += parsed.value_count();
                     found.push(parsed);
                 }
             }
@@ -175,25 +178,26 @@ impl Scanner {
         self.listed > 0
     }
 
-    fn parse(&self, entry: Entry, stored: Result<Stored, SpoolError>) -> Parsed {
+    fn parse(&self, entry: Entry, stored: Result<Stored, SpoolError>) -> IncomingReport {
         let stored = match stored {
             Ok(stored) => stored,
-            Err(error) => return Parsed::damaged(entry, error.to_string()),
+            Err(error) => return IncomingReport::damaged(entry, error.to_string()),
         };
         let (key, bytes) = (crash_key(entry.id), stored.content.len());
-        let bad = |why, line| Bad { why, line, agent: agent_name_in(&stored.content) };
+        let rejection =
+            |why, line| Rejection { reason: why, line, agent: extract_agent_name(&stored.content) };
         if self.crashes.count(&key) >= MAX_CRASHES {
-            return Parsed::of_file(
+            return IncomingReport::from_spool(
                 entry,
                 &stored.header,
-                Err(bad(QUARANTINE_REASON.to_owned(), None)),
+                Err(rejection(QUARANTINE_REASON.to_owned(), None)),
                 bytes,
             );
         }
         self.crashes.track(&key, || {
-            let report =
-                read(&stored.content, &self.limits).map_err(|error| bad(error.to_string(), error.line()));
-            Parsed::of_file(entry, &stored.header, report, bytes)
+            let report = read(&stored.content, &self.limits)
+                .map_err(|error| rejection(error.to_string(), error.line()));
+            IncomingReport::from_spool(entry, &stored.header, report, bytes)
         })
     }
 
@@ -201,89 +205,97 @@ impl Scanner {
     /// small journal entry is found before that entry is returned.
     fn list(&mut self) {
         // A shard is ready only once the copies held by other nodes have arrived here.
-        if self.slots.values().any(|slot| !slot.ready) {
+        if self.queues.values().any(|queue| !queue.ready) {
             let readiness = self.spool.readiness();
-            for (shard, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.ready) {
-                slot.ready = readiness.get(shard) == Some(&slot.epoch);
-                (slot.again, slot.reread) = (slot.ready, slot.ready);
+            for (shard, queue) in self.queues.iter_mut().filter(|(_, queue)| !queue.ready) {
+                queue.ready = readiness.get(shard) == Some(&queue.epoch);
+                (queue.needs_relist, queue.needs_journal_reread) = (queue.ready, queue.ready);
             }
         }
-        self.follow();
+        self.poll_journal();
         // Read the timestamp before the directories, so that files that arrive in between are found next
         // time.
-        let news = self.spool.news();
-        let moved = news != self.news;
-        let full = moved || self.unsure || Instant::now() >= self.next_full_list;
-        (self.news, self.unsure) = (news, moved);
+        let changed_at = self.spool.work_modified();
+        let has_changed = changed_at != self.changed_at;
+        let full = has_changed || self.needs_full_list || Instant::now() >= self.next_full_list;
+        (self.changed_at, self.needs_full_list) = (changed_at, has_changed);
         if full {
-            self.next_full_list = Instant::now() + LIST_ALL_EVERY;
-        } else if !self.due {
+            self.next_full_list = Instant::now() + FULL_LIST_INTERVAL;
+        } else if !self.is_list_due {
             return;
         }
-        self.due = false;
-        let most = self.most();
-        for (&shard, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.ready) {
+        self.is_list_due = false;
+        let limit = self.list_limit();
+        for (&shard, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.ready) {
             // The rest of a long listing can wait until the entries listed so far have been read.
-            if !slot.again && (!full || slot.unlisted.is_some()) {
+            if !queue.needs_relist && (!full || queue.first_unlisted.is_some()) {
                 continue;
             }
-            let time = self.spool.news_of(shard);
-            let moved = time != slot.changed;
-            if !moved && !slot.again {
+            let time = self.spool.shard_modified(shard);
+            let has_changed = time != queue.modified;
+            if !has_changed && !queue.needs_relist {
                 continue;
             }
-            slot.again = moved;
-            slot.changed = time;
+            queue.needs_relist = has_changed;
+            queue.modified = time;
             match self.spool.files(shard) {
                 Ok(files) => {
-                    let new = files.into_iter().filter(|file| !slot.out.contains(&file.id));
-                    let mut new = new.filter(|file| !slot.waiting.contains_key(&file.id)).collect::<Vec<_>>();
-                    slot.unlisted = new.get(most).map(|file| file.id);
-                    new.truncate(most);
-                    slot.again &= slot.unlisted.is_none();
+                    let new = files.into_iter().filter(|file| !queue.in_flight.contains(&file.id));
+                    let mut new =
+                        new.filter(|file| !queue.waiting.contains_key(&file.id)).collect::<Vec<_>>();
+                    queue.first_unlisted = new.get(limit).map(|file| file.id);
+                    new.truncate(limit);
+                    queue.needs_relist &= queue.first_unlisted.is_none();
                     self.listed += new.len();
-                    slot.waiting.extend(new.into_iter().map(|file| (file.id, file)));
+                    queue.waiting.extend(new.into_iter().map(|file| (file.id, file)));
                 }
                 Err(error) => {
-                    slot.again = true;
+                    queue.needs_relist = true;
                     // Block the shard: a file in the directory may be older than the journal's entries.
-                    slot.unlisted = Some(EntryId { receive_ms: i64::MIN, receiver: 0, sequence: 0 });
+                    queue.first_unlisted = Some(EntryId { receive_ms: i64::MIN, receiver: 0, sequence: 0 });
                     tracing::warn!(shard, %error, "cannot list a spool directory; retrying");
                 }
             }
-            self.due |= slot.again;
+            self.is_list_due |= queue.needs_relist;
         }
     }
 
     /// Returns the number of files to list ahead per shard.
-    fn most(&self) -> usize {
-        (LISTED_ALL / self.slots.len().max(1)).clamp(LISTED_MIN, LISTED_MAX)
+    fn list_limit(&self) -> usize {
+        (MAX_LISTED_TOTAL / self.queues.len().max(1)).clamp(MIN_LISTED_PER_SHARD, MAX_LISTED_PER_SHARD)
     }
 
-    fn follow(&mut self) {
-        let new: HashSet<u16> =
-            self.slots.iter().filter(|(_, slot)| slot.reread).map(|(shard, _)| *shard).collect();
-        let is_followed = |shard| self.slots.get(&shard).is_some_and(|slot: &Slot| slot.ready);
-        let came = match self.journal.look(is_followed, &new) {
-            Ok(came) => came,
+    fn poll_journal(&mut self) {
+        let new: HashSet<u16> = self
+            .queues
+            .iter()
+            .filter(|(_, queue)| queue.needs_journal_reread)
+            .map(|(shard, _)| *shard)
+            .collect();
+        let is_followed = |shard| self.queues.get(&shard).is_some_and(|queue: &ShardQueue| queue.ready);
+        let polled = match self.journal.poll(is_followed, &new) {
+            Ok(polled) => polled,
             Err(error) => {
                 // The journal may have been partly consumed, so read it again for all shards.
-                self.slots.values_mut().for_each(|slot| slot.reread = slot.ready);
+                self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = queue.ready);
                 return tracing::warn!(%error, "cannot read the spool's journal; retrying");
             }
         };
-        if came.has_gone {
-            let most = self.most();
-            self.listed -=
-                self.slots.values_mut().map(|slot| slot.follow_moves(&self.spool, most)).sum::<usize>();
+        if polled.segment_deleted {
+            let limit = self.list_limit();
+            self.listed -= self
+                .queues
+                .values_mut()
+                .map(|queue| queue.update_moved_entries(&self.spool, limit))
+                .sum::<usize>();
         }
-        for entry in came.entries {
-            let Some(slot) = self.slots.get_mut(&entry.shard) else { continue };
-            if !slot.out.contains(&entry.id) && slot.waiting.insert(entry.id, entry).is_none() {
+        for entry in polled.entries {
+            let Some(queue) = self.queues.get_mut(&entry.shard) else { continue };
+            if !queue.in_flight.contains(&entry.id) && queue.waiting.insert(entry.id, entry).is_none() {
                 self.listed += 1;
             }
         }
-        self.slots.values_mut().for_each(|slot| slot.reread = false);
+        self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = false);
     }
 }
 
@@ -296,28 +308,28 @@ fn crash_key(id: EntryId) -> [u8; 32] {
     key
 }
 
-impl Slot {
+impl ShardQueue {
     /// Updates the entries that were moved from a deleted journal segment to their own files. Drops those
     /// beyond the listing limit and returns their number.
-    fn follow_moves(&mut self, spool: &Spool, most: usize) -> usize {
+    fn update_moved_entries(&mut self, spool: &Spool, limit: usize) -> usize {
         for entry in self.waiting.values_mut() {
-            if let Some(moved) = spool.moved(entry) {
+            if let Some(moved) = spool.relocated(entry) {
                 *entry = moved;
             }
         }
         let files = self.waiting.values().filter(|entry| entry.has_file());
-        let rest: Vec<EntryId> = files.skip(most).map(|entry| entry.id).collect();
-        self.unlisted = rest.first().copied().into_iter().chain(self.unlisted).min();
+        let rest: Vec<EntryId> = files.skip(limit).map(|entry| entry.id).collect();
+        self.first_unlisted = rest.first().copied().into_iter().chain(self.first_unlisted).min();
         rest.iter().for_each(|id| drop(self.waiting.remove(id)));
         rest.len()
     }
 
-    fn next(&mut self) -> Option<(EntryId, Entry)> {
-        let is_free = |id: &EntryId| self.unlisted.is_none_or(|unlisted| *id < unlisted);
+    fn pop_next(&mut self) -> Option<(EntryId, Entry)> {
+        let is_free = |id: &EntryId| self.first_unlisted.is_none_or(|unlisted| *id < unlisted);
         let is_next = self.waiting.first_key_value().is_some_and(|(id, _)| is_free(id));
         let next = if is_next { self.waiting.pop_first() } else { None };
         // The listed entries are exhausted, so the rest must be listed.
-        self.again |= self.unlisted.is_some() && (next.is_none() || self.waiting.is_empty());
+        self.needs_relist |= self.first_unlisted.is_some() && (next.is_none() || self.waiting.is_empty());
         next
     }
 }
@@ -328,11 +340,11 @@ mod tests {
     use elpis_tentacle::spool::Intake;
 
     /// Reads until no more reports arrive, and returns their names in order.
-    fn all(scanner: &mut Scanner) -> Vec<String> {
+    fn read_all(scanner: &mut Scanner) -> Vec<String> {
         let (mut names, mut idle) = (Vec::new(), 0);
         while idle < 3 {
             scanner.next_list = Instant::now();
-            let found = scanner.gather(10_000, &HashSet::new());
+            let found = scanner.read_reports(10_000, &HashSet::new());
             idle = if found.is_empty() { idle + 1 } else { 0 };
             names.extend(found.into_iter().map(|parsed| parsed.name));
         }
@@ -340,31 +352,31 @@ mod tests {
     }
 
     #[test]
-    fn many_files_and_what_the_journal_has_come_in_their_order() {
+    fn reads_files_and_journal_entries_in_order() {
         let folder = tempfile::tempdir().unwrap();
         let spool = Spool::open(folder.path(), elpis_tentacle::spool::Limits::default()).unwrap();
         let intake = Intake::open(spool.clone(), 1).unwrap();
         spool.set_readiness(&[(7, 1)].into()).unwrap();
-        let mut scanner = Scanner::new(spool.clone(), Arc::new(Crashes::open(folder.path()).unwrap()));
-        scanner.keep(7, 1);
+        let mut scanner = Scanner::new(spool.clone(), Arc::new(CrashTracker::open(folder.path()).unwrap()));
+        scanner.add_shard(7, 1);
         let accept = |from: usize, to: usize| -> Vec<String> {
             let names: Vec<String> = (from..to).map(|number| format!("{number}.data")).collect();
             names.iter().for_each(|name| drop(intake.accept(name, b"<a/>", 7, 10).unwrap()));
             names
         };
         // More files than are listed ahead, followed by no new arrivals.
-        let long = LISTED_MAX * 2 + 1;
+        let long = MAX_LISTED_PER_SHARD * 2 + 1;
         let mut sent = accept(0, long);
-        intake.tidy(true).unwrap();
-        assert_eq!(all(&mut scanner), sent);
+        intake.clean_up(true).unwrap();
+        assert_eq!(read_all(&mut scanner), sent);
         // Entries that are first seen in the journal and then moved to files, with newer entries behind them.
         sent = accept(long, 2 * long);
         scanner.next_list = Instant::now();
         let mut found: Vec<String> =
-            scanner.gather(10, &HashSet::new()).into_iter().map(|parsed| parsed.name).collect();
-        intake.tidy(true).unwrap();
+            scanner.read_reports(10, &HashSet::new()).into_iter().map(|parsed| parsed.name).collect();
+        intake.clean_up(true).unwrap();
         sent.extend(accept(2 * long, 2 * long + 9));
-        found.extend(all(&mut scanner));
+        found.extend(read_all(&mut scanner));
         assert_eq!(found, sent);
         assert_eq!(scanner.listed, 0);
     }

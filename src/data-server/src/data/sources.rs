@@ -2,9 +2,10 @@
 //! lane of its shard.
 
 use super::LANES;
-use crate::session::within;
+use crate::session::run_in_session;
 use elpis_source_api::{
-    Checked, ClusterReport, Frames, Reading, Report, ToJudge, ToSource, VERSION, WireError, frame,
+    CheckResult, ClusterReport, FrameReader, Reading, Report, ToDataServer, ToSource, VERSION, WireError,
+    encode_frame,
 };
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -19,24 +20,24 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent source connections.
-const MOST: usize = 64;
+const MAX_SOURCES: usize = 64;
 /// Maximum time for a source to send its hello message.
-const HELLO: Duration = Duration::from_secs(10);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Capacity of the outgoing queue per source. A source that stops reading is disconnected and must reconnect.
-const SAID: usize = 4_096;
+const SEND_QUEUE_CAPACITY: usize = 4_096;
 
 /// A message from a source to a lane. Each source's messages arrive in order.
 #[derive(Debug)]
-pub(super) enum FromSource {
-    Came(u64, Voice),
+pub(super) enum SourceMessage {
+    Connected(u64, SourceSender),
     /// The complete set of shards whose checks the source runs.
-    Wants(u64, Vec<u16>),
+    Subscribe(u64, Vec<u16>),
     Readings(Delivery),
     /// The source's long-running checks.
-    UnderWay(u64, Vec<elpis_monitor::ModuleId>),
+    InFlight(u64, Vec<elpis_monitor::ModuleId>),
     /// The source will deliver no more results for these shards.
-    Finished(u64, Vec<u16>),
-    Gone(u64),
+    Drained(u64, Vec<u16>),
+    Disconnected(u64),
 }
 
 /// The part of a delivery that belongs to one lane.
@@ -44,7 +45,7 @@ pub(super) enum FromSource {
 pub(super) struct Delivery {
     pub(super) receipt: Receipt,
     pub(super) run: [u8; 16],
-    pub(super) checks: Vec<Checked>,
+    pub(super) checks: Vec<CheckResult>,
     pub(super) reports: Vec<SourceReport>,
 }
 
@@ -56,87 +57,91 @@ pub(super) enum SourceReport {
 
 /// The sending half of a source's connection.
 #[derive(Clone, Debug)]
-pub(super) struct Voice {
+pub(super) struct SourceSender {
     /// Queue of encoded frames, which use much less memory than a shard's decoded checks.
-    out: mpsc::Sender<Vec<u8>>,
-    end: CancellationToken,
+    frame_tx: mpsc::Sender<Vec<u8>>,
+    closed: CancellationToken,
     pub(super) source: Arc<str>,
     /// Name of the node on which the source runs.
     node: Arc<str>,
 }
 
-impl Voice {
+impl SourceSender {
     /// Sends a message. If that fails, closes the connection, so that the source reconnects and misses
     /// nothing.
-    pub(super) fn say(&self, message: &ToSource) {
-        if self.end.is_cancelled() {
+    pub(super) fn send(&self, message: &ToSource) {
+        if self.closed.is_cancelled() {
             return;
         }
-        let why = match frame(message).map(|message| self.out.try_send(message)) {
+        let why = match encode_frame(message).map(|message| self.frame_tx.try_send(message)) {
             Ok(Err(TrySendError::Full(_))) => "the source is not reading its messages".to_owned(),
             Err(error) => error.to_string(),
             Ok(_) => return,
         };
         tracing::warn!(source = %self.source, %why, "closing a source connection");
-        self.end.cancel();
+        self.closed.cancel();
     }
 }
 
 /// Acknowledges a delivery once each of its parts is committed or redirected. If a part is dropped without
 /// either, no response is sent and the source delivers again.
 #[derive(Debug)]
-pub(super) struct Receipt(Arc<Owed>);
+pub(super) struct Receipt(Arc<PendingAck>);
 
 #[derive(Debug)]
-struct Owed {
+struct PendingAck {
     number: u64,
-    voice: Voice,
-    parts: AtomicUsize,
-    is_back: AtomicBool,
+    sender: SourceSender,
+    remaining_parts: AtomicUsize,
+    is_redirected: AtomicBool,
 }
 
 impl Receipt {
-    fn new(number: u64, voice: Voice) -> Receipt {
-        let (parts, is_back) = (AtomicUsize::new(1), AtomicBool::new(false));
-        Receipt(Arc::new(Owed { number, voice, parts, is_back }))
+    fn new(number: u64, sender: SourceSender) -> Receipt {
+        let (parts, is_redirected) = (AtomicUsize::new(1), AtomicBool::new(false));
+        Receipt(Arc::new(PendingAck { number, sender, remaining_parts: parts, is_redirected }))
     }
 
     /// Returns a receipt for one more part of the delivery.
     pub(super) fn part(&self) -> Receipt {
-        self.0.parts.fetch_add(1, Ordering::Relaxed);
+        self.0.remaining_parts.fetch_add(1, Ordering::Relaxed);
         Receipt(self.0.clone())
     }
 
     pub(super) fn source(&self) -> &str {
-        &self.0.voice.source
+        &self.0.sender.source
     }
 
     /// Returns the name of the node on which the source runs.
     pub(super) fn node(&self) -> &Arc<str> {
-        &self.0.voice.node
+        &self.0.sender.node
     }
 
     /// Marks this part as committed, or as having nothing to store.
-    pub(super) fn stands(self) {
-        let Owed { number, voice, parts, is_back } = &*self.0;
+    pub(super) fn ack(self) {
+        let PendingAck { number, sender, remaining_parts: parts, is_redirected } = &*self.0;
         if parts.fetch_sub(1, Ordering::Relaxed) == 1 {
             let number = *number;
-            let is_back = is_back.load(Ordering::Relaxed);
-            voice.say(&if is_back { ToSource::Back(number) } else { ToSource::Taken(number) });
+            let is_redirected = is_redirected.load(Ordering::Relaxed);
+            sender.send(&if is_redirected {
+                ToSource::Redeliver(number)
+            } else {
+                ToSource::Committed(number)
+            });
         }
     }
 
     /// Marks this part as belonging to another data server.
-    pub(super) fn back(self) {
-        self.0.is_back.store(true, Ordering::Relaxed);
-        self.stands();
+    pub(super) fn redirect(self) {
+        self.0.is_redirected.store(true, Ordering::Relaxed);
+        self.ack();
     }
 }
 
 /// Binds the socket, creating its directory if necessary.
 pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir)?;
     }
     let _ = std::fs::remove_file(path);
     let listener = UnixListener::bind(path)?;
@@ -148,12 +153,12 @@ pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
 /// Serves sources until the session ends.
 pub(super) async fn serve(
     listener: Arc<UnixListener>,
-    lanes: Vec<mpsc::Sender<FromSource>>,
+    lanes: Vec<mpsc::Sender<SourceMessage>>,
     session: CancellationToken,
 ) {
-    let (slots, mut last) = (Arc::new(tokio::sync::Semaphore::new(MOST)), 0);
+    let (permits, mut last_id) = (Arc::new(tokio::sync::Semaphore::new(MAX_SOURCES)), 0);
     loop {
-        let Ok(slot) = slots.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
@@ -162,10 +167,10 @@ pub(super) async fn serve(
                 continue;
             }
         };
-        last += 1;
-        let (id, lanes) = (last, lanes.clone());
-        tokio::task::spawn_local(within(session.clone(), async move {
-            match attend(stream, id, &lanes).await {
+        last_id += 1;
+        let (id, lanes) = (last_id, lanes.clone());
+        tokio::task::spawn_local(run_in_session(session.clone(), async move {
+            match handle_connection(stream, id, &lanes).await {
                 Ok(()) => {}
                 // The source was stopped or killed, which the node daemon already reports.
                 Err(WireError::Io(error)) => tracing::info!(%error, "source connection closed"),
@@ -173,32 +178,36 @@ pub(super) async fn serve(
             }
             for lane in &lanes {
                 // If a lane has ended, the session is ending too and will cancel this task.
-                let _ = lane.send(FromSource::Gone(id)).await;
+                let _ = lane.send(SourceMessage::Disconnected(id)).await;
             }
-            drop(slot);
+            drop(permit);
         }));
     }
 }
 
-async fn attend(stream: UnixStream, id: u64, lanes: &[mpsc::Sender<FromSource>]) -> Result<(), WireError> {
-    let (reads, mut writes) = stream.into_split();
-    let mut frames = Frames::new(reads);
-    let first = timeout(HELLO, frames.next::<ToJudge<'static>>()).await;
+async fn handle_connection(
+    stream: UnixStream,
+    id: u64,
+    lanes: &[mpsc::Sender<SourceMessage>],
+) -> Result<(), WireError> {
+    let (read_half, mut write_half) = stream.into_split();
+    let mut frames = FrameReader::new(read_half);
+    let first = timeout(HELLO_TIMEOUT, frames.next::<ToDataServer<'static>>()).await;
     let first = first.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-    let Some(ToJudge::Hello { version, source, node, run }) = first else { return Ok(()) };
-    writes.write_all(&frame(&ToSource::Welcome { version: VERSION })?).await?;
+    let Some(ToDataServer::Hello { version, source, node, run }) = first else { return Ok(()) };
+    write_half.write_all(&encode_frame(&ToSource::Welcome { version: VERSION })?).await?;
     if version != VERSION {
         return Err(WireError::Version { theirs: version, ours: VERSION });
     }
-    let (out, mut said) = mpsc::channel(SAID);
-    let end = CancellationToken::new();
-    let voice = Voice { out, end: end.clone(), source: source.into(), node: node.into() };
+    let (frame_tx, mut frame_rx) = mpsc::channel(SEND_QUEUE_CAPACITY);
+    let closed = CancellationToken::new();
+    let sender = SourceSender { frame_tx, closed: closed.clone(), source: source.into(), node: node.into() };
     for lane in lanes {
-        let _ = lane.send(FromSource::Came(id, voice.clone())).await;
+        let _ = lane.send(SourceMessage::Connected(id, sender.clone())).await;
     }
-    let hears = async {
-        while let Some(message) = frames.next::<ToJudge<'static>>().await? {
-            for (lane, part) in lanes.iter().zip(divide(id, message, &voice, run)) {
+    let receive_loop = async {
+        while let Some(message) = frames.next::<ToDataServer<'static>>().await? {
+            for (lane, part) in lanes.iter().zip(split_by_lane(id, message, &sender, run)) {
                 if let Some(part) = part
                     && lane.send(part).await.is_err()
                 {
@@ -208,44 +217,44 @@ async fn attend(stream: UnixStream, id: u64, lanes: &[mpsc::Sender<FromSource>])
         }
         Ok(())
     };
-    let says = async {
-        while let Some(message) = said.recv().await {
-            writes.write_all(&message).await?;
+    let send_loop = async {
+        while let Some(message) = frame_rx.recv().await {
+            write_half.write_all(&message).await?;
         }
         Ok(())
     };
     tokio::select! {
-        ended = hears => ended,
-        ended = says => ended,
-        () = end.cancelled() => Ok(()),
+        result = receive_loop => result,
+        result = send_loop => result,
+        () = closed.cancelled() => Ok(()),
     }
 }
 
 /// Splits a source's message into one message per lane.
-fn divide(
+fn split_by_lane(
     id: u64,
-    message: ToJudge<'static>,
-    voice: &Voice,
+    message: ToDataServer<'static>,
+    sender: &SourceSender,
     run: [u8; 16],
-) -> [Option<FromSource>; LANES as usize] {
+) -> [Option<SourceMessage>; LANES as usize] {
     let lane = |shard: u16| usize::from(shard % LANES);
-    let mine = |shards: &[u16], number: usize| -> Vec<u16> {
+    let for_lane = |shards: &[u16], number: usize| -> Vec<u16> {
         shards.iter().copied().filter(|shard| lane(*shard) == number).collect()
     };
     match message {
-        ToJudge::Hello { .. } => Default::default(),
-        ToJudge::Wants(shards) => {
-            std::array::from_fn(|number| Some(FromSource::Wants(id, mine(&shards, number))))
+        ToDataServer::Hello { .. } => Default::default(),
+        ToDataServer::Subscribe(shards) => {
+            std::array::from_fn(|number| Some(SourceMessage::Subscribe(id, for_lane(&shards, number))))
         }
-        ToJudge::Finished(shards) => {
-            std::array::from_fn(|number| Some(FromSource::Finished(id, mine(&shards, number))))
+        ToDataServer::Finished(shards) => {
+            std::array::from_fn(|number| Some(SourceMessage::Drained(id, for_lane(&shards, number))))
         }
-        ToJudge::UnderWay(checks) => std::array::from_fn(|number| {
-            let mine = checks.iter().filter(|(shard, _)| lane(*shard) == number);
-            Some(FromSource::UnderWay(id, mine.map(|(_, module)| *module).collect()))
+        ToDataServer::InProgress(checks) => std::array::from_fn(|number| {
+            let for_lane = checks.iter().filter(|(shard, _)| lane(*shard) == number);
+            Some(SourceMessage::InFlight(id, for_lane.map(|(_, module)| *module).collect()))
         }),
-        ToJudge::Readings { number, readings } => {
-            let mut parts: [(Vec<Checked>, Vec<SourceReport>); LANES as usize] = Default::default();
+        ToDataServer::Readings { number, readings } => {
+            let mut parts: [(Vec<CheckResult>, Vec<SourceReport>); LANES as usize] = Default::default();
             for reading in readings.into_owned() {
                 let (checks, reports) = &mut parts[lane(reading.shard())];
                 match reading {
@@ -254,13 +263,14 @@ fn divide(
                     Reading::Cluster(report) => reports.push(SourceReport::Cluster(report)),
                 }
             }
-            let receipt = Receipt::new(number, voice.clone());
+            let receipt = Receipt::new(number, sender.clone());
             let parts = parts.map(|(checks, reports)| {
-                let is_any = !(checks.is_empty() && reports.is_empty());
-                is_any
-                    .then(|| FromSource::Readings(Delivery { receipt: receipt.part(), run, checks, reports }))
+                let has_readings = !(checks.is_empty() && reports.is_empty());
+                has_readings.then(|| {
+                    SourceMessage::Readings(Delivery { receipt: receipt.part(), run, checks, reports })
+                })
             });
-            receipt.stands();
+            receipt.ack();
             parts
         }
     }

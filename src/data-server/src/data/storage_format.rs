@@ -1,6 +1,6 @@
 //! Selects the storage format for the last values of modules, based on the oldest version in the cluster.
 
-use crate::context::Base;
+use crate::context::ServerContext;
 use elpis_store::Writer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,32 +8,33 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Polling interval for the cluster's compatibility level.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of shards whose values are converted in one transaction.
-const AT_ONCE: usize = 256;
+const SHARDS_PER_TRANSACTION: usize = 256;
 
 /// Enables packing of last values into per-agent rows while every node's version supports it. When an older
 /// version joins or returns, immediately moves the values back to the per-module rows, because that node may
 /// be the next owner of a shard. Runs until the session ends.
-pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
-    let (mut moved, mut were_packed) = (BTreeSet::new(), true);
+pub(super) async fn follow_compatibility_level(server: Arc<ServerContext>, writer: Writer) {
+    let (mut unpacked, mut were_packed) = (BTreeSet::new(), true);
     loop {
-        let is_known = base.link.gate().lease().level >= 1;
-        base.store.set_values_known(is_known);
-        if is_known {
-            moved.clear();
+        let can_pack = server.link.lease_guard().lease().level >= 1;
+        server.store.set_packing_supported(can_pack);
+        if can_pack {
+            unpacked.clear();
             were_packed = true;
         } else {
-            let (map, me) = (base.link.map().borrow().clone(), base.link.welcome().node);
+            let (map, me) = (server.link.map().borrow().clone(), server.link.welcome().node);
             let owned = map.shards.iter().zip(0u16..).filter(|(owner, _)| owner.node == me);
             let owned: BTreeSet<u16> = owned.map(|(_, shard)| shard).collect();
-            moved.retain(|shard| owned.contains(shard));
+            unpacked.retain(|shard| owned.contains(shard));
             // A batch that was built in the packed format may still be in flight.
             if std::mem::take(&mut were_packed) {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
-            let waiting: Vec<u16> = owned.difference(&moved).take(AT_ONCE).copied().collect();
-            match base.store.unpack_values(&writer, &waiting).await {
+            let pending: Vec<u16> =
+                owned.difference(&unpacked).take(SHARDS_PER_TRANSACTION).copied().collect();
+            match server.store.unpack_values(&writer, &pending).await {
                 Ok(values) => {
                     if values > 0 {
                         tracing::info!(
@@ -42,8 +43,8 @@ pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
                              versions"
                         );
                     }
-                    moved.extend(&waiting);
-                    if !waiting.is_empty() {
+                    unpacked.extend(&pending);
+                    if !pending.is_empty() {
                         continue;
                     }
                 }
@@ -52,6 +53,6 @@ pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
                 }
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,82 +1,92 @@
 //! Tests that operator changes take effect immediately, for both report-fed modules and checks.
 
-use crate::fake_node::{NodeAgent, number, until};
-use crate::ingest::Setting;
+use crate::fake_node::{FakeNodeDaemon, query_number, wait_until};
+use crate::ingest::Fixture;
 use crate::network::Servers;
-use elpis_monitor::{Check, Module, ModuleId, ModuleType, Wanted};
+use elpis_monitor::{Check, Module, ModuleId, ModuleType, SettingValues};
 use elpis_store::testdb::TestDb;
-use elpis_store::{Change, NewCheck, SetAgents, SetModules, Store, Writer};
+use elpis_store::{NewCheck, SetAgents, SetModules, SettingsUpdate, Store, Writer};
 use std::time::{Duration, Instant};
 
 /// Maximum time from a command to the new module state.
-const BAR: Duration = Duration::from_secs(2);
+const MAX_LATENCY: Duration = Duration::from_secs(2);
 
 fn operator() -> Writer {
     Writer { name: "n5/console".into(), session: 1, incarnation: 1 }
 }
 
-fn wanted(list: &[(&str, &str)]) -> Wanted {
+fn setting_values(list: &[(&str, &str)]) -> SettingValues {
     list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-async fn set(store: &Store, module: ModuleId, list: &[(&str, &str)]) {
-    let order = SetModules(vec![Change::new(module, wanted(list))]);
-    store.ordered(&operator(), &order, 0).await.unwrap();
+async fn set_module(store: &Store, module: ModuleId, list: &[(&str, &str)]) {
+    let command = SetModules(vec![SettingsUpdate::new(module, setting_values(list))]);
+    store.run_command(&operator(), &command, 0).await.unwrap();
 }
 
 /// Sets the critical threshold and asserts that the module reaches `status` in time.
-async fn becomes(db: &TestDb, store: &Store, module: ModuleId, critical: &str, status: i64) {
+async fn assert_status_after_threshold_change(
+    db: &TestDb,
+    store: &Store,
+    module: ModuleId,
+    critical: &str,
+    status: i64,
+) {
     let begin = Instant::now();
-    set(store, module, &[("critical", critical)]).await;
-    let stands = format!("SELECT status FROM tmodule_state WHERE id_agent_module={module}");
-    until("the new state", async || number(db, &stands).await == status).await;
+    set_module(store, module, &[("critical", critical)]).await;
+    let status_query = format!("SELECT status FROM tmodule_state WHERE id_agent_module={module}");
+    wait_until("the new state", async || query_number(db, &status_query).await == status).await;
     println!("critical {critical}: new state after {} ms", begin.elapsed().as_millis());
-    assert!(begin.elapsed() <= BAR, "{critical}: {:?}", begin.elapsed());
+    assert!(begin.elapsed() <= MAX_LATENCY, "{critical}: {:?}", begin.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_of_a_file_s_module_count_at_once_and_what_an_operator_set_stays() {
-    let mut setting = Setting::new().await;
+async fn report_module_thresholds_apply_immediately_and_overrides_persist() {
+    let mut fixture = Fixture::new().await;
     let file = |k: i64| {
         format!(
             "<agent_data agent_name='web' interval='300' version='1'><module><name>load</name>\
              <description>of its file</description><data>{k}</data></module></agent_data>"
         )
     };
-    setting.now_ms = jiff::Timestamp::now().as_millisecond();
-    setting.accept("web.1.data", file(5).as_bytes());
-    let (server, stop) = setting.start();
-    setting.drained().await;
-    let store = setting.db.store().await.unwrap();
+    fixture.now_ms = jiff::Timestamp::now().as_millisecond();
+    fixture.accept("web.1.data", file(5).as_bytes());
+    let (server, stop) = fixture.start();
+    fixture.wait_until_drained().await;
+    let store = fixture.db.store().await.unwrap();
     store.register(&operator()).await.unwrap();
     let row = store.modules(&Default::default()).await.unwrap().remove(0);
     let module = row.module.id;
-    becomes(&setting.db, &store, module, "4..", 1).await;
+    assert_status_after_threshold_change(&fixture.db, &store, module, "4..", 1).await;
     let events = "SELECT COUNT(*) FROM tevent WHERE event_type='going_up_critical'";
-    assert_eq!(number(&setting.db, events).await, 1);
-    assert_eq!(number(&setting.db, "SELECT critical_count FROM tagent_count").await, 1);
-    becomes(&setting.db, &store, module, "..4", 0).await;
+    assert_eq!(query_number(&fixture.db, events).await, 1);
+    assert_eq!(query_number(&fixture.db, "SELECT critical_count FROM tagent_count").await, 1);
+    assert_status_after_threshold_change(&fixture.db, &store, module, "..4", 0).await;
 
-    set(&store, module, &[("description", "mine"), ("interval", "60")]).await;
-    let agent = SetAgents(vec![Change::new(row.module.agent, wanted(&[("interval", "120")]))]);
-    store.ordered(&operator(), &agent, 0).await.unwrap();
-    let seen = "SELECT CONCAT(m.description, ' ', m.module_interval, ' ', a.`interval`) FROM tagent_module m JOIN tagent a \
+    set_module(&store, module, &[("description", "mine"), ("interval", "60")]).await;
+    let agent =
+        SetAgents(vec![SettingsUpdate::new(row.module.agent, setting_values(&[("interval", "120")]))]);
+    store.run_command(&operator(), &agent, 0).await.unwrap();
+    let settings_query = "SELECT CONCAT(m.description, ' ', m.module_interval, ' ', a.`interval`) FROM tagent_module m JOIN tagent a \
         USING (id_agent)";
-    assert_eq!(setting.db.rows(seen).await.unwrap(), ["mine 60 120"]);
+    assert_eq!(fixture.db.rows(settings_query).await.unwrap(), ["mine 60 120"]);
     // The overrides survive reports with different values, even after a restart.
     stop.cancel();
     server.await.unwrap();
-    let (server, stop) = setting.start();
-    setting.accept("web.2.data", file(6).as_bytes());
-    setting.drained().await;
-    until("the value", async || number(&setting.db, "SELECT data+0 FROM tagent_status").await == 6).await;
-    assert_eq!(setting.db.rows(seen).await.unwrap(), ["mine 60 120"]);
+    let (server, stop) = fixture.start();
+    fixture.accept("web.2.data", file(6).as_bytes());
+    fixture.wait_until_drained().await;
+    wait_until("the value", async || {
+        query_number(&fixture.db, "SELECT data+0 FROM tagent_status").await == 6
+    })
+    .await;
+    assert_eq!(fixture.db.rows(settings_query).await.unwrap(), ["mine 60 120"]);
     // Once the override is removed, the next report sets the description again.
-    set(&store, module, &[("description", "file")]).await;
-    until("the description from the report", async || {
-        setting.accept(&format!("web.{}.data", setting.now_ms), file(6).as_bytes());
-        setting.drained().await;
-        setting.db.rows(seen).await.unwrap() == ["of its file 60 120"]
+    set_module(&store, module, &[("description", "file")]).await;
+    wait_until("the description from the report", async || {
+        fixture.accept(&format!("web.{}.data", fixture.now_ms), file(6).as_bytes());
+        fixture.wait_until_drained().await;
+        fixture.db.rows(settings_query).await.unwrap() == ["of its file 60 120"]
     })
     .await;
     stop.cancel();
@@ -84,7 +94,7 @@ async fn limits_of_a_file_s_module_count_at_once_and_what_an_operator_set_stays(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_of_a_check_count_at_once() {
+async fn check_thresholds_apply_immediately() {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     store.register(&operator()).await.unwrap();
@@ -95,7 +105,7 @@ async fn limits_of_a_check_count_at_once() {
         send: "x".into(),
         ..Check::default()
     };
-    let answers = tokio::spawn(async move {
+    let responder = tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let _ = tokio::io::AsyncWriteExt::write_all(&mut stream, b"42\n").await;
         }
@@ -104,14 +114,16 @@ async fn limits_of_a_check_count_at_once() {
     let module = Module { check: Some(check), ..Module::with_defaults(Default::default(), "answer", kind) };
     let check = NewCheck { agent: Some("web".into()), module };
     let module = store.add_check(&operator(), &check, 0).await.unwrap().id;
-    let node = NodeAgent::start(&db);
+    let node = FakeNodeDaemon::start(&db);
     let servers = Servers::start(&node);
-    store.ordered(&operator(), &elpis_store::RunCheck(module), 0).await.unwrap();
-    until("the check's first value", async || number(&db, "SELECT data+0 FROM tagent_status").await == 42)
-        .await;
+    store.run_command(&operator(), &elpis_store::RunCheck(module), 0).await.unwrap();
+    wait_until("the check's first value", async || {
+        query_number(&db, "SELECT data+0 FROM tagent_status").await == 42
+    })
+    .await;
     // The check's next run is minutes away, so the new state cannot come from a new sample.
-    becomes(&db, &store, module, "40..", 1).await;
-    becomes(&db, &store, module, "50..", 0).await;
+    assert_status_after_threshold_change(&db, &store, module, "40..", 1).await;
+    assert_status_after_threshold_change(&db, &store, module, "50..", 0).await;
     servers.stop().await;
-    answers.abort();
+    responder.abort();
 }

@@ -1,9 +1,9 @@
 //! Tests that reports that are expensive to evaluate delay neither the heartbeat nor other agents.
 
-use crate::fake_node::{number, until};
-use crate::ingest::Setting;
-use elpis_monitor::{Shard, Wanted};
-use elpis_store::{PutRule, PutWay, Writer};
+use crate::fake_node::{query_number, wait_until};
+use crate::ingest::Fixture;
+use elpis_monitor::{SettingValues, Shard};
+use elpis_store::{PutChannel, PutRule, Writer};
 use std::time::{Duration, Instant};
 
 const AGENT: &str = "heavy";
@@ -49,7 +49,7 @@ fn neighbour() -> String {
     names.find(|name| Shard::of_agent(name) == Shard::of_agent(AGENT)).unwrap()
 }
 
-impl Setting {
+impl Fixture {
     /// Spools a report that was written and received just now.
     pub(crate) fn send(&mut self, agent: &str, modules: &str) {
         self.now_ms = self.now_ms.max(jiff::Timestamp::now().as_millisecond() - 1_000);
@@ -68,21 +68,22 @@ impl Setting {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alert_in_the_same_shard_is_queued_within_five_seconds() {
-    let mut setting = Setting::new().await;
-    let (store, now) = (setting.db.store().await.unwrap(), jiff::Timestamp::now().as_second());
+    let mut fixture = Fixture::new().await;
+    let (store, now) = (fixture.db.store().await.unwrap(), jiff::Timestamp::now().as_second());
     let operator = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
     store.register(&operator).await.unwrap();
-    let wanted = |name: &str, value: &str| Wanted::from_iter([(name.to_owned(), value.to_owned())]);
-    let channel = PutWay { name: "Kim".into(), wanted: wanted("to", "kim@example.org") };
-    store.ordered(&operator, &channel, now).await.unwrap();
+    let setting_values =
+        |name: &str, value: &str| SettingValues::from_iter([(name.to_owned(), value.to_owned())]);
+    let channel = PutChannel { name: "Kim".into(), values: setting_values("to", "kim@example.org") };
+    store.run_command(&operator, &channel, now).await.unwrap();
     store
-        .ordered(&operator, &PutRule { name: "All".into(), wanted: wanted("tell", "Kim") }, now)
+        .run_command(&operator, &PutRule { name: "All".into(), values: setting_values("tell", "Kim") }, now)
         .await
         .unwrap();
-    let (server, stop) = setting.start();
+    let (server, stop) = fixture.start();
     let neighbour = neighbour();
-    setting.send(&neighbour, &(0..5).map(|n| disk(&format!("disk{n}"), 1)).collect::<String>());
-    setting.drained().await;
+    fixture.send(&neighbour, &(0..5).map(|n| disk(&format!("disk{n}"), 1)).collect::<String>());
+    fixture.wait_until_drained().await;
     let sections: String = (0..100_000).map(|n| format!("<s{n}/>")).collect();
     let cases = [
         (text_modules("word", 300, |n| format!(r"\w{{18}}{n}"), "größe_der_platte_12"), 1),
@@ -94,24 +95,27 @@ async fn an_alert_in_the_same_shard_is_queued_within_five_seconds() {
     let alerts =
         format!("SELECT COUNT(*) FROM tmessage m JOIN tagent a USING (id_agent) WHERE a.name='{neighbour}'");
     for (round, (modules, repeats)) in (0..).zip(cases) {
-        (0..repeats).for_each(|_| setting.send(AGENT, &modules));
-        let (begin, beats) = (Instant::now(), setting.node.beats.lock().unwrap().len());
-        setting.send(&neighbour, &disk(&format!("disk{round}"), 95));
-        until("the alert", async || number(&setting.db, &alerts).await > round).await;
+        (0..repeats).for_each(|_| fixture.send(AGENT, &modules));
+        let (begin, heartbeats) = (Instant::now(), fixture.node.heartbeats.lock().unwrap().len());
+        fixture.send(&neighbour, &disk(&format!("disk{round}"), 95));
+        wait_until("the alert", async || query_number(&fixture.db, &alerts).await > round).await;
         assert!(begin.elapsed() < Duration::from_secs(5), "round {round}: {:?}", begin.elapsed());
-        setting.drained().await;
-        let beats = setting.node.beats.lock().unwrap().len() - beats;
-        assert!(beats as u64 >= begin.elapsed().as_secs(), "round {round}: only {beats} heartbeats");
+        fixture.wait_until_drained().await;
+        let heartbeats = fixture.node.heartbeats.lock().unwrap().len() - heartbeats;
+        assert!(
+            heartbeats as u64 >= begin.elapsed().as_secs(),
+            "round {round}: only {heartbeats} heartbeats"
+        );
     }
     // Ordinary patterns work. Patterns that exceed the step limit leave their modules unknown, with the
     // reason.
-    assert_eq!(setting.states("word%").await, ["0|299", "1|1"]);
-    assert_eq!(setting.states("log%").await, ["0|4000"]);
-    assert_eq!(setting.states("list").await, ["3|1"]);
-    assert_eq!(setting.states("slow%").await, ["3|30"]);
-    assert_eq!(setting.states("own").await, ["0|1"]);
+    assert_eq!(fixture.states("word%").await, ["0|299", "1|1"]);
+    assert_eq!(fixture.states("log%").await, ["0|4000"]);
+    assert_eq!(fixture.states("list").await, ["3|1"]);
+    assert_eq!(fixture.states("slow%").await, ["3|30"]);
+    assert_eq!(fixture.states("own").await, ["0|1"]);
     let explained = "SELECT COUNT(*) FROM tmodule_state WHERE last_error LIKE '%too many steps%'";
-    assert_eq!(number(&setting.db, explained).await, 31);
+    assert_eq!(query_number(&fixture.db, explained).await, 31);
     stop.cancel();
     server.await.unwrap();
 }
@@ -119,45 +123,45 @@ async fn an_alert_in_the_same_shard_is_queued_within_five_seconds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_list_is_stored_once_and_in_order_across_a_restart() {
     const VALUES: i64 = 12_000;
-    let mut setting = Setting::new().await;
+    let mut fixture = Fixture::new().await;
     let now = jiff::Timestamp::now().as_second();
-    setting.send(AGENT, &timed_list((now - VALUES..now).rev()));
-    setting.send(AGENT, &timed_list(now..=now));
+    fixture.send(AGENT, &timed_list((now - VALUES..now).rev()));
+    fixture.send(AGENT, &timed_list(now..=now));
     let rows = "SELECT COUNT(*) FROM tagent_data";
-    let (server, stop) = setting.start();
-    until("the first part", async || number(&setting.db, rows).await > 0).await;
+    let (server, stop) = fixture.start();
+    wait_until("the first part", async || query_number(&fixture.db, rows).await > 0).await;
     stop.cancel();
     server.await.unwrap();
-    assert!(number(&setting.db, rows).await < VALUES, "the report is committed in parts");
-    let (server, stop) = setting.start();
-    setting.drained().await;
+    assert!(query_number(&fixture.db, rows).await < VALUES, "the report is committed in parts");
+    let (server, stop) = fixture.start();
+    fixture.wait_until_drained().await;
     let stored = "SELECT COUNT(*), COUNT(DISTINCT utimestamp), SUM(data=utimestamp) FROM tagent_data";
-    assert_eq!(setting.db.rows(stored).await.unwrap(), [format!("{0}|{0}|{0}", VALUES + 1)]);
-    assert_eq!(number(&setting.db, "SELECT last_execution_try FROM tagent_status").await, now);
+    assert_eq!(fixture.db.rows(stored).await.unwrap(), [format!("{0}|{0}|{0}", VALUES + 1)]);
+    assert_eq!(query_number(&fixture.db, "SELECT last_execution_try FROM tagent_status").await, now);
     stop.cancel();
     server.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_samples_that_wait_for_the_database_delay_only_their_agent() {
-    let mut setting = Setting::new().await;
+    let mut fixture = Fixture::new().await;
     let (neighbour, now) = (neighbour(), jiff::Timestamp::now().as_second());
     let text = |value: &str| text_modules("text", 1, |_| String::new(), value);
-    setting.send(AGENT, &timed_list(now..=now));
-    setting.send(&neighbour, &text("before"));
-    let (server, stop) = setting.start();
-    setting.drained().await;
-    let numbers = setting.db.locked("tagent_data").await.unwrap();
-    setting.send(AGENT, &timed_list(now - 1_500..now));
-    setting.send(AGENT, &timed_list(now + 1..=now + 1));
+    fixture.send(AGENT, &timed_list(now..=now));
+    fixture.send(&neighbour, &text("before"));
+    let (server, stop) = fixture.start();
+    fixture.wait_until_drained().await;
+    let numbers = fixture.db.lock_table("tagent_data").await.unwrap();
+    fixture.send(AGENT, &timed_list(now - 1_500..now));
+    fixture.send(AGENT, &timed_list(now + 1..=now + 1));
     let blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
-    until("the query for stored samples", async || number(&setting.db, blocked).await > 0).await;
-    setting.send(&neighbour, &text("after"));
+    wait_until("the query for stored samples", async || query_number(&fixture.db, blocked).await > 0).await;
+    fixture.send(&neighbour, &text("after"));
     let texts = "SELECT COUNT(*) FROM tagent_data_string";
-    until("the neighbour's value", async || number(&setting.db, texts).await == 2).await;
+    wait_until("the neighbour's value", async || query_number(&fixture.db, texts).await == 2).await;
     drop(numbers);
-    setting.drained().await;
-    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent_data").await, 1_502);
+    fixture.wait_until_drained().await;
+    assert_eq!(query_number(&fixture.db, "SELECT COUNT(*) FROM tagent_data").await, 1_502);
     stop.cancel();
     server.await.unwrap();
 }

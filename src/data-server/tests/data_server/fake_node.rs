@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use elpis_node_api::{
-    Database, Frame, Heartbeat, Hello, Lease, Map, Move, Node, Owner, Released, SHARDS, VERSION, Welcome,
-    boottime_ms,
+    ClusterMap, Database, Frame, Heartbeat, Hello, Lease, Move, Node, Owner, Released, SHARDS, VERSION,
+    Welcome, boottime_ms,
 };
 use elpis_store::{Endpoint, testdb::TestDb};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
@@ -25,12 +25,12 @@ pub(crate) const ME: u64 = 5;
 /// Id of a second node, simulated by the test.
 pub(crate) const OTHER: u64 = 6;
 
-pub(crate) struct NodeAgent {
+pub(crate) struct FakeNodeDaemon {
     pub(crate) socket: PathBuf,
     me: u64,
     frame: watch::Sender<Frame>,
     released: Mutex<Vec<(u16, u64)>>,
-    pub(crate) beats: Mutex<Vec<Heartbeat>>,
+    pub(crate) heartbeats: Mutex<Vec<Heartbeat>>,
     incarnations: Mutex<u64>,
     _dir: tempfile::TempDir,
 }
@@ -48,21 +48,21 @@ impl hyper::body::Body for Lines {
     }
 }
 
-impl NodeAgent {
+impl FakeNodeDaemon {
     /// Starts the daemon of node 5 (`n5`) in session 1. It owns all shards in epoch 1.
-    pub(crate) fn start(db: &TestDb) -> Arc<NodeAgent> {
+    pub(crate) fn start(db: &TestDb) -> Arc<FakeNodeDaemon> {
         // Capture the services' logs, so that they are shown when a test fails.
         let _ = tracing_subscriber::fmt().with_test_writer().try_init();
-        NodeAgent::serve(db.endpoint())
+        FakeNodeDaemon::serve(db.endpoint())
     }
 
     /// Like [`Self::start`], but for any database endpoint.
-    pub(crate) fn serve(endpoint: Endpoint) -> Arc<NodeAgent> {
-        NodeAgent::serve_on(ME, endpoint)
+    pub(crate) fn serve(endpoint: Endpoint) -> Arc<FakeNodeDaemon> {
+        FakeNodeDaemon::serve_on(ME, endpoint)
     }
 
     /// Like [`Self::serve`], but as the daemon of node `me`, with the same map.
-    pub(crate) fn serve_on(me: u64, endpoint: Endpoint) -> Arc<NodeAgent> {
+    pub(crate) fn serve_on(me: u64, endpoint: Endpoint) -> Arc<FakeNodeDaemon> {
         let dir = tempfile::tempdir().unwrap();
         let node = |name: &str| Node {
             name: name.into(),
@@ -72,7 +72,7 @@ impl NodeAgent {
             gate_address: String::new(),
             spki: String::new(),
         };
-        let map = Map {
+        let map = ClusterMap {
             revision: 10,
             nodes: [(ME, node("n5")), (OTHER, node("n6"))].into(),
             shards: vec![Owner { node: ME, epoch: 1 }; SHARDS],
@@ -85,7 +85,7 @@ impl NodeAgent {
                 ready: true,
                 primary: 0,
             }),
-            ..Map::default()
+            ..ClusterMap::default()
         };
         let lease = Lease {
             session: 1,
@@ -93,9 +93,9 @@ impl NodeAgent {
             cluster_offset_ms: jiff::Timestamp::now().as_millisecond() - boottime_ms(),
             term: 1,
             master: Some(ME),
-            level: elpis_node_api::LEVEL,
+            level: elpis_node_api::COMPATIBILITY_LEVEL,
         };
-        let agent = Arc::new(NodeAgent {
+        let daemon = Arc::new(FakeNodeDaemon {
             socket: dir.path().join("node.sock"),
             me,
             frame: watch::Sender::new(Frame {
@@ -107,17 +107,17 @@ impl NodeAgent {
                 history_traffic: None,
             }),
             released: Mutex::default(),
-            beats: Mutex::default(),
+            heartbeats: Mutex::default(),
             incarnations: Mutex::new(40),
             _dir: dir,
         });
-        let listener = tokio::net::UnixListener::bind(&agent.socket).unwrap();
-        let serving = agent.clone();
+        let listener = tokio::net::UnixListener::bind(&daemon.socket).unwrap();
+        let serving = daemon.clone();
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let agent = serving.clone();
-                let service = hyper::service::service_fn(move |request| handle(agent.clone(), request));
+                let daemon = serving.clone();
+                let service = hyper::service::service_fn(move |request| handle(daemon.clone(), request));
                 let connection = hyper::server::conn::http1::Builder::new()
                     .serve_connection(TokioIo::new(stream), service);
                 tokio::spawn(async move {
@@ -126,18 +126,18 @@ impl NodeAgent {
             }
         });
         // Send keepalives: a watch stream that is idle for three seconds is considered dead.
-        let beating = agent.clone();
+        let keepalive = daemon.clone();
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(Duration::from_millis(500)).await;
-                beating.frame.send_modify(|_| ());
+                keepalive.frame.send_modify(|_| ());
             }
         });
-        agent
+        daemon
     }
 
     /// Changes the map or the lease, and publishes a new map revision.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Map, &mut Lease)) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut ClusterMap, &mut Lease)) {
         self.frame.send_modify(|frame| {
             let map = frame.map.as_mut().unwrap();
             map.revision += 1;
@@ -147,10 +147,10 @@ impl NodeAgent {
 
     /// Performs a planned move of a shard to the other node: requests it, waits for the release, and
     /// completes it.
-    pub(crate) async fn take_away(&self, shard: u16) {
+    pub(crate) async fn move_shard_away(&self, shard: u16) {
         let epoch = self.frame.borrow().map.as_ref().unwrap().shards[usize::from(shard)].epoch + 1;
         self.change(|map, _| map.moves = vec![Move { shard, from: ME, to: OTHER, epoch }]);
-        until("the release", async || self.released.lock().unwrap().contains(&(shard, epoch))).await;
+        wait_until("the release", async || self.released.lock().unwrap().contains(&(shard, epoch))).await;
         self.change(|map, _| {
             map.moves.clear();
             map.shards[usize::from(shard)] = Owner { node: OTHER, epoch };
@@ -158,7 +158,7 @@ impl NodeAgent {
     }
 
     /// Assigns the shard back to this node in a new epoch.
-    pub(crate) fn give_back(&self, shard: u16) {
+    pub(crate) fn move_shard_back(&self, shard: u16) {
         self.change(|map, _| {
             let owner = &mut map.shards[usize::from(shard)];
             *owner = Owner { node: ME, epoch: owner.epoch + 1 };
@@ -171,11 +171,14 @@ fn json(status: u16, value: &impl serde::Serialize) -> Response<Body> {
     Response::builder().status(status).body(body).unwrap()
 }
 
-async fn handle(agent: Arc<NodeAgent>, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+async fn handle(
+    daemon: Arc<FakeNodeDaemon>,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Infallible> {
     let path = request.uri().path().to_string();
     if path == "/v1/watch" {
         let (lines, body) = mpsc::channel(4);
-        let mut frames = agent.frame.subscribe();
+        let mut frames = daemon.frame.subscribe();
         tokio::spawn(async move {
             loop {
                 let mut line = serde_json::to_vec(&*frames.borrow_and_update()).unwrap();
@@ -192,21 +195,21 @@ async fn handle(agent: Arc<NodeAgent>, request: Request<Incoming>) -> Result<Res
     Ok(match path.as_str() {
         "/v1/hello" => {
             let hello: Hello = serde_json::from_slice(&body).unwrap();
-            let mut next = agent.incarnations.lock().unwrap();
+            let mut next = daemon.incarnations.lock().unwrap();
             let incarnation = hello.incarnation.unwrap_or_else(|| {
                 *next += 1;
                 *next
             });
-            let (cluster, name, node) = ("c".to_string(), format!("n{}", agent.me), agent.me);
+            let (cluster, name, node) = ("c".to_string(), format!("n{}", daemon.me), daemon.me);
             json(200, &Welcome { version: VERSION, cluster, generation: 1, node, name, incarnation })
         }
         "/v1/heartbeat" => {
-            agent.beats.lock().unwrap().push(serde_json::from_slice(&body).unwrap());
+            daemon.heartbeats.lock().unwrap().push(serde_json::from_slice(&body).unwrap());
             json(200, &empty)
         }
         "/v1/released" => {
             let released: Released = serde_json::from_slice(&body).unwrap();
-            agent.released.lock().unwrap().extend(released.shards);
+            daemon.released.lock().unwrap().extend(released.shards);
             json(200, &empty)
         }
         _ => json(200, &empty),
@@ -214,15 +217,15 @@ async fn handle(agent: Arc<NodeAgent>, request: Request<Incoming>) -> Result<Res
 }
 
 /// Waits up to 20 seconds for a condition.
-pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    while !holds().await {
+    while !condition().await {
         assert!(tokio::time::Instant::now() < deadline, "timed out after 20 s waiting for {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Runs a query that returns a single number.
-pub(crate) async fn number(db: &TestDb, sql: &str) -> i64 {
+pub(crate) async fn query_number(db: &TestDb, sql: &str) -> i64 {
     db.rows(sql).await.unwrap()[0].parse().unwrap_or(0)
 }

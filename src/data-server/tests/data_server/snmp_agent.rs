@@ -3,13 +3,13 @@
 const SEQUENCE: u8 = 0x30;
 const GET: u8 = 0xa0;
 const RESPONSE: u8 = 0xa2;
-const ANSWER: [u8; 3] = [0x02, 0x01, 42];
+const RESPONSE_VALUE: [u8; 3] = [0x02, 0x01, 42];
 
 /// Returns the response to a message, or `None` if it is not a GET request.
-pub(crate) fn answer(question: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn respond(request: &[u8]) -> Option<Vec<u8>> {
     // Message: version, community, PDU. PDU: request id, error status, error index, variable bindings.
     // Binding: object, value.
-    let (message, _) = element(question, SEQUENCE)?;
+    let (message, _) = element(request, SEQUENCE)?;
     let (version, rest) = split(message)?;
     let (community, rest) = split(rest)?;
     let (pdu, _) = element(rest, GET)?;
@@ -17,15 +17,15 @@ pub(crate) fn answer(question: &[u8]) -> Option<Vec<u8>> {
     let (status, rest) = split(rest)?;
     let (index, rest) = split(rest)?;
     let (mut bindings, _) = element(rest, SEQUENCE)?;
-    let mut answers = Vec::new();
+    let mut response_bindings = Vec::new();
     while !bindings.is_empty() {
         let (binding, others) = element(bindings, SEQUENCE)?;
         let (object, _) = split(binding)?;
-        answers.extend(wrap(SEQUENCE, &[object, &ANSWER]));
+        response_bindings.extend(encode(SEQUENCE, &[object, &RESPONSE_VALUE]));
         bindings = others;
     }
-    let pdu = wrap(RESPONSE, &[id, status, index, &wrap(SEQUENCE, &[&answers])]);
-    Some(wrap(SEQUENCE, &[version, community, &pdu]))
+    let pdu = encode(RESPONSE, &[id, status, index, &encode(SEQUENCE, &[&response_bindings])]);
+    Some(encode(SEQUENCE, &[version, community, &pdu]))
 }
 
 /// Returns the content of the first element, which must have this tag, and the remaining bytes.
@@ -52,7 +52,7 @@ fn length(bytes: &[u8]) -> Option<(usize, usize)> {
     Some((header, number.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte))))
 }
 
-fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     // BER allows any length to be encoded in two bytes.
     let [high, low] = u16::try_from(content.len()).unwrap_or(u16::MAX).to_be_bytes();

@@ -1,6 +1,6 @@
 //! Tests that the SNMP checks of one device share requests, and that each check still runs in its own slots.
 
-use crate::fake_node::{NodeAgent, number, until};
+use crate::fake_node::{FakeNodeDaemon, query_number, wait_until};
 use crate::network::Servers;
 use crate::snmp_agent;
 use elpis_monitor::{Agent, Check, Module, ModuleType};
@@ -22,7 +22,7 @@ async fn checks_of_one_device_share_requests_and_keep_their_slots() {
         let mut buffer = [0; 1500];
         while let Ok((size, from)) = device.recv_from(&mut buffer).await {
             counter.fetch_add(1, Ordering::SeqCst);
-            device.send_to(&snmp_agent::answer(&buffer[..size]).unwrap(), from).await.unwrap();
+            device.send_to(&snmp_agent::respond(&buffer[..size]).unwrap(), from).await.unwrap();
         }
     });
 
@@ -45,25 +45,25 @@ async fn checks_of_one_device_share_requests_and_keep_their_slots() {
         .collect();
     store.create_modules(&operator, agent, &modules, 0).await.unwrap();
 
-    let node = NodeAgent::start(&db);
+    let node = FakeNodeDaemon::start(&db);
     let servers = Servers::start(&node);
     // New checks are spread over their first interval. After that, all are due every second.
-    until("a run of each check", async || number(&db, EXECUTIONS).await >= 2 * CHECKS).await;
-    let before = (number(&db, EXECUTIONS).await, requests.load(Ordering::SeqCst));
-    until("further runs", async || number(&db, EXECUTIONS).await >= before.0 + 4 * CHECKS).await;
+    wait_until("a run of each check", async || query_number(&db, EXECUTIONS).await >= 2 * CHECKS).await;
+    let before = (query_number(&db, EXECUTIONS).await, requests.load(Ordering::SeqCst));
+    wait_until("further runs", async || query_number(&db, EXECUTIONS).await >= before.0 + 4 * CHECKS).await;
     let sent = requests.load(Ordering::SeqCst) - before.1;
     servers.stop().await;
 
     // Two requests per second are enough. More are sent only if the machine is too slow to start all checks
     // at once.
     assert!(sent <= 2 * CHECKS, "{sent} requests for {} results", 4 * CHECKS);
-    let right = "SELECT COUNT(*) FROM tagent_status WHERE data+0=42 AND last_error=''";
-    assert_eq!(number(&db, right).await, CHECKS);
-    let first = number(&db, "SELECT MIN(first_slot) FROM trun_ledger").await;
-    let last = number(&db, "SELECT MAX(last_slot) FROM trun_ledger").await;
-    let ledger = store.ledger_check(first, last + 1).await.unwrap();
+    let count_correct = "SELECT COUNT(*) FROM tagent_status WHERE data+0=42 AND last_error=''";
+    assert_eq!(query_number(&db, count_correct).await, CHECKS);
+    let first = query_number(&db, "SELECT MIN(first_slot) FROM trun_ledger").await;
+    let last = query_number(&db, "SELECT MAX(last_slot) FROM trun_ledger").await;
+    let run_history = store.check_run_history(first, last + 1).await.unwrap();
     assert_eq!(
-        (ledger.recorded_twice, i64::try_from(ledger.recorded).unwrap()),
-        (0, number(&db, EXECUTIONS).await)
+        (run_history.recorded_twice, i64::try_from(run_history.recorded).unwrap()),
+        (0, query_number(&db, EXECUTIONS).await)
     );
 }

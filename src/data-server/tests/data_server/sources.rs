@@ -1,30 +1,30 @@
 //! Tests that readings from any source are stored exactly once, even across interruptions.
 
-use crate::fake_node::number;
-use crate::ingest::Setting;
+use crate::fake_node::query_number;
+use crate::ingest::Fixture;
 use crate::minimal_source;
-use elpis_source_api::{Judge, Way, socket_beside};
+use elpis_source_api::{DataServerClient, Route, data_server_socket_path};
 use std::time::Duration;
 
-fn judge(setting: &Setting) -> Judge {
-    Judge::open(Way::Here(socket_beside(&setting.node.socket)), "numbers", "n5")
+fn connect(fixture: &Fixture) -> DataServerClient {
+    DataServerClient::open(Route::Local(data_server_socket_path(&fixture.node.socket)), "numbers", "n5")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_of_numbers_is_a_source_and_needs_no_database() {
-    let setting = Setting::new().await;
-    let (server, stop) = setting.start();
-    let folder = tempfile::tempdir().unwrap();
-    let (file, now) = (folder.path().join("numbers"), jiff::Timestamp::now().as_second());
+async fn minimal_source_delivers_without_database_access() {
+    let fixture = Fixture::new().await;
+    let (server, stop) = fixture.start();
+    let dir = tempfile::tempdir().unwrap();
+    let (file, now) = (dir.path().join("numbers"), jiff::Timestamp::now().as_second());
     let lines: Vec<String> = (0..300).map(|n| format!("pot-{} depth-{} {n}", n % 30, n / 30)).collect();
     std::fs::write(&file, lines.join("\n")).unwrap();
 
-    minimal_source::run(judge(&setting), &file, now).await;
+    minimal_source::run(connect(&fixture), &file, now).await;
 
-    let db = &setting.db;
-    assert_eq!(number(db, "SELECT COUNT(*) FROM tagent WHERE name LIKE 'pot-%'").await, 30);
-    assert_eq!(number(db, "SELECT COUNT(*) FROM tagent_data").await, 300);
-    assert_eq!(number(db, "SELECT SUM(data) FROM tagent_data").await, 299 * 300 / 2);
+    let db = &fixture.db;
+    assert_eq!(query_number(db, "SELECT COUNT(*) FROM tagent WHERE name LIKE 'pot-%'").await, 30);
+    assert_eq!(query_number(db, "SELECT COUNT(*) FROM tagent_data").await, 300);
+    assert_eq!(query_number(db, "SELECT SUM(data) FROM tagent_data").await, 299 * 300 / 2);
     stop.cancel();
     server.await.unwrap();
 }
@@ -32,15 +32,15 @@ async fn a_file_of_numbers_is_a_source_and_needs_no_database() {
 /// The data server's session ends repeatedly while a source is delivering. Every reading must be stored
 /// exactly once.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_acknowledged_is_delivered_again_and_counts_once() {
-    let setting = Setting::new().await;
-    let (server, stop) = setting.start();
-    let folder = tempfile::tempdir().unwrap();
-    let (file, now) = (folder.path().join("numbers"), jiff::Timestamp::now().as_second());
+async fn unacknowledged_readings_are_redelivered_and_stored_once() {
+    let fixture = Fixture::new().await;
+    let (server, stop) = fixture.start();
+    let dir = tempfile::tempdir().unwrap();
+    let (file, now) = (dir.path().join("numbers"), jiff::Timestamp::now().as_second());
     let lines: Vec<String> = (0..2_000).map(|n| format!("pot-{} depth {n}", n % 40)).collect();
     std::fs::write(&file, lines.join("\n")).unwrap();
-    let source = judge(&setting);
-    let node = setting.node.clone();
+    let source = connect(&fixture);
+    let node = fixture.node.clone();
     let interrupts = async {
         for session in 2..6 {
             tokio::time::sleep(Duration::from_millis(150)).await;
@@ -51,8 +51,8 @@ async fn what_is_not_acknowledged_is_delivered_again_and_counts_once() {
         }
     };
     tokio::join!(minimal_source::run(source, &file, now), interrupts);
-    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM treport_done").await, 2_000);
-    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent").await, 40);
+    assert_eq!(query_number(&fixture.db, "SELECT COUNT(*) FROM treport_done").await, 2_000);
+    assert_eq!(query_number(&fixture.db, "SELECT COUNT(*) FROM tagent").await, 40);
     stop.cancel();
     server.await.unwrap();
 }

@@ -1,11 +1,11 @@
 //! Bech32 (BIP 173), the encoding of `age` keys: a human-readable prefix, 32 bytes of data and a checksum
 //! that detects typos.
 
-const LETTERS: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
+const CHARSET: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 
-fn checksum(name: &str, values: &[u8]) -> u32 {
-    let high = name.bytes().map(|byte| byte >> 5);
-    let low = name.bytes().map(|byte| byte & 31);
+fn checksum(prefix: &str, values: &[u8]) -> u32 {
+    let high = prefix.bytes().map(|byte| byte >> 5);
+    let low = prefix.bytes().map(|byte| byte & 31);
     let all = high.chain([0]).chain(low).chain(values.iter().copied());
     all.fold(1, |sum: u32, value| {
         let top = sum >> 25;
@@ -21,18 +21,18 @@ fn checksum(name: &str, values: &[u8]) -> u32 {
 
 /// Converts `from`-bit groups to `to`-bit groups. With `pad`, leftover bits are padded with zeros. Without
 /// it, invalid padding yields `None`.
-fn regroup(digits: &[u8], from: u32, to: u32, fill: bool) -> Option<Vec<u8>> {
-    let (mut held, mut bits, mut out) = (0u32, 0, Vec::new());
+fn convert_bits(digits: &[u8], from: u32, to: u32, pad: bool) -> Option<Vec<u8>> {
+    let (mut accumulator, mut bits, mut out) = (0u32, 0, Vec::new());
     for digit in digits {
-        held = (held << from | u32::from(*digit)) & 0xfff;
+        accumulator = (accumulator << from | u32::from(*digit)) & 0xfff;
         bits += from;
         while bits >= to {
             bits -= to;
-            out.push((held >> bits & ((1 << to) - 1)) as u8);
+            out.push((accumulator >> bits & ((1 << to) - 1)) as u8);
         }
     }
-    let rest = held & ((1 << bits) - 1);
-    match fill {
+    let rest = accumulator & ((1 << bits) - 1);
+    match pad {
         true if bits > 0 => out.push((rest << (to - bits)) as u8),
         false if bits >= from || rest != 0 => return None,
         _ => {}
@@ -40,23 +40,23 @@ fn regroup(digits: &[u8], from: u32, to: u32, fill: bool) -> Option<Vec<u8>> {
     Some(out)
 }
 
-pub(super) fn encode(name: &str, bytes: &[u8; 32]) -> String {
-    let mut values = regroup(bytes, 8, 5, true).unwrap_or_default();
-    let sum = checksum(name, &[&values[..], &[0; 6]].concat()) ^ 1;
+pub(super) fn encode(prefix: &str, bytes: &[u8; 32]) -> String {
+    let mut values = convert_bits(bytes, 8, 5, true).unwrap_or_default();
+    let sum = checksum(prefix, &[&values[..], &[0; 6]].concat()) ^ 1;
     values.extend((0..6).rev().map(|at| (sum >> (5 * at) & 31) as u8));
-    let letters = values.iter().map(|value| char::from(LETTERS[usize::from(*value)]));
-    format!("{name}1{}", letters.collect::<String>())
+    let letters = values.iter().map(|value| char::from(CHARSET[usize::from(*value)]));
+    format!("{prefix}1{}", letters.collect::<String>())
 }
 
 /// Decodes lower-case text.
-pub(super) fn decode(name: &str, text: &str) -> Option<[u8; 32]> {
-    let letters = text.strip_prefix(name)?.strip_prefix('1')?;
-    let value = |letter: u8| LETTERS.iter().position(|known| *known == letter).map(|at| at as u8);
+pub(super) fn decode(prefix: &str, text: &str) -> Option<[u8; 32]> {
+    let letters = text.strip_prefix(prefix)?.strip_prefix('1')?;
+    let value = |letter: u8| CHARSET.iter().position(|known| *known == letter).map(|at| at as u8);
     let values: Vec<u8> = letters.bytes().map(value).collect::<Option<_>>()?;
-    if values.len() < 6 || checksum(name, &values) != 1 {
+    if values.len() < 6 || checksum(prefix, &values) != 1 {
         return None;
     }
-    regroup(&values[..values.len() - 6], 5, 8, false)?.try_into().ok()
+    convert_bits(&values[..values.len() - 6], 5, 8, false)?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -64,17 +64,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typing_error_is_noticed() {
+    fn detects_typos() {
         let text = encode("age", &[0x5a; 32]);
         assert_eq!(decode("age", &text), Some([0x5a; 32]));
         assert_eq!(decode("ag", &text), None);
         for at in 4..text.len() {
-            let mut typed = text.clone().into_bytes();
-            typed[at] = if typed[at] == b'q' { b'p' } else { b'q' };
-            assert_eq!(decode("age", &String::from_utf8(typed).unwrap()), None, "character {at}");
+            let mut input = text.clone().into_bytes();
+            input[at] = if input[at] == b'q' { b'p' } else { b'q' };
+            assert_eq!(decode("age", &String::from_utf8(input).unwrap()), None, "character {at}");
         }
-        for odd in ["", "age1", "age1qqqqqq", "age1ä"] {
-            assert_eq!(decode("age", odd), None, "{odd}");
+        for invalid in ["", "age1", "age1qqqqqq", "age1ä"] {
+            assert_eq!(decode("age", invalid), None, "{invalid}");
         }
     }
 }

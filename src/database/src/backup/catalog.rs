@@ -1,8 +1,8 @@
 //! The backup catalog: lists, looks up and prunes the backups at a destination.
 
-use super::chain::{Chain, Gtid};
-use super::destination::{Files, Place, Source, is_id};
-use super::replay::Until;
+use super::chain::{Gtid, SegmentChain};
+use super::destination::{Destination, FileSizes, FileSource, is_backup_id};
+use super::replay::RecoveryTarget;
 use crate::Error;
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Version of the manifest format.
-pub(super) const VERSION: u16 = 1;
-pub(super) const DATA: &str = "data.age";
-pub(super) const MANIFEST: &str = "manifest.json";
+pub(super) const MANIFEST_VERSION: u16 = 1;
+pub(super) const DATA_FILE: &str = "data.age";
+pub(super) const MANIFEST_FILE: &str = "manifest.json";
 /// Marker file recording that the transactions after the archived segments are lost.
-pub(super) const GAP: &str = "gap.json";
-const VERIFIED: &str = "verified.json";
+pub(super) const GAP_FILE: &str = "gap.json";
+const VERIFIED_FILE: &str = "verified.json";
 /// Number of backups whose metadata is loaded concurrently.
-const AT_ONCE: usize = 8;
+const LIST_CONCURRENCY: usize = 8;
 
 /// Description of a backup. It contains no row data, so it is stored unencrypted next to the data file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,33 +30,37 @@ pub struct Manifest {
     pub uuid: String,
     pub node: String,
     /// Elpis version. `schema` and `server` are the schema and MariaDB versions.
-    pub program: String,
+    #[serde(rename = "program")]
+    pub elpis_version: String,
     pub schema: i64,
     pub server: String,
     /// Binary log file and offset, which prove that the data and the checksums are from the same snapshot.
-    pub log: String,
+    #[serde(rename = "log")]
+    pub binlog_position: String,
     /// GTID of the last transaction in the backup, from which archived segments continue. Empty if an older
     /// version created the backup or there was no transaction.
     #[serde(default)]
     pub gtid: String,
     /// Time of the snapshot in Unix seconds, or 0 if an older version created the backup.
     #[serde(default)]
-    pub moment: i64,
+    #[serde(rename = "moment")]
+    pub snapshot_at: i64,
     /// Size before compression in bytes, which is the disk space needed for a restore.
-    pub copied: u64,
-    pub tables: BTreeMap<String, Table>,
+    #[serde(rename = "copied")]
+    pub uncompressed_bytes: u64,
+    pub tables: BTreeMap<String, TableChecksum>,
 }
 
 /// Row count and checksum of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Table {
+pub struct TableChecksum {
     pub rows: u64,
     pub sum: u64,
 }
 
 /// Record of a successful verification.
 #[derive(Debug, Serialize, Deserialize)]
-struct Verified {
+struct VerificationRecord {
     at: i64,
     /// Size of the data file when it was verified. A file that was truncated later no longer counts as
     /// verified.
@@ -65,35 +69,35 @@ struct Verified {
 
 /// A backup at a destination.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct BackupEntry {
     pub id: String,
-    pub(super) place: Place,
+    pub(super) destination: Destination,
     pub manifest: Manifest,
     /// Size of the encrypted data file in bytes.
     pub bytes: u64,
     /// Time of the last verification in Unix seconds, or `None` if the backup was never verified or
     /// verification failed.
-    pub verified: Option<i64>,
+    pub verified_at: Option<i64>,
     /// The binary log segments archived after the backup.
-    pub chain: Chain,
+    pub chain: SegmentChain,
     /// Whether the transactions after the archived segments are no longer in any binary log.
-    pub lost: bool,
+    pub binlogs_lost: bool,
     /// Whether a verification by this process found the backup to be corrupt.
-    pub bad: bool,
+    pub corrupt: bool,
 }
 
 /// Returns the ID for a backup taken at `at`, which is the time in UTC, such as `20261223-234501`.
-pub(super) fn id_of(at: i64) -> Result<String, Error> {
+pub(super) fn backup_id(at: i64) -> Result<String, Error> {
     let at = jiff::Timestamp::from_second(at).map_err(|e| Error::Other(format!("invalid timestamp: {e}")))?;
     Ok(at.strftime("%Y%m%d-%H%M%S").to_string())
 }
 
 /// Formats a Unix time in UTC for messages.
-fn shown(at: i64) -> String {
+fn format_utc(at: i64) -> String {
     jiff::Timestamp::from_second(at).unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
-fn parsed<T: serde::de::DeserializeOwned>(what: &str, text: &str) -> Result<T, Error> {
+fn parse_json<T: serde::de::DeserializeOwned>(what: &str, text: &str) -> Result<T, Error> {
     serde_json::from_str(text).map_err(|e| Error::File(format!("cannot parse {what}"), e.into()))
 }
 
@@ -102,15 +106,15 @@ fn parsed<T: serde::de::DeserializeOwned>(what: &str, text: &str) -> Result<T, E
 ///
 /// # Errors
 /// If the destination cannot be read.
-pub async fn list(from: &Place) -> Result<(Vec<Entry>, Vec<String>), Error> {
+pub async fn list(from: &Destination) -> Result<(Vec<BackupEntry>, Vec<String>), Error> {
     let (mut entries, mut damaged) = (Vec::new(), Vec::new());
     // Each backup requires a few small downloads, so load several concurrently.
-    let found = from.files(None).await?.into_iter().rev();
+    let found = from.list_files(None).await?.into_iter().rev();
     let mut found = stream::iter(found.map(|(id, files)| async move {
         let entry = entry(from, &id, &files).await;
         (id, entry)
     }))
-    .buffered(AT_ONCE);
+    .buffered(LIST_CONCURRENCY);
     while let Some((id, entry)) = found.next().await {
         match entry {
             Ok(entry) => entries.push(entry),
@@ -124,10 +128,10 @@ pub async fn list(from: &Place) -> Result<(Vec<Entry>, Vec<String>), Error> {
 ///
 /// # Errors
 /// If the backup does not exist or is damaged.
-pub async fn named(from: &Place, id: &str) -> Result<Entry, Error> {
-    let files = if is_id(id) { from.files(Some(id)).await?.remove(id) } else { None };
+pub async fn find(from: &Destination, id: &str) -> Result<BackupEntry, Error> {
+    let files = if is_backup_id(id) { from.list_files(Some(id)).await?.remove(id) } else { None };
     let files = files.ok_or_else(|| {
-        let from = from.shown();
+        let from = from.display_name();
         Error::Other(format!(
             "backup {id} not found in {from}; run `elpis backup list --from {from}` to see the \
              available backups"
@@ -136,26 +140,35 @@ pub async fn named(from: &Place, id: &str) -> Result<Entry, Error> {
     entry(from, id, &files).await
 }
 
-async fn entry(from: &Place, id: &str, files: &Files) -> Result<Entry, Error> {
+async fn entry(from: &Destination, id: &str, files: &FileSizes) -> Result<BackupEntry, Error> {
     let missing = |name| Error::Other(format!("{name} is missing"));
-    files.get(MANIFEST).ok_or_else(|| missing(MANIFEST))?;
-    let bytes = *files.get(DATA).ok_or_else(|| missing(DATA))?;
-    let manifest: Manifest = parsed(MANIFEST, &from.read(id, MANIFEST).await?)?;
-    if manifest.version != VERSION {
+    files.get(MANIFEST_FILE).ok_or_else(|| missing(MANIFEST_FILE))?;
+    let bytes = *files.get(DATA_FILE).ok_or_else(|| missing(DATA_FILE))?;
+    let manifest: Manifest = parse_json(MANIFEST_FILE, &from.read(id, MANIFEST_FILE).await?)?;
+    if manifest.version != MANIFEST_VERSION {
         let text = format!(
-            "backup {id} has format version {}, but this version of Elpis supports only {VERSION}",
+            "backup {id} has format version {}, but this version of Elpis supports only {MANIFEST_VERSION}",
             manifest.version
         );
         return Err(Error::Other(text));
     }
-    let verified = match files.get(VERIFIED) {
-        Some(_) => parsed::<Verified>(VERIFIED, &from.read(id, VERIFIED).await?).ok(),
+    let verified = match files.get(VERIFIED_FILE) {
+        Some(_) => parse_json::<VerificationRecord>(VERIFIED_FILE, &from.read(id, VERIFIED_FILE).await?).ok(),
         None => None,
     };
     let verified = verified.filter(|verified| verified.bytes == bytes).map(|verified| verified.at);
-    let chain = Chain::of(Gtid::read(&manifest.gtid), files);
-    let lost = files.contains_key(GAP);
-    Ok(Entry { id: id.to_owned(), place: from.clone(), manifest, bytes, verified, chain, lost, bad: false })
+    let chain = SegmentChain::from_files(Gtid::parse(&manifest.gtid), files);
+    let binlogs_lost = files.contains_key(GAP_FILE);
+    Ok(BackupEntry {
+        id: id.to_owned(),
+        destination: from.clone(),
+        manifest,
+        bytes,
+        verified_at: verified,
+        chain,
+        binlogs_lost,
+        corrupt: false,
+    })
 }
 
 /// Deletes the cluster's backups that the retention policy no longer covers, and returns how many were
@@ -164,127 +177,138 @@ async fn entry(from: &Place, id: &str, files: &Files) -> Result<Entry, Error> {
 ///
 /// # Errors
 /// If the destination cannot be read or modified.
-pub async fn tidy(from: &Place, uuid: &str, node: &Path) -> Result<usize, Error> {
+pub async fn prune(from: &Destination, uuid: &str, node: &Path) -> Result<usize, Error> {
     let own = list(from).await?.0.into_iter().filter(|entry| entry.manifest.uuid == uuid);
-    let (mut verified, others): (Vec<Entry>, Vec<Entry>) = own.partition(|entry| entry.verified.is_some());
-    let kept = super::retention::kept(&verified.iter().map(|entry| entry.manifest.at).collect::<Vec<_>>());
+    let (mut verified, unverified): (Vec<BackupEntry>, Vec<BackupEntry>) =
+        own.partition(|entry| entry.verified_at.is_some());
+    let kept =
+        super::retention::retained(&verified.iter().map(|entry| entry.manifest.at).collect::<Vec<_>>());
     let newest = kept.last().copied().unwrap_or(0);
-    let mut gone = 0;
+    let mut removed = 0;
     // The list is sorted newest first.
-    for (at, entry) in others.iter().enumerate() {
+    for (at, entry) in unverified.iter().enumerate() {
         if at > 0 || entry.manifest.at < newest {
             let older = verified.iter_mut().find(|older| older.manifest.at < entry.manifest.at);
-            hand_over(entry, older, node).await?;
+            transfer_segments(entry, older, node).await?;
             entry.remove().await?;
-            gone += 1;
+            removed += 1;
         }
     }
-    let mut older: Option<Entry> = None;
+    let mut older: Option<BackupEntry> = None;
     for entry in verified.into_iter().rev() {
-        let old = !kept.contains(&entry.manifest.at);
+        let expired = !kept.contains(&entry.manifest.at);
         // If one of two backups from the same day is deleted, the transactions between them must remain
         // restorable.
-        let needed = old && super::retention::is_recent(entry.until(), newest) && !entry.chain.is_empty();
-        if old && (!needed || hand_over(&entry, older.as_mut(), node).await?) {
+        let needed = expired
+            && super::retention::is_recent(entry.restorable_until(), newest)
+            && !entry.chain.is_empty();
+        if expired && (!needed || transfer_segments(&entry, older.as_mut(), node).await?) {
             entry.remove().await?;
-            gone += 1;
+            removed += 1;
         } else {
             older = Some(entry);
         }
     }
-    Ok(gone)
+    Ok(removed)
 }
 
 /// Deletes a corrupt backup after moving its segments to the previous verified backup.
 ///
 /// # Errors
 /// If the destination cannot be read or modified.
-pub async fn discard(entry: &Entry, node: &Path) -> Result<(), Error> {
+pub async fn discard(entry: &BackupEntry, node: &Path) -> Result<(), Error> {
     let manifest = &entry.manifest;
-    let mut before = list(&entry.place).await?.0.into_iter().filter(|one| {
-        one.verified.is_some() && one.manifest.uuid == manifest.uuid && one.manifest.at < manifest.at
+    let mut before = list(&entry.destination).await?.0.into_iter().filter(|one| {
+        one.verified_at.is_some() && one.manifest.uuid == manifest.uuid && one.manifest.at < manifest.at
     });
-    hand_over(entry, before.next().as_mut(), node).await?;
+    transfer_segments(entry, before.next().as_mut(), node).await?;
     entry.remove().await
 }
 
 /// Moves the segments of a backup to the previous backup. Returns false, and moves nothing, if the chains are
 /// not contiguous.
-async fn hand_over(entry: &Entry, older: Option<&mut Entry>, node: &Path) -> Result<bool, Error> {
+async fn transfer_segments(
+    entry: &BackupEntry,
+    older: Option<&mut BackupEntry>,
+    node: &Path,
+) -> Result<bool, Error> {
     let Some(older) = older else { return Ok(false) };
-    let joined = older.chain.and(&entry.chain);
+    let joined = older.chain.merge(&entry.chain);
     if joined.end() != entry.chain.end() {
         return Ok(false);
     }
     // Move the last segment first. After an interruption the remaining segments still form a chain and are
     // moved next time.
-    for piece in joined.pieces.iter().rev().filter(|piece| !older.chain.pieces.contains(piece)) {
-        entry.place.hand_over(&piece.name(), piece.bytes, (&entry.id, &older.id), node).await?;
+    for segment in joined.segments.iter().rev().filter(|segment| !older.chain.segments.contains(segment)) {
+        entry
+            .destination
+            .move_file(&segment.file_name(), segment.bytes, (&entry.id, &older.id), node)
+            .await?;
     }
     older.chain = joined;
     Ok(true)
 }
 
-impl Entry {
+impl BackupEntry {
     /// Deletes the backup. A partially deleted backup is never listed.
     ///
     /// # Errors
     /// If the backup cannot be deleted.
     pub async fn remove(&self) -> Result<(), Error> {
-        self.place.remove(&self.id).await
+        self.destination.remove(&self.id).await
     }
 
-    pub(super) fn data(&self) -> Source {
-        self.place.file(&self.id, DATA, self.bytes)
+    pub(super) fn data_source(&self) -> FileSource {
+        self.destination.source(&self.id, DATA_FILE, self.bytes)
     }
 
     /// Returns the backup's last transaction. If it is `None`, no segments can follow the backup.
     #[must_use]
-    pub fn begin(&self) -> Option<Gtid> {
+    pub fn last_gtid(&self) -> Option<Gtid> {
         self.chain.begin
     }
 
     /// Returns the time of the snapshot in Unix seconds.
-    fn moment(&self) -> i64 {
-        self.manifest.moment.max(self.manifest.at)
+    fn snapshot_time(&self) -> i64 {
+        self.manifest.snapshot_at.max(self.manifest.at)
     }
 
     /// Returns whether transactions after the end of the segment chain are missing.
     #[must_use]
-    pub fn gap(&self) -> bool {
-        self.lost || self.chain.broken
+    pub fn has_gap(&self) -> bool {
+        self.binlogs_lost || self.chain.has_gap
     }
 
     /// Returns the latest time to which the backup can be restored, in Unix seconds.
     #[must_use]
-    pub fn until(&self) -> i64 {
-        self.chain.until().unwrap_or(0).max(self.moment())
+    pub fn restorable_until(&self) -> i64 {
+        self.chain.last_timestamp().unwrap_or(0).max(self.snapshot_time())
     }
 
     /// Returns the time that a restore to `target` reaches, in Unix seconds.
     ///
     /// # Errors
     /// If the target is before the backup or after the last archived transaction.
-    pub fn reached(&self, until: Until) -> Result<i64, Error> {
-        let (from, to) = (self.moment(), self.until());
-        match until {
-            Until::Made => Ok(from),
-            Until::Latest => Ok(to),
-            Until::Second(at) if at > from && at <= to => Ok(at),
-            Until::Second(at) => {
-                let other = match at <= from {
+    pub fn restore_time(&self, target: RecoveryTarget) -> Result<i64, Error> {
+        let (from, to) = (self.snapshot_time(), self.restorable_until());
+        match target {
+            RecoveryTarget::Snapshot => Ok(from),
+            RecoveryTarget::Latest => Ok(to),
+            RecoveryTarget::Time(at) if at > from && at <= to => Ok(at),
+            RecoveryTarget::Time(at) => {
+                let hint = match at <= from {
                     true => "try an older backup",
-                    false if self.gap() => {
+                    false if self.has_gap() => {
                         "later transactions are missing from the archive; try a newer backup"
                     }
                     false => {
                         "use `--until latest` to restore all archived transactions, or try a newer backup"
                     }
                 };
-                let [at, from, to] = [at, from, to].map(shown);
+                let [at, from, to] = [at, from, to].map(format_utc);
                 Err(Error::Other(format!(
                     "backup {} can only be restored to a time after {from} and up to {to} (UTC), not \
-                     to {at}: {other}",
+                     to {at}: {hint}",
                     self.id
                 )))
             }
@@ -293,10 +317,10 @@ impl Entry {
 
     /// Records the time of a successful verification. `None` means that verification failed and removes any
     /// earlier record.
-    pub(super) async fn mark(&mut self, at: Option<i64>) -> Result<(), Error> {
-        let body = at.map(|at| serde_json::json!(Verified { at, bytes: self.bytes }).to_string());
-        self.place.write(&self.id, VERIFIED, body).await?;
-        self.verified = at;
+    pub(super) async fn set_verified(&mut self, at: Option<i64>) -> Result<(), Error> {
+        let body = at.map(|at| serde_json::json!(VerificationRecord { at, bytes: self.bytes }).to_string());
+        self.destination.write(&self.id, VERIFIED_FILE, body).await?;
+        self.verified_at = at;
         Ok(())
     }
 }
@@ -314,103 +338,111 @@ mod tests {
             cluster: text("site"),
             uuid: text("u"),
             node: text("n1"),
-            program: text("0.1.0"),
+            elpis_version: text("0.1.0"),
             schema: 7,
             server: text("10.11.19-MariaDB"),
-            log: text("binlog.000001:325"),
+            binlog_position: text("binlog.000001:325"),
             gtid: text("0-1-7"),
-            moment: 1_798_069_502,
-            copied: 9,
-            tables: [(text("tagent"), Table { rows: 2, sum: 7 })].into(),
+            snapshot_at: 1_798_069_502,
+            uncompressed_bytes: 9,
+            tables: [(text("tagent"), TableChecksum { rows: 2, sum: 7 })].into(),
         })
         .unwrap()
     }
 
     #[tokio::test]
-    async fn only_whole_backups_are_listed_and_a_mark_is_of_what_was_verified() {
+    async fn lists_only_complete_backups_and_tracks_verification() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::Folder(folder.path().to_owned());
-        let id = id_of(1_798_069_501).unwrap();
-        assert!(is_id(&id), "{id}");
+        let destination = Destination::Local(folder.path().to_owned());
+        let id = backup_id(1_798_069_501).unwrap();
+        assert!(is_backup_id(&id), "{id}");
         let put = |name: &str, manifest: Option<Vec<u8>>| {
             let entry = folder.path().join(name);
             fs::create_dir(&entry).unwrap();
-            fs::write(entry.join(DATA), "sealed").unwrap();
+            fs::write(entry.join(DATA_FILE), "sealed").unwrap();
             if let Some(manifest) = manifest {
-                fs::write(entry.join(MANIFEST), manifest).unwrap();
+                fs::write(entry.join(MANIFEST_FILE), manifest).unwrap();
             }
         };
-        put(&id, Some(manifest(VERSION)));
-        put("20250101-000000", Some(manifest(VERSION)));
-        put(".part-20250102-000000", Some(manifest(VERSION)));
+        put(&id, Some(manifest(MANIFEST_VERSION)));
+        put("20250101-000000", Some(manifest(MANIFEST_VERSION)));
+        put(".part-20250102-000000", Some(manifest(MANIFEST_VERSION)));
         put("20250103-000000", None);
-        put("20250104-000000", Some(manifest(VERSION + 1)));
+        put("20250104-000000", Some(manifest(MANIFEST_VERSION + 1)));
         put("photos", None);
-        let (entries, damaged) = list(&place).await.unwrap();
+        let (entries, damaged) = list(&destination).await.unwrap();
         assert_eq!(entries.iter().map(|entry| &*entry.id).collect::<Vec<_>>(), [&*id, "20250101-000000"]);
         assert_eq!(damaged.len(), 2, "{damaged:?}");
-        let mut entry = named(&place, &id).await.unwrap();
-        assert_eq!((entry.bytes, entry.verified), (6, None));
-        entry.mark(Some(5)).await.unwrap();
-        assert_eq!(named(&place, &id).await.unwrap().verified, Some(5));
-        fs::write(folder.path().join(&id).join(DATA), "seal").unwrap();
+        let mut entry = find(&destination, &id).await.unwrap();
+        assert_eq!((entry.bytes, entry.verified_at), (6, None));
+        entry.set_verified(Some(5)).await.unwrap();
+        assert_eq!(find(&destination, &id).await.unwrap().verified_at, Some(5));
+        fs::write(folder.path().join(&id).join(DATA_FILE), "seal").unwrap();
         assert_eq!(
-            named(&place, &id).await.unwrap().verified,
+            find(&destination, &id).await.unwrap().verified_at,
             None,
             "the data file has changed since verification"
         );
-        entry.mark(None).await.unwrap();
+        entry.set_verified(None).await.unwrap();
         // An unverified backup is pruned only if it is older than a verified one.
-        named(&place, &id).await.unwrap().mark(Some(6)).await.unwrap();
+        find(&destination, &id).await.unwrap().set_verified(Some(6)).await.unwrap();
         let node = folder.path();
-        let removed =
-            (tidy(&place, "another cluster", node).await.unwrap(), tidy(&place, "u", node).await.unwrap());
+        let removed = (
+            prune(&destination, "another cluster", node).await.unwrap(),
+            prune(&destination, "u", node).await.unwrap(),
+        );
         assert_eq!(removed, (0, 0));
-        let mut older = named(&place, "20250101-000000").await.unwrap().manifest;
+        let mut older = find(&destination, "20250101-000000").await.unwrap().manifest;
         older.at -= 60;
-        let path = folder.path().join("20250101-000000").join(MANIFEST);
+        let path = folder.path().join("20250101-000000").join(MANIFEST_FILE);
         fs::write(path, serde_json::to_vec(&older).unwrap()).unwrap();
-        assert_eq!(tidy(&place, "u", node).await.unwrap(), 1);
-        assert_eq!(list(&place).await.unwrap().0.len(), 1);
-        assert!(named(&place, "../x").await.is_err());
-        assert!(list(&Place::Folder(folder.path().join("gone"))).await.is_err());
+        assert_eq!(prune(&destination, "u", node).await.unwrap(), 1);
+        assert_eq!(list(&destination).await.unwrap().0.len(), 1);
+        assert!(find(&destination, "../x").await.is_err());
+        assert!(list(&Destination::Local(folder.path().join("gone"))).await.is_err());
     }
     #[tokio::test]
-    async fn a_backup_of_an_older_program_is_one_and_nothing_follows_it() {
+    async fn reads_backup_from_older_version_without_segments() {
         let folder = tempfile::tempdir().unwrap();
         let id = "20261223-234501";
-        let mut held: serde_json::Value = serde_json::from_slice(&manifest(VERSION)).unwrap();
+        let mut stored: serde_json::Value = serde_json::from_slice(&manifest(MANIFEST_VERSION)).unwrap();
         for newer in ["gtid", "moment"] {
-            held.as_object_mut().unwrap().remove(newer).unwrap();
+            stored.as_object_mut().unwrap().remove(newer).unwrap();
         }
         fs::create_dir(folder.path().join(id)).unwrap();
-        fs::write(folder.path().join(id).join(DATA), "sealed").unwrap();
-        fs::write(folder.path().join(id).join(MANIFEST), held.to_string()).unwrap();
-        let entry = named(&Place::Folder(folder.path().to_owned()), id).await.unwrap();
+        fs::write(folder.path().join(id).join(DATA_FILE), "sealed").unwrap();
+        fs::write(folder.path().join(id).join(MANIFEST_FILE), stored.to_string()).unwrap();
+        let entry = find(&Destination::Local(folder.path().to_owned()), id).await.unwrap();
         let at = entry.manifest.at;
-        assert_eq!((entry.begin(), entry.until(), entry.gap()), (None, at, false));
-        assert_eq!((entry.reached(Until::Made).unwrap(), entry.reached(Until::Latest).unwrap()), (at, at));
-        assert!(entry.reached(Until::Second(at + 1)).is_err());
+        assert_eq!((entry.last_gtid(), entry.restorable_until(), entry.has_gap()), (None, at, false));
+        assert_eq!(
+            (
+                entry.restore_time(RecoveryTarget::Snapshot).unwrap(),
+                entry.restore_time(RecoveryTarget::Latest).unwrap()
+            ),
+            (at, at)
+        );
+        assert!(entry.restore_time(RecoveryTarget::Time(at + 1)).is_err());
     }
 
     /// When one of two backups from the same day is pruned, every point in time between them can still be
     /// restored from the earlier backup.
     #[tokio::test]
-    async fn what_was_saved_after_a_backup_outlives_it_for_days() {
+    async fn pruning_preserves_recent_segments() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::Folder(folder.path().to_owned());
+        let destination = Destination::Local(folder.path().to_owned());
         let day = 86_400;
         // Creates a backup from its time, last sequence number and segments, given as (preceding, last)
         // sequence numbers.
-        let put = |at: i64, begin: u64, pieces: &[(u64, u64)]| {
-            let mut held: Manifest = serde_json::from_slice(&manifest(VERSION)).unwrap();
-            (held.at, held.moment, held.gtid) = (at, at, format!("0-1-{begin}"));
-            let entry = folder.path().join(id_of(at).unwrap());
+        let put = |at: i64, begin: u64, segments: &[(u64, u64)]| {
+            let mut stored: Manifest = serde_json::from_slice(&manifest(MANIFEST_VERSION)).unwrap();
+            (stored.at, stored.snapshot_at, stored.gtid) = (at, at, format!("0-1-{begin}"));
+            let entry = folder.path().join(backup_id(at).unwrap());
             fs::create_dir(&entry).unwrap();
-            fs::write(entry.join(DATA), "sealed").unwrap();
-            fs::write(entry.join(VERIFIED), r#"{"at":1,"bytes":6}"#).unwrap();
-            fs::write(entry.join(MANIFEST), serde_json::to_vec(&held).unwrap()).unwrap();
-            for (after, last) in pieces {
+            fs::write(entry.join(DATA_FILE), "sealed").unwrap();
+            fs::write(entry.join(VERIFIED_FILE), r#"{"at":1,"bytes":6}"#).unwrap();
+            fs::write(entry.join(MANIFEST_FILE), serde_json::to_vec(&stored).unwrap()).unwrap();
+            for (after, last) in segments {
                 fs::write(entry.join(format!("log_0-1-{after}_0-1-{last}_{at}_5.age")), "piece").unwrap();
             }
         };
@@ -419,17 +451,17 @@ mod tests {
         put(noon + 60, 20, &[(20, 30), (30, 40)]);
         put(noon + 120, 40, &[]);
         let ends = async || {
-            let all = list(&place).await.unwrap().0;
+            let all = list(&destination).await.unwrap().0;
             all.iter().map(|entry| entry.chain.end().unwrap().seq).collect::<Vec<_>>()
         };
         // The first backup is kept, because it has no predecessor that could take over its segments.
-        assert_eq!(tidy(&place, "u", folder.path()).await.unwrap(), 1);
+        assert_eq!(prune(&destination, "u", folder.path()).await.unwrap(), 1);
         assert_eq!(ends().await, [40, 40]);
-        assert!(!list(&place).await.unwrap().0[1].gap());
+        assert!(!list(&destination).await.unwrap().0[1].has_gap());
         // Eight days later, only the retention policy applies.
         put(noon + 8 * day, 90, &[]);
         put(noon + 9 * day, 95, &[]);
-        assert_eq!(tidy(&place, "u", folder.path()).await.unwrap(), 1);
+        assert_eq!(prune(&destination, "u", folder.path()).await.unwrap(), 1);
         assert_eq!(ends().await, [95, 90, 40]);
     }
 }

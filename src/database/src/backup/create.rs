@@ -1,17 +1,17 @@
 //! Backup creation. `mariadb-backup` copies the server's files while a second connection computes row counts
 //! and checksums from the same snapshot.
 
-use super::age::{Recipient, Seal};
-use super::catalog::{DATA, Entry, MANIFEST, Manifest, VERSION, id_of, named};
-use super::checksums::{gtid_of, one, stand_still, sums};
-use super::destination::{PART, Place};
-use super::{LONG, PIECE, WAITING, lock, remove, within};
-use crate::datadir::{Folder, make_own};
-use crate::seed::copying;
-use crate::sql::{REPLICA, Sql, connect, text as column};
+use super::age::{Encryptor, Recipient};
+use super::catalog::{BackupEntry, DATA_FILE, MANIFEST_FILE, MANIFEST_VERSION, Manifest, backup_id, find};
+use super::checksums::{begin_snapshot, gtid_at, query_value, table_checksums};
+use super::destination::{Destination, PARTIAL_PREFIX};
+use super::{CHUNK_SIZE, MAX_QUEUED_CHUNKS, SLOW_OPERATION_TIMEOUT, lock, remove_tree, with_timeout};
+use crate::datadir::{DatabaseDir, create_private_dir};
+use crate::seed::spawn_mariadb_backup;
+use crate::sql::{AdminConnection, SHOW_REPLICA_STATUS, column_text as column, connect};
 use crate::{Error, disk};
-use elpis_cluster::database::Room;
-use elpis_node_api::atomic_file::{sync_folder_of, write_whole};
+use elpis_cluster::database::DiskLevel;
+use elpis_node_api::atomic_file::{sync_parent_dir, write_atomic};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use nix::unistd::{AccessFlags, access};
@@ -28,45 +28,45 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 /// File written to a remote destination to test write access.
-const TRIAL: &str = "elpis-trial";
+const WRITE_TEST_FILE: &str = "elpis-trial";
 /// Lock file that allows only one backup at a time per directory.
-const LOCK: &str = ".lock";
+const LOCK_FILE: &str = ".lock";
 /// Log line of `mariadb-backup` after which commits are blocked. They remain blocked until the
 /// `POSITION_MARKER` line.
-const STANDS: &str = "Acquired locks for BACKUP STAGE BLOCK_COMMIT";
+const COMMITS_BLOCKED_MARKER: &str = "Acquired locks for BACKUP STAGE BLOCK_COMMIT";
 /// Text that precedes the binary log position of the copy in the log of `mariadb-backup`.
-const POSITION: &str = "binlog position: filename ";
+const POSITION_MARKER: &str = "binlog position: filename ";
 /// Maximum number of attempts. An attempt is repeated if the machine was too busy to take the checksum
 /// snapshot while commits were blocked.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 /// Maximum copy rate in bytes per second, so that the cluster's own disk I/O has priority.
-const RATE: f64 = (30 << 20) as f64;
+const MAX_BYTES_PER_SEC: f64 = (30 << 20) as f64;
 /// How far the copy may run ahead of the rate limit before sleeping. Shorter sleeps would overshoot.
-const AHEAD: Duration = Duration::from_millis(20);
+const MIN_THROTTLE_SLEEP: Duration = Duration::from_millis(20);
 /// Number of trailing log lines to report when `mariadb-backup` fails.
-const TAIL: usize = 6;
+const LOG_TAIL_LINES: usize = 6;
 /// How long to keep retrying a replication status query that times out.
-const ANSWERS: Duration = Duration::from_secs(15);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum replication lag in seconds for a replica to be backed up.
-const BEHIND: u64 = 60;
+const MAX_LAG_SECS: u64 = 60;
 
 /// The cluster, node and Elpis version that a backup comes from.
 #[derive(Clone, Debug)]
-pub struct About {
+pub struct BackupOrigin {
     pub cluster: String,
     pub uuid: String,
     pub node: String,
-    pub program: String,
+    pub elpis_version: String,
 }
 
 /// Guard for the directory of an incomplete backup. Removes the directory on drop unless the path has been
 /// cleared.
-struct Part(Option<PathBuf>);
+struct PartialBackup(Option<PathBuf>);
 
-impl Drop for Part {
+impl Drop for PartialBackup {
     fn drop(&mut self) {
         if let Some(folder) = &self.0 {
-            remove(folder);
+            remove_tree(folder);
         }
     }
 }
@@ -76,55 +76,60 @@ impl Drop for Part {
 /// # Errors
 /// If the node has no up-to-date copy of the database, or the destination cannot be written to. No backup is
 /// left at the destination in that case.
-pub async fn make(node: &Path, to: &Place, about: &About, recipients: &[Recipient]) -> Result<Entry, Error> {
-    follows(node).await?;
-    let away = match to {
-        Place::Folder(folder) => {
-            try_out(to).await?;
-            return make_in(node, folder, about, recipients, None).await;
+pub async fn create(
+    node: &Path,
+    to: &Destination,
+    origin: &BackupOrigin,
+    recipients: &[Recipient],
+) -> Result<BackupEntry, Error> {
+    check_is_replica(node).await?;
+    let remote = match to {
+        Destination::Local(folder) => {
+            check_writable(to).await?;
+            return create_in(node, folder, origin, recipients, None).await;
         }
-        Place::Away(away) => away,
+        Destination::Remote(remote) => remote,
     };
     // Stage the backup locally. Commits are blocked at the end of the copy, and a slow link or an unreachable
     // server must not prolong that.
-    let own = outgoing(node);
-    let _lock = lock(&own.with_extension("lock"), "this node is already uploading another backup")?;
-    let note = own.with_extension("note");
-    let id = away.sweep(&note).await;
+    let staging = staging_dir(node);
+    let _lock = lock(&staging.with_extension("lock"), "this node is already uploading another backup")?;
+    let marker = staging.with_extension("note");
+    let id = remote.clean_up_upload(&marker).await;
     // Remove a backup that was interrupted between uploading its data and its manifest.
     if !id.is_empty()
-        && to.files(Some(&id)).await?.get(&id).is_some_and(|files| !files.contains_key(MANIFEST))
+        && to.list_files(Some(&id)).await?.get(&id).is_some_and(|files| !files.contains_key(MANIFEST_FILE))
     {
         to.remove(&id).await?;
     }
-    let _ = fs::remove_file(&note);
+    let _ = fs::remove_file(&marker);
     // Check only after the cleanup, because the leftovers may have filled the destination.
-    try_out(to).await?;
-    remove(&own);
-    let failed = |e| Error::File(format!("cannot create {}", own.display()), e);
-    make_own(&own).map_err(failed)?;
-    let _outgoing = Part(Some(own.clone()));
-    let made = make_in(node, &own, about, recipients, Some(&own)).await?;
-    let folder = own.join(&made.id);
-    away.put_file(&format!("{}/{DATA}", made.id), &folder.join(DATA), &note).await?;
+    check_writable(to).await?;
+    remove_tree(&staging);
+    let failed = |e| Error::File(format!("cannot create {}", staging.display()), e);
+    create_private_dir(&staging).map_err(failed)?;
+    let _staging_guard = PartialBackup(Some(staging.clone()));
+    let staged = create_in(node, &staging, origin, recipients, Some(&staging)).await?;
+    let folder = staging.join(&staged.id);
+    remote.upload(&format!("{}/{DATA_FILE}", staged.id), &folder.join(DATA_FILE), &marker).await?;
     // Uploading the manifest completes the backup.
-    let manifest = Place::Folder(own.clone()).read(&made.id, MANIFEST).await?;
-    to.write(&made.id, MANIFEST, Some(manifest)).await?;
-    let _ = fs::remove_file(&note);
-    named(to, &made.id).await
+    let manifest = Destination::Local(staging.clone()).read(&staged.id, MANIFEST_FILE).await?;
+    to.write(&staged.id, MANIFEST_FILE, Some(manifest)).await?;
+    let _ = fs::remove_file(&marker);
+    find(to, &staged.id).await
 }
 
 /// Returns the staging directory for backups to a remote destination.
-fn outgoing(node: &Path) -> PathBuf {
-    Folder::of(node).path("outgoing")
+fn staging_dir(node: &Path) -> PathBuf {
+    DatabaseDir::main(node).path("outgoing")
 }
 
 /// Removes staged backups left behind by a killed process. The next backup would not clean them up if it ran
 /// on another node.
-pub fn clear(node: &Path) {
-    for own in [outgoing(node), Folder::of(node).path("log-out")] {
-        if own.exists() && lock(&own.with_extension("lock"), "").is_ok() {
-            remove(&own);
+pub fn clear_staging(node: &Path) {
+    for staging in [staging_dir(node), DatabaseDir::main(node).path("log-out")] {
+        if staging.exists() && lock(&staging.with_extension("lock"), "").is_ok() {
+            remove_tree(&staging);
         }
     }
 }
@@ -133,19 +138,19 @@ pub fn clear(node: &Path) {
 ///
 /// # Errors
 /// If the destination is not writable. The message explains how to fix it.
-pub async fn try_out(to: &Place) -> Result<(), Error> {
+pub async fn check_writable(to: &Destination) -> Result<(), Error> {
     match to {
-        Place::Folder(folder) => {
-            access(folder, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|e| refused(folder, e.into()))
+        Destination::Local(folder) => {
+            access(folder, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|e| write_error(folder, e.into()))
         }
-        Place::Away(away) => {
-            away.put(TRIAL, b"may be removed".to_vec(), 0).await?;
-            away.delete(TRIAL).await
+        Destination::Remote(remote) => {
+            remote.put(WRITE_TEST_FILE, b"may be removed".to_vec(), 0).await?;
+            remote.delete(WRITE_TEST_FILE).await
         }
     }
 }
 
-fn refused(to: &Path, error: std::io::Error) -> Error {
+fn write_error(to: &Path, error: std::io::Error) -> Error {
     let text =
         format!("cannot write to {} (mount it, or create it and make this user its owner)", to.display());
     Error::File(text, error)
@@ -153,50 +158,52 @@ fn refused(to: &Path, error: std::io::Error) -> Error {
 
 /// Creates a backup in the local directory `to`. If `shared_disk` is set, that directory is on the database
 /// disk, and the backup is aborted when free space there becomes critical.
-async fn make_in(
+async fn create_in(
     node: &Path,
     to: &Path,
-    about: &About,
+    origin: &BackupOrigin,
     recipients: &[Recipient],
-    spare: Option<&Path>,
-) -> Result<Entry, Error> {
-    let folder = Folder::of(node);
-    let refused = |e| refused(to, e);
-    let _lock = lock(&to.join(LOCK), &format!("another backup is in progress in {}", to.display()))?;
-    for left in fs::read_dir(to).map_err(refused)?.flatten() {
-        if left.file_name().to_string_lossy().starts_with(PART) {
-            tracing::info!(folder = %left.path().display(), "removing an incomplete backup");
-            remove(&left.path());
+    shared_disk: Option<&Path>,
+) -> Result<BackupEntry, Error> {
+    let folder = DatabaseDir::main(node);
+    let write_failed = |e| write_error(to, e);
+    let _lock = lock(&to.join(LOCK_FILE), &format!("another backup is in progress in {}", to.display()))?;
+    for leftover in fs::read_dir(to).map_err(write_failed)?.flatten() {
+        if leftover.file_name().to_string_lossy().starts_with(PARTIAL_PREFIX) {
+            tracing::info!(folder = %leftover.path().display(), "removing an incomplete backup");
+            remove_tree(&leftover.path());
         }
     }
-    for _ in 1..TRIES {
-        if let Some(entry) = attempt(&folder, to, about, recipients, spare).await? {
+    for _ in 1..MAX_ATTEMPTS {
+        if let Some(entry) = attempt(&folder, to, origin, recipients, shared_disk).await? {
             return Ok(entry);
         }
         tracing::warn!("rows were written between the copy and the checksum snapshot; retrying");
     }
-    let late = "this machine is too busy to take a consistent checksum snapshot; try again later, or on another \
+    let too_busy = "this machine is too busy to take a consistent checksum snapshot; try again later, or on another \
      node";
-    attempt(&folder, to, about, recipients, spare).await?.ok_or_else(|| Error::Other(late.to_owned()))
+    attempt(&folder, to, origin, recipients, shared_disk)
+        .await?
+        .ok_or_else(|| Error::Other(too_busy.to_owned()))
 }
 
 /// Returns true if the node's database is an up-to-date replica, and false if it is the primary.
 ///
 /// # Errors
 /// If the node has no copy of the database, or its copy is not up to date.
-pub async fn follows(node: &Path) -> Result<bool, Error> {
-    let (folder, begin) = (Folder::of(node), Instant::now());
+pub async fn check_is_replica(node: &Path) -> Result<bool, Error> {
+    let (folder, begin) = (DatabaseDir::main(node), Instant::now());
     loop {
-        match standing(&folder).await {
+        match query_is_replica(&folder).await {
             // The query timeout is short because the supervisor needs fast results. A backup can wait for a
             // busy machine.
-            Err(Error::Silent(..)) if begin.elapsed() < ANSWERS => {}
+            Err(Error::Timeout(..)) if begin.elapsed() < STATUS_TIMEOUT => {}
             done => return done,
         }
     }
 }
 
-async fn standing(folder: &Folder) -> Result<bool, Error> {
+async fn query_is_replica(folder: &DatabaseDir) -> Result<bool, Error> {
     let text = |text: &str| Err(Error::Other(text.to_owned()));
     if !folder.has_copy() {
         return text(
@@ -204,10 +211,10 @@ async fn standing(folder: &Folder) -> Result<bool, Error> {
              one",
         );
     }
-    let mut sql = Sql::new(folder.socket());
-    let rows = sql.ask("reading the replication status", REPLICA).await?;
+    let mut sql = AdminConnection::new(folder.socket());
+    let rows = sql.query("reading the replication status", SHOW_REPLICA_STATUS).await?;
     let Some(row) = rows.first() else {
-        let rows = sql.ask("reading server variables", "SELECT @@read_only AS closed").await?;
+        let rows = sql.query("reading server variables", "SELECT @@read_only AS closed").await?;
         return match rows.first().is_some_and(|row| column(row, "closed") == "0") {
             true => Ok(false),
             false => {
@@ -215,9 +222,9 @@ async fn standing(folder: &Folder) -> Result<bool, Error> {
             }
         };
     };
-    let runs = ["Slave_IO_Running", "Slave_SQL_Running"].iter().all(|thread| column(row, thread) == "Yes");
-    let behind = column(row, "Seconds_Behind_Master").parse().unwrap_or(u64::MAX);
-    if runs && behind <= BEHIND {
+    let running = ["Slave_IO_Running", "Slave_SQL_Running"].iter().all(|thread| column(row, thread) == "Yes");
+    let lag_secs = column(row, "Seconds_Behind_Master").parse().unwrap_or(u64::MAX);
+    if running && lag_secs <= MAX_LAG_SECS {
         return Ok(true);
     }
     text(
@@ -234,33 +241,35 @@ fn now() -> i64 {
 /// Makes one attempt at a backup. Returns `None` if the checksum snapshot does not match the copy's binary
 /// log position.
 async fn attempt(
-    folder: &Folder,
+    folder: &DatabaseDir,
     to: &Path,
-    about: &About,
+    origin: &BackupOrigin,
     recipients: &[Recipient],
-    spare: Option<&Path>,
-) -> Result<Option<Entry>, Error> {
+    shared_disk: Option<&Path>,
+) -> Result<Option<BackupEntry>, Error> {
     let at = now();
-    let id = id_of(at)?;
-    let path = to.join(format!("{PART}{id}"));
-    let refused = |e| Error::File(format!("cannot write to {}", to.display()), e);
-    make_own(&path).map_err(refused)?;
-    let mut part = Part(Some(path.clone()));
-    let mut rows = connect(folder.socket()).await?;
-    let mut child = copying(folder, "tmp/backup-out", Stdio::piped())?;
-    let (Some(copy), Some(said)) = (child.stdout.take(), child.stderr.take()) else {
+    let id = backup_id(at)?;
+    let path = to.join(format!("{PARTIAL_PREFIX}{id}"));
+    let write_failed = |e| Error::File(format!("cannot write to {}", to.display()), e);
+    create_private_dir(&path).map_err(write_failed)?;
+    let mut part = PartialBackup(Some(path.clone()));
+    let mut conn = connect(folder.socket()).await?;
+    let mut child = spawn_mariadb_backup(folder, "tmp/backup-out", Stdio::piped())?;
+    let (Some(copy), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
         return Err(Error::Other("cannot capture the output of mariadb-backup".to_owned()));
     };
-    let mut told = Told::default();
-    let (written, moment) =
-        tokio::join!(write(copy, path.join(DATA), recipients, spare), listen(said, &mut rows, &mut told));
+    let mut progress = BackupProgress::default();
+    let (written, snapshot_position) = tokio::join!(
+        write_encrypted(copy, path.join(DATA_FILE), recipients, shared_disk),
+        watch_log(stderr, &mut conn, &mut progress)
+    );
     // Report a write error first. In that case `mariadb-backup` only complains about a broken pipe, which is
     // not the cause.
     let copied = written?;
-    let log = moment?;
-    let status = within("mariadb-backup did not exit", child.wait()).await?;
+    let log = snapshot_position?;
+    let status = with_timeout("mariadb-backup did not exit", child.wait()).await?;
     if !status.is_ok_and(|status| status.success()) {
-        return Err(Error::Other(format!("mariadb-backup failed: {}", told.tail.join(" | "))));
+        return Err(Error::Other(format!("mariadb-backup failed: {}", progress.tail.join(" | "))));
     }
     let log = log.ok_or_else(|| {
         Error::Other(
@@ -269,98 +278,98 @@ async fn attempt(
                 .to_owned(),
         )
     })?;
-    if told.position.is_some_and(|position| position != log) {
+    if progress.position.is_some_and(|position| position != log) {
         return Ok(None);
     }
-    let gtid = gtid_of(&mut rows, &log).await?;
+    let gtid = gtid_at(&mut conn, &log).await?;
     let manifest = Manifest {
-        version: VERSION,
+        version: MANIFEST_VERSION,
         at,
-        cluster: about.cluster.clone(),
-        uuid: about.uuid.clone(),
-        node: about.node.clone(),
-        program: about.program.clone(),
-        schema: one(&mut rows, "SELECT MAX(version) AS value FROM elpis._sqlx_migrations")
+        cluster: origin.cluster.clone(),
+        uuid: origin.uuid.clone(),
+        node: origin.node.clone(),
+        elpis_version: origin.elpis_version.clone(),
+        schema: query_value(&mut conn, "SELECT MAX(version) AS value FROM elpis._sqlx_migrations")
             .await?
             .parse()
             .unwrap_or(0),
-        server: one(&mut rows, "SELECT VERSION() AS value").await?,
-        log,
+        server: query_value(&mut conn, "SELECT VERSION() AS value").await?,
+        binlog_position: log,
         gtid,
-        moment: told.moment,
-        copied,
-        tables: sums(&mut rows).await?,
+        snapshot_at: progress.snapshot_at,
+        uncompressed_bytes: copied,
+        tables: table_checksums(&mut conn).await?,
     };
-    let body = serde_json::to_vec_pretty(&manifest).map_err(|e| refused(e.into()))?;
-    write_whole(&path.join(MANIFEST), &body, 0o600).map_err(refused)?;
-    fs::rename(&path, to.join(&id)).map_err(refused)?;
+    let body = serde_json::to_vec_pretty(&manifest).map_err(|e| write_failed(e.into()))?;
+    write_atomic(&path.join(MANIFEST_FILE), &body, 0o600).map_err(write_failed)?;
+    fs::rename(&path, to.join(&id)).map_err(write_failed)?;
     part.0 = None;
-    sync_folder_of(&to.join(&id)).map_err(refused)?;
-    named(&Place::Folder(to.to_owned()), &id).await.map(Some)
+    sync_parent_dir(&to.join(&id)).map_err(write_failed)?;
+    find(&Destination::Local(to.to_owned()), &id).await.map(Some)
 }
 
 /// Information parsed from the log of `mariadb-backup`.
 #[derive(Default)]
-struct Told {
+struct BackupProgress {
     tail: Vec<String>,
     /// Binary log position of the copy. `snapshot_at` is the corresponding time in Unix seconds.
     position: Option<String>,
-    moment: i64,
+    snapshot_at: i64,
 }
 
 /// Reads the log of `mariadb-backup` to the end. Starts a consistent snapshot on `conn` while commits are
 /// blocked, and returns the snapshot's binary log position.
-async fn listen(
-    said: ChildStderr,
-    rows: &mut MySqlConnection,
-    told: &mut Told,
+async fn watch_log(
+    stderr: ChildStderr,
+    conn: &mut MySqlConnection,
+    progress: &mut BackupProgress,
 ) -> Result<Option<String>, Error> {
-    let mut lines = BufReader::new(said).split(b'\n');
-    let mut moment = None;
+    let mut lines = BufReader::new(stderr).split(b'\n');
+    let mut snapshot_position = None;
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line).into_owned();
-        if line.contains(STANDS) {
-            moment = Some(within("MariaDB did not respond", stand_still(rows)).await??);
-            told.moment = now();
+        if line.contains(COMMITS_BLOCKED_MARKER) {
+            snapshot_position = Some(with_timeout("MariaDB did not respond", begin_snapshot(conn)).await??);
+            progress.snapshot_at = now();
         }
-        if let Some((_, position)) = line.split_once(POSITION) {
+        if let Some((_, position)) = line.split_once(POSITION_MARKER) {
             let mut quoted = position.split('\'').skip(1).step_by(2);
-            told.position = quoted.next().zip(quoted.next()).map(|(file, at)| format!("{file}:{at}"));
+            progress.position = quoted.next().zip(quoted.next()).map(|(file, at)| format!("{file}:{at}"));
         }
-        if told.tail.len() == TAIL {
-            told.tail.remove(0);
+        if progress.tail.len() == LOG_TAIL_LINES {
+            progress.tail.remove(0);
         }
-        told.tail.push(line.chars().take(300).collect());
+        progress.tail.push(line.chars().take(300).collect());
     }
-    Ok(moment)
+    Ok(snapshot_position)
 }
 
 /// Compresses and encrypts the stream into a file and syncs the file to disk. Returns the uncompressed size
 /// in bytes.
-async fn write(
+async fn write_encrypted(
     mut from: ChildStdout,
     path: PathBuf,
     recipients: &[Recipient],
-    spare: Option<&Path>,
+    shared_disk: Option<&Path>,
 ) -> Result<u64, Error> {
-    let (to, mut pieces) = mpsc::channel::<Vec<u8>>(WAITING);
-    let (done, over) = oneshot::channel();
+    let (to, mut chunks) = mpsc::channel::<Vec<u8>>(MAX_QUEUED_CHUNKS);
+    let (done, done_rx) = oneshot::channel();
     let (name, recipients) = (path.display().to_string(), recipients.to_vec());
     // Use a dedicated thread, because the runtime would wait forever for one of its own threads that hangs on
     // a network drive.
     std::thread::spawn(move || {
         let mut work = || -> std::io::Result<()> {
             let file = File::options().create_new(true).write(true).mode(0o600).open(&path)?;
-            let seal = Seal::new(BufWriter::with_capacity(PIECE, file), &recipients)?;
-            let mut packed = GzEncoder::new(seal, Compression::fast());
-            while let Some(piece) = pieces.blocking_recv() {
+            let encryptor = Encryptor::new(BufWriter::with_capacity(CHUNK_SIZE, file), &recipients)?;
+            let mut encoder = GzEncoder::new(encryptor, Compression::fast());
+            while let Some(chunk) = chunks.blocking_recv() {
                 // An empty chunk marks the end. If the channel closes without one, the copy was interrupted.
-                if piece.is_empty() {
-                    let mut file = packed.finish()?.finish()?;
+                if chunk.is_empty() {
+                    let mut file = encoder.finish()?.finish()?;
                     file.flush()?;
                     return file.get_ref().sync_all();
                 }
-                packed.write_all(&piece)?;
+                encoder.write_all(&chunk)?;
             }
             Err(std::io::Error::other("the backup stream was interrupted"))
         };
@@ -368,31 +377,34 @@ async fn write(
     });
     let (begin, mut bytes) = (Instant::now(), 0);
     loop {
-        let mut piece = vec![0; PIECE];
-        let read = tokio::time::timeout(LONG, from.read(&mut piece)).await;
+        let mut chunk = vec![0; CHUNK_SIZE];
+        let read = tokio::time::timeout(SLOW_OPERATION_TIMEOUT, from.read(&mut chunk)).await;
         let read = read.map_err(|_| {
-            Error::Other(format!("mariadb-backup produced no output for {} s; giving up", LONG.as_secs()))
+            Error::Other(format!(
+                "mariadb-backup produced no output for {} s; giving up",
+                SLOW_OPERATION_TIMEOUT.as_secs()
+            ))
         })?;
         let count = read.map_err(|e| Error::File("the backup stream was interrupted".to_owned(), e))?;
-        piece.truncate(count);
+        chunk.truncate(count);
         bytes += count as u64;
-        if let Some((free, total)) = spare.and_then(disk::measure)
-            && Room::Critical.next(free, total) >= Room::Critical
+        if let Some((free, total)) = shared_disk.and_then(disk::measure)
+            && DiskLevel::Critical.next(free, total) >= DiskLevel::Critical
         {
             let text = "not enough disk space on this node to stage the backup before uploading it; free up disk \
              space, or run the command on another node";
             return Err(Error::Other(text.to_owned()));
         }
-        let ahead = Duration::from_secs_f64(bytes as f64 / RATE).saturating_sub(begin.elapsed());
-        if ahead > AHEAD {
+        let ahead = Duration::from_secs_f64(bytes as f64 / MAX_BYTES_PER_SEC).saturating_sub(begin.elapsed());
+        if ahead > MIN_THROTTLE_SLEEP {
             sleep(ahead).await;
         }
-        let sent = within(&format!("{name} did not accept data"), to.send(piece)).await?;
+        let sent = with_timeout(&format!("{name} did not accept data"), to.send(chunk)).await?;
         if count == 0 || sent.is_err() {
             break;
         }
     }
-    let ended = tokio::time::timeout(LONG, over).await;
+    let ended = tokio::time::timeout(SLOW_OPERATION_TIMEOUT, done_rx).await;
     let ended = ended.map_err(|_| Error::Other(format!("timed out flushing {name} to disk")))?;
     let ended = ended.unwrap_or_else(|_| Err(std::io::Error::other("the writer thread exited unexpectedly")));
     ended.map(|()| bytes).map_err(|e| {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 pub(crate) const USER: &str = "elpis-test";
 pub(crate) const PASSWORD: &str = "s3cret-s3cret";
 pub(crate) const BUCKET: &str = "site";
-const STARTS: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running MinIO server, killed on drop.
 pub(crate) struct Minio {
@@ -26,7 +26,7 @@ impl Drop for Minio {
 }
 
 /// Returns the binary installed by `scripts/setup`, falling back to `PATH`.
-fn program() -> PathBuf {
+fn find_binary() -> PathBuf {
     let here = std::env::current_dir().unwrap();
     let mut found = here.ancestors().map(|up| up.join("target/tools/minio/bin/minio"));
     found.find(|path| path.exists()).unwrap_or_else(|| PathBuf::from("minio"))
@@ -41,8 +41,8 @@ impl Minio {
             return None;
         }
         std::fs::create_dir_all(folder.join(BUCKET)).unwrap();
-        let mut minio = Minio { process: run(address, folder), address, folder: folder.to_owned() };
-        minio.wait();
+        let mut minio = Minio { process: spawn(address, folder), address, folder: folder.to_owned() };
+        minio.wait_until_ready();
         Some(minio)
     }
 
@@ -55,23 +55,26 @@ impl Minio {
         let _ = self.process.wait();
     }
 
-    pub(crate) fn again(&mut self) {
-        self.process = run(self.address, &self.folder);
-        self.wait();
+    pub(crate) fn restart(&mut self) {
+        self.process = spawn(self.address, &self.folder);
+        self.wait_until_ready();
     }
 
-    fn wait(&mut self) {
+    fn wait_until_ready(&mut self) {
         let begin = Instant::now();
         while TcpStream::connect(self.address).is_err() {
-            let ended = self.process.try_wait().unwrap();
-            assert!(ended.is_none() && begin.elapsed() < STARTS, "minio failed to start: {ended:?}");
+            let exit_status = self.process.try_wait().unwrap();
+            assert!(
+                exit_status.is_none() && begin.elapsed() < START_TIMEOUT,
+                "minio failed to start: {exit_status:?}"
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 }
 
-fn run(address: SocketAddr, folder: &Path) -> Child {
-    let mut command = Command::new(program());
+fn spawn(address: SocketAddr, folder: &Path) -> Child {
+    let mut command = Command::new(find_binary());
     command.arg("server").arg(folder).arg("--address").arg(address.to_string()).arg("--quiet");
     command.envs([("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", PASSWORD), ("MINIO_BROWSER", "off")]);
     // Disable update checks and telemetry.

@@ -1,7 +1,7 @@
 //! Pauses the jobs that a restored database must not run until an operator resumes them, because the original
 //! cluster may still be running.
 
-use super::checksums::one;
+use super::checksums::query_value;
 use crate::Error;
 use crate::sql::quoted;
 use sqlx::mysql::MySqlConnection;
@@ -30,7 +30,7 @@ const HEARTBEAT: &str = "SELECT value FROM elpis.tdelivery WHERE token='heartbea
 
 /// The jobs that a restore has paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Paused {
+pub struct PausedJobs {
     pub archiving: bool,
     pub heartbeat: bool,
     /// Number of queued notifications that now need review.
@@ -39,13 +39,13 @@ pub struct Paused {
 
 /// Pauses archiving, the heartbeat and queued notifications in a restored database. `uuid` identifies the
 /// original cluster.
-pub(super) async fn pause(rows: &mut MySqlConnection, uuid: &str) -> Result<Paused, Error> {
-    execute(rows, PAUSE_ARCHIVING).await?;
-    let archiving = one(rows, IS_ARCHIVING_PAUSED).await? == "1";
-    if one(rows, HAS_ALERTS).await? != "2" {
-        return Ok(Paused { archiving, ..Paused::default() });
+pub(super) async fn pause_jobs(conn: &mut MySqlConnection, uuid: &str) -> Result<PausedJobs, Error> {
+    execute(conn, PAUSE_ARCHIVING).await?;
+    let archiving = query_value(conn, IS_ARCHIVING_PAUSED).await? == "1";
+    if query_value(conn, HAS_ALERTS).await? != "2" {
+        return Ok(PausedJobs { archiving, ..PausedJobs::default() });
     }
-    execute(rows, PAUSE_HEARTBEAT).await?;
+    execute(conn, PAUSE_HEARTBEAT).await?;
     // Idempotency keys contain the cluster UUID, so record the highest notification ID that belongs to the
     // original cluster.
     let origin = format!(
@@ -53,13 +53,13 @@ pub(super) async fn pause(rows: &mut MySqlConnection, uuid: &str) -> Result<Paus
          FROM elpis.tmessage ORDER BY id DESC LIMIT 1",
         quoted(uuid)?
     );
-    execute(rows, &origin).await?;
-    let notifications = execute(rows, HOLD_NOTIFICATIONS).await?;
-    Ok(Paused { archiving, heartbeat: !one(rows, HEARTBEAT).await?.is_empty(), notifications })
+    execute(conn, &origin).await?;
+    let notifications = execute(conn, HOLD_NOTIFICATIONS).await?;
+    Ok(PausedJobs { archiving, heartbeat: !query_value(conn, HEARTBEAT).await?.is_empty(), notifications })
 }
 
 /// Executes a statement and returns the number of affected rows.
-async fn execute(rows: &mut MySqlConnection, sql: &str) -> Result<u64, Error> {
-    let done = rows.execute(sqlx::raw_sql(AssertSqlSafe(sql.to_owned()))).await;
+async fn execute(conn: &mut MySqlConnection, sql: &str) -> Result<u64, Error> {
+    let done = conn.execute(sqlx::raw_sql(AssertSqlSafe(sql.to_owned()))).await;
     Ok(done.map_err(|error| Error::Sql("pausing the jobs of the restored database", error))?.rows_affected())
 }

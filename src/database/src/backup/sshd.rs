@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const STARTS: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running OpenSSH server, killed on drop.
 pub(crate) struct Sshd {
@@ -23,20 +23,20 @@ impl Drop for Sshd {
 }
 
 /// Returns the directory in which `scripts/setup` installs the server.
-fn tools() -> PathBuf {
+fn tools_dir() -> PathBuf {
     let here = std::env::current_dir().unwrap();
     let mut found = here.ancestors().map(|up| up.join("target/tools/sshd"));
     found.find(|path| path.exists()).expect("target/tools/sshd is missing; run `make setup` to install it")
 }
 
-fn said(command: &str, arguments: &[&str]) -> String {
+fn run_command(command: &str, arguments: &[&str]) -> String {
     let done = Command::new(command).args(arguments).output().unwrap();
     assert!(done.status.success(), "{command} {arguments:?}: {done:?}");
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
-fn key(at: &Path) -> (String, String) {
-    said("ssh-keygen", &["-q", "-t", "ed25519", "-N", "", "-f", at.to_str().unwrap()]);
+fn generate_key(at: &Path) -> (String, String) {
+    run_command("ssh-keygen", &["-q", "-t", "ed25519", "-N", "", "-f", at.to_str().unwrap()]);
     let read = |path: &Path| std::fs::read_to_string(path).unwrap();
     (read(at), read(&at.with_extension("pub")))
 }
@@ -44,7 +44,7 @@ fn key(at: &Path) -> (String, String) {
 impl Sshd {
     /// Generates a key pair and returns the private and the public key.
     pub(crate) fn new_key() -> (String, String) {
-        key(&tempfile::tempdir().unwrap().path().join("key"))
+        generate_key(&tempfile::tempdir().unwrap().path().join("key"))
     }
 
     /// Starts a server. Returns `None` if `ELPIS_NO_SSHD` is set, which means that the test is to be skipped.
@@ -55,8 +55,8 @@ impl Sshd {
         }
         let folder = tempfile::Builder::new().prefix("elpis-sshd").tempdir().unwrap();
         let path = folder.path().display();
-        key(&folder.path().join("host"));
-        key(&folder.path().join("user"));
+        generate_key(&folder.path().join("host"));
+        generate_key(&folder.path().join("user"));
         let text = format!(
             "ListenAddress {address}\nHostKey {path}/host\nPidFile none\nAuthorizedKeysFile {path}/user.pub\n\
              StrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nUsePAM yes\n\
@@ -64,26 +64,27 @@ impl Sshd {
         );
         std::fs::write(folder.path().join("conf"), text).unwrap();
         // Copy the binaries, because the server's user may not have access to their original directory.
-        for file in ["usr/sbin/sshd", "usr/lib/x86_64-linux-gnu/libwrap.so.0"].map(|file| tools().join(file))
+        for file in
+            ["usr/sbin/sshd", "usr/lib/x86_64-linux-gnu/libwrap.so.0"].map(|file| tools_dir().join(file))
         {
             std::fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
         }
         // When run as root, sshd requires a privilege separation user on this machine.
-        let user = match said("id", &["-un"]).as_str() {
+        let user = match run_command("id", &["-un"]).as_str() {
             "root" => "nobody".to_owned(),
             user => user.to_owned(),
         };
         let mut sshd = Sshd { process: Command::new("true").spawn().unwrap(), address, folder, user };
-        sshd.own();
-        sshd.again();
+        sshd.fix_ownership();
+        sshd.restart();
         Some(sshd)
     }
 
-    fn own(&self) {
-        said("chown", &["-R", &self.user, self.folder.path().to_str().unwrap()]);
+    fn fix_ownership(&self) {
+        run_command("chown", &["-R", &self.user, self.folder.path().to_str().unwrap()]);
     }
 
-    pub(crate) fn again(&mut self) {
+    pub(crate) fn restart(&mut self) {
         let folder = self.folder.path();
         let mut command = Command::new("setpriv");
         if self.user == "nobody" {
@@ -95,8 +96,11 @@ impl Sshd {
         self.process = command.spawn().unwrap();
         let begin = Instant::now();
         while TcpStream::connect(self.address).is_err() {
-            let ended = self.process.try_wait().unwrap();
-            assert!(ended.is_none() && begin.elapsed() < STARTS, "sshd failed to start: {ended:?}");
+            let exit_status = self.process.try_wait().unwrap();
+            assert!(
+                exit_status.is_none() && begin.elapsed() < START_TIMEOUT,
+                "sshd failed to start: {exit_status:?}"
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -133,9 +137,9 @@ impl Sshd {
         format!("sftp://{}@{}{}/{name}", self.user, self.address, self.folder.path().display())
     }
 
-    pub(crate) fn make_folder(&self, name: &str) {
+    pub(crate) fn create_dir(&self, name: &str) {
         std::fs::create_dir(self.folder.path().join(name)).unwrap();
-        self.own();
+        self.fix_ownership();
     }
 
     /// Returns the size of a file, or 0 if it does not exist.

@@ -12,49 +12,49 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// Interval between checks.
-const PACE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Delays after a change at which the file system is synced. It is synced twice because a file may be written
 /// long after it was created.
-const AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
+const SYNC_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 /// Delay before retrying a failed sync.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Modification time of each schema directory as (seconds, nanoseconds). It changes when a file is created,
 /// renamed or removed.
-type Schemas = BTreeMap<OsString, (i64, i64)>;
+type SchemaMtimes = BTreeMap<OsString, (i64, i64)>;
 
 #[derive(Debug)]
-pub(super) struct Settling {
+pub(super) struct SchemaSyncer {
     data: PathBuf,
-    looked: Option<Instant>,
-    seen: Schemas,
+    last_check: Option<Instant>,
+    mtimes: SchemaMtimes,
     /// Scheduled sync times, with the next one last.
     due: Vec<Instant>,
     task: Option<JoinHandle<std::io::Result<()>>>,
 }
 
-impl Settling {
+impl SchemaSyncer {
     /// Creates a syncer for MariaDB's data directory `data`. Existing files are synced too.
-    pub(super) fn new(data: PathBuf) -> Settling {
-        Settling { data, looked: None, seen: Schemas::new(), due: Vec::new(), task: None }
+    pub(super) fn new(data: PathBuf) -> SchemaSyncer {
+        SchemaSyncer { data, last_check: None, mtimes: SchemaMtimes::new(), due: Vec::new(), task: None }
     }
 
     /// Checks for created or altered tables, and syncs the file system when a sync is due.
     pub(super) async fn step(&mut self, now: Instant) {
-        if self.looked.is_some_and(|looked| now < looked + PACE) {
+        if self.last_check.is_some_and(|last_check| now < last_check + POLL_INTERVAL) {
             return;
         }
-        self.looked = Some(now);
-        let seen = schemas(&self.data);
-        if seen != self.seen {
-            self.seen = seen;
-            self.due = AFTER.iter().rev().map(|after| now + *after).collect();
+        self.last_check = Some(now);
+        let mtimes = schema_mtimes(&self.data);
+        if mtimes != self.mtimes {
+            self.mtimes = mtimes;
+            self.due = SYNC_DELAYS.iter().rev().map(|delay| now + *delay).collect();
         }
         if let Some(task) = self.task.take_if(|task| task.is_finished())
-            && let Err(error) = task.await.unwrap_or_else(|cut_short| Err(std::io::Error::other(cut_short)))
+            && let Err(error) = task.await.unwrap_or_else(|join_error| Err(std::io::Error::other(join_error)))
         {
             tracing::warn!(%error, folder = %self.data.display(), "failed to sync the file system; retrying");
-            self.due.push(now + AGAIN);
+            self.due.push(now + RETRY_DELAY);
         }
         if self.task.is_none() && self.due.pop_if(|due| *due <= now).is_some() {
             let data = self.data.clone();
@@ -65,11 +65,11 @@ impl Settling {
 
 /// Returns the modification times of the schema directories, or an empty map if the data directory does not
 /// exist.
-fn schemas(data: &Path) -> Schemas {
-    let Ok(entries) = fs::read_dir(data) else { return Schemas::new() };
+fn schema_mtimes(data: &Path) -> SchemaMtimes {
+    let Ok(entries) = fs::read_dir(data) else { return SchemaMtimes::new() };
     let folder = |entry: fs::DirEntry| {
-        let known = entry.metadata().ok().filter(fs::Metadata::is_dir)?;
-        Some((entry.file_name(), (known.mtime(), known.mtime_nsec())))
+        let metadata = entry.metadata().ok().filter(fs::Metadata::is_dir)?;
+        Some((entry.file_name(), (metadata.mtime(), metadata.mtime_nsec())))
     };
     entries.flatten().filter_map(folder).collect()
 }
@@ -83,31 +83,31 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn syncs_twice_after_each_change_and_then_rests() {
+    async fn syncs_twice_after_each_change() {
         let folder = tempfile::tempdir().expect("failed to create the temporary directory");
         let schema = folder.path().join("pandora");
         fs::create_dir(&schema).expect("failed to create the schema directory");
-        let mut settling = (Settling::new(folder.path().to_owned()), Instant::now());
-        assert_eq!(syncs(&mut settling).await, 2, "existing files");
-        assert_eq!(syncs(&mut settling).await, 0, "nothing changed");
+        let mut syncer = (SchemaSyncer::new(folder.path().to_owned()), Instant::now());
+        assert_eq!(count_syncs(&mut syncer).await, 2, "existing files");
+        assert_eq!(count_syncs(&mut syncer).await, 0, "nothing changed");
         fs::write(schema.join("t.par"), "0").expect("failed to write the file");
-        assert_eq!(syncs(&mut settling).await, 2, "a table was created");
+        assert_eq!(count_syncs(&mut syncer).await, 2, "a table was created");
         fs::write(folder.path().join("binlog.000001"), "0").expect("failed to write the file");
-        assert_eq!(syncs(&mut settling).await, 0, "the new file is not a table");
+        assert_eq!(count_syncs(&mut syncer).await, 0, "the new file is not a table");
         fs::remove_dir_all(&schema).expect("failed to remove the schema directory");
-        assert_eq!(syncs(&mut settling).await, 2, "a schema was removed");
+        assert_eq!(count_syncs(&mut syncer).await, 2, "a schema was removed");
     }
 
     /// Returns the number of syncs within 20 s of simulated time.
-    async fn syncs((settling, now): &mut (Settling, Instant)) -> usize {
+    async fn count_syncs((syncer, now): &mut (SchemaSyncer, Instant)) -> usize {
         let mut count = 0;
         for _ in 0..40 {
-            settling.step(*now).await;
-            if let Some(task) = settling.task.take() {
+            syncer.step(*now).await;
+            if let Some(task) = syncer.task.take() {
                 task.await.expect("the sync task panicked").expect("the sync failed");
                 count += 1;
             }
-            *now += PACE;
+            *now += POLL_INTERVAL;
         }
         count
     }

@@ -1,8 +1,8 @@
 //! Waits for the history database's dedicated disk to be mounted. Otherwise the whole database would be
 //! copied to the disk that holds the mount point.
 
-use crate::datadir::{Folder, make_own};
-use elpis_cluster::daemon::database::Events;
+use crate::datadir::{DatabaseDir, create_private_dir};
+use elpis_cluster::daemon::database::EventSink;
 use elpis_node_api::DatabaseKind;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,49 +11,50 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Interval between checks.
-const AGAIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the path of the marker file which records that the directory was on a dedicated disk.
-fn mark(folder: &Folder) -> PathBuf {
-    folder.node().join(DatabaseKind::Main.folder()).join("history.disk")
+fn marker_path(folder: &DatabaseDir) -> PathBuf {
+    folder.node_dir().join(DatabaseKind::Main.directory()).join("history.disk")
 }
 
 /// Waits until the directory is on a dedicated disk, if it was on one before.
-pub(super) async fn wait(folder: &Folder, events: &Events) {
+pub(super) async fn wait(folder: &DatabaseDir, events: &EventSink) {
     if folder.kind() != DatabaseKind::History {
         return;
     }
-    let (place, mark) = (folder.path(""), mark(folder));
-    let mut told = false;
-    while !is_there(&place, &mark) {
-        if !told {
-            told = true;
-            events.say(
+    let (dir, marker) = (folder.path(""), marker_path(folder));
+    let mut reported = false;
+    while !is_ready(&dir, &marker) {
+        if !reported {
+            reported = true;
+            events.emit(
                 "disk",
                 &format!(
                     "the disk of the history database is not mounted on {}: mount it and restart this \
                      node, or delete {} if the disk no longer exists",
-                    place.display(),
-                    mark.display()
+                    dir.display(),
+                    marker.display()
                 ),
             );
         }
-        sleep(AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns whether the directory can be used. Creates the marker file if the directory is on a dedicated
 /// disk.
-fn is_there(place: &Path, mark: &Path) -> bool {
+fn is_ready(dir: &Path, marker: &Path) -> bool {
     let device = |folder: &Path| fs::metadata(folder).map(|found| found.dev()).ok();
-    let own = device(place).is_some_and(|disk| mark.parent().and_then(device) != Some(disk));
-    if !own {
-        return !mark.exists();
+    let is_dedicated = device(dir).is_some_and(|disk| marker.parent().and_then(device) != Some(disk));
+    if !is_dedicated {
+        return !marker.exists();
     }
-    if !mark.exists()
-        && let Err(error) = mark.parent().map_or(Ok(()), make_own).and_then(|()| fs::write(mark, ""))
+    if !marker.exists()
+        && let Err(error) =
+            marker.parent().map_or(Ok(()), create_private_dir).and_then(|()| fs::write(marker, ""))
     {
-        tracing::warn!(%error, file = %mark.display(), "failed to write the disk marker file");
+        tracing::warn!(%error, file = %marker.display(), "failed to write the disk marker file");
     }
     true
 }
@@ -63,20 +64,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_was_there_is_missed() {
+    fn detects_missing_dedicated_disk() {
         let node = tempfile::tempdir().unwrap();
-        let (place, mark) = (node.path().join("history"), node.path().join("history.disk"));
-        assert!(is_there(&place, &mark), "a directory that does not exist yet is created later");
-        fs::create_dir(&place).unwrap();
-        assert!(is_there(&place, &mark) && !mark.exists());
-        fs::remove_dir(&place).unwrap();
+        let (dir, marker) = (node.path().join("history"), node.path().join("history.disk"));
+        assert!(is_ready(&dir, &marker), "a directory that does not exist yet is created later");
+        fs::create_dir(&dir).unwrap();
+        assert!(is_ready(&dir, &marker) && !marker.exists());
+        fs::remove_dir(&dir).unwrap();
         // Use a file system other than that of the node directory.
-        std::os::unix::fs::symlink("/proc", &place).unwrap();
-        assert!(is_there(&place, &mark) && mark.exists());
-        fs::remove_file(&place).unwrap();
-        fs::create_dir(&place).unwrap();
-        assert!(!is_there(&place, &mark));
-        fs::remove_file(&mark).unwrap();
-        assert!(is_there(&place, &mark));
+        std::os::unix::fs::symlink("/proc", &dir).unwrap();
+        assert!(is_ready(&dir, &marker) && marker.exists());
+        fs::remove_file(&dir).unwrap();
+        fs::create_dir(&dir).unwrap();
+        assert!(!is_ready(&dir, &marker));
+        fs::remove_file(&marker).unwrap();
+        assert!(is_ready(&dir, &marker));
     }
 }

@@ -1,112 +1,117 @@
 //! Observes the state of the database server.
 
 use super::Supervisor;
-use super::verification::Ended;
-use super::write_probe::Probe;
-use crate::status::{Wanted, look};
+use super::verification::VerificationFailure;
+use super::write_probe::WriteProbe;
+use crate::status::{StatusOptions, query_status};
 use crate::{Error, seed};
-use elpis_cluster::database::Local;
+use elpis_cluster::database::ServerStatus;
 use elpis_node_api::atomic_file;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Time after which a server with commits that cannot be acknowledged is restarted. If another node can
 /// become the primary, a failover happens first.
-const HANGS: Duration = Duration::from_secs(4);
-const STUCK: &str = "commits are waiting for an acknowledgement that will never arrive: the replica received them before \
+const STUCK_RESTART_DELAY: Duration = Duration::from_secs(4);
+const STUCK_MESSAGE: &str = "commits are waiting for an acknowledgement that will never arrive: the replica received them before \
  it could acknowledge";
 
 impl Supervisor {
     /// Polls the server and updates `local` with whatever it reports.
-    pub(super) async fn look(&mut self) {
+    pub(super) async fn observe(&mut self) {
         let Some(instance) = self.server.instance() else {
             let instance = self.local.instance;
-            let broken = !self.folder.has_copy() || self.starts.hopeless() || self.copying.is_some();
-            self.local = Local { instance, broken, room: self.disk.room(), ..Local::default() };
-            self.known = None;
-            self.sql.forget();
+            let broken = !self.folder.has_copy()
+                || self.restart_backoff.is_exhausted()
+                || self.seed_transfer.is_some();
+            self.local =
+                ServerStatus { instance, broken, disk_level: self.disk.level(), ..ServerStatus::default() };
+            self.observed_instance = None;
+            self.sql.disconnect();
             return;
         };
-        if self.known.is_some_and(|known| known != instance) || self.local.instance != instance {
-            let room = self.disk.room();
-            (self.known, self.local) = (None, Local { up: true, instance, room, ..Local::default() });
-            self.sql.forget();
-            self.rows.clear();
-            (self.probe, self.stuck) = (Probe::default(), None);
+        if self.observed_instance.is_some_and(|known| known != instance) || self.local.instance != instance {
+            let room = self.disk.level();
+            (self.observed_instance, self.local) =
+                (None, ServerStatus { up: true, instance, disk_level: room, ..ServerStatus::default() });
+            self.sql.disconnect();
+            self.writer.clear();
+            (self.probe, self.stuck_since) = (WriteProbe::default(), None);
         }
-        (self.seen, self.local.room) = (true, self.disk.room());
-        let new = self.known != Some(instance);
-        if new && let Err(error) = self.take_position().await {
+        (self.last_poll_ok, self.local.disk_level) = (true, self.disk.level());
+        let is_new_instance = self.observed_instance != Some(instance);
+        if is_new_instance && let Err(error) = self.apply_initial_position().await {
             tracing::debug!(%error, "failed to set the GTID position of the new copy");
-            self.seen = false;
+            self.last_poll_ok = false;
             return;
         }
         // Only this supervisor configures a source, and it saves the source first. The saved value may have
         // been lost, however.
-        let replica = new || self.follows || self.source.node().is_some();
+        let replica = is_new_instance || self.has_source || self.source.node().is_some();
         // A primary that is not open yet is waiting for its fence write to be acknowledged.
-        let opens = self.local.semi_master && self.memory.leading.is_none();
-        let wanted = Wanted { replica, waits: opens || !self.probe.good(false) };
-        self.verifying.on((instance, self.memory.follows));
-        let compares = self.verifying.runs();
-        match look(&mut self.sql, instance, self.source.node(), wanted).await {
-            Ok((mut local, aside)) => {
-                self.follows = aside.follows;
-                if aside.stuck && self.stuck.is_none() {
-                    self.stuck = Some(Instant::now());
-                    self.events.say("database", STUCK);
+        let is_opening = self.local.semi_master && self.memory.leading.is_none();
+        let options = StatusOptions { replica, waiting_commits: is_opening || !self.probe.is_healthy(false) };
+        self.verification.set_subject((instance, self.memory.follow_count));
+        let comparing = self.verification.is_running();
+        match query_status(&mut self.sql, instance, self.source.node(), options).await {
+            Ok((mut local, details)) => {
+                self.has_source = details.has_source;
+                if details.stuck && self.stuck_since.is_none() {
+                    self.stuck_since = Some(Instant::now());
+                    self.events.emit("database", STUCK_MESSAGE);
                 }
-                local.hangs = self.stuck.is_some_and(|since| since.elapsed() >= HANGS);
-                local.writes = self.probe.good(aside.waits && self.stuck.is_none());
+                local.commits_stuck =
+                    self.stuck_since.is_some_and(|since| since.elapsed() >= STUCK_RESTART_DELAY);
+                local.writable = self.probe.is_healthy(details.waiting_commits && self.stuck_since.is_none());
                 // If the proxy has restarted on a different port, the configured source is unreachable.
-                let elsewhere = self.gate.port().is_some_and(|port| port != aside.port);
-                if local.source.is_some() && (self.source.port() != aside.port || elsewhere) {
+                let port_changed = self.proxy.port().is_some_and(|port| port != details.source_port);
+                if local.source.is_some() && (self.source.port() != details.source_port || port_changed) {
                     local.source = None;
                 }
-                self.compared().await;
-                local.same = self.verifying.outcome == Some(true);
-                local.broken |= self.verifying.outcome == Some(false);
+                self.report_verification().await;
+                local.rows_match = self.verification.outcome == Some(true);
+                local.broken |= self.verification.outcome == Some(false);
                 // A write error caused by a full disk does not mean that the replica has diverged.
-                local.broken |= aside.no_room && !self.disk.full_lately();
-                local.room = self.disk.room();
+                local.broken |= details.disk_full && !self.disk.was_recently_full();
+                local.disk_level = self.disk.level();
                 // The comparison stopped the replication threads on purpose.
-                if compares && !local.broken {
+                if comparing && !local.broken {
                     (local.io, local.sql, local.connected) = (true, true, true);
                 }
-                (self.local, self.known) = (local, Some(instance));
-                self.starts.lives();
+                (self.local, self.observed_instance) = (local, Some(instance));
+                self.restart_backoff.record_success();
             }
             Err(error) => {
                 tracing::debug!(%error, "MariaDB did not respond");
                 // Keep the last observed state. It is unknown whether the server acknowledges, so assume that
                 // it may.
-                (self.local.up, self.local.writes, self.local.connected) = (true, false, false);
-                (self.local.acks, self.local.answers, self.seen) = (true, false, false);
+                (self.local.up, self.local.writable, self.local.connected) = (true, false, false);
+                (self.local.acks, self.local.responsive, self.last_poll_ok) = (true, false, false);
             }
         }
     }
 
     /// Sets the GTID position of a newly seeded or restored copy.
-    async fn take_position(&mut self) -> Result<(), Error> {
-        let file = self.folder.data().join(seed::POSITION);
+    async fn apply_initial_position(&mut self) -> Result<(), Error> {
+        let file = self.folder.data_dir().join(seed::POSITION_FILE);
         let Ok(position) = std::fs::read_to_string(&file) else { return Ok(()) };
         let text = format!(
             "RESET MASTER; SET GLOBAL gtid_binlog_state='{position}'; SET GLOBAL gtid_slave_pos='{position}'"
         );
-        self.sql.run_made("setting the GTID position of the new copy", text).await?;
+        self.sql.execute_dynamic("setting the GTID position of the new copy", text).await?;
         // Remove the file durably. Setting the position again after a power failure would lose track of
         // everything applied since.
         atomic_file::remove(&file).map_err(|e| Error::File(format!("cannot remove {}", file.display()), e))
     }
 
-    async fn compared(&mut self) {
-        match self.verifying.ended().await {
-            Some(Ended::Differs(tables)) => {
+    async fn report_verification(&mut self) {
+        match self.verification.take_failure().await {
+            Some(VerificationFailure::Mismatch(tables)) => {
                 let text = format!("this replica differs from the primary in {tables} and will be rebuilt");
-                self.events.say("database", &text);
+                self.events.emit("database", &text);
             }
-            Some(Ended::Failed(error)) => {
-                self.copy_trouble(format!(
+            Some(VerificationFailure::Failed(error)) => {
+                self.report_seed_error(format!(
                     "failed to compare this replica with the primary: {error}; retrying"
                 ));
             }

@@ -6,20 +6,20 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 
-const FOLDER: &str = "/var/lib/elpis-data/commands";
+const COMMANDS_DIR: &str = "/var/lib/elpis-data/commands";
 
-pub(super) fn provide() -> Result<()> {
-    let made = fs::create_dir_all(FOLDER);
+pub(super) fn create_dir() -> Result<()> {
+    let result = fs::create_dir_all(COMMANDS_DIR);
     // The user who runs the commands must be able to read them.
-    let made = made.and_then(|()| fs::set_permissions(FOLDER, fs::Permissions::from_mode(0o755)));
-    made.with_context(|| format!("cannot create {FOLDER}"))
+    let result = result.and_then(|()| fs::set_permissions(COMMANDS_DIR, fs::Permissions::from_mode(0o755)));
+    result.with_context(|| format!("cannot create {COMMANDS_DIR}"))
 }
 
 /// Removes all alert commands, for a factory reset.
-pub(super) fn forget() -> Result<()> {
-    match fs::remove_dir_all(FOLDER) {
+pub(super) fn remove_all() -> Result<()> {
+    match fs::remove_dir_all(COMMANDS_DIR) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {FOLDER}"))
+            Err(error).with_context(|| format!("cannot remove {COMMANDS_DIR}"))
         }
         _ => Ok(()),
     }

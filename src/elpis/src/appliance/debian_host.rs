@@ -1,12 +1,12 @@
 //! Sets up the name and address of a node on a Debian host that the user manages (`make deb`). The hostname,
 //! network and clock are not modified.
 
-use super::join::hand_over;
-use super::{ANSWERS, IDENTITY, LOOK, write_environment};
+use super::join::write_shared;
+use super::{BOOT_CONFIG_FILE, IDENTITY_FILE, POLL_INTERVAL, write_environment};
 use crate::interfaces::addresses;
 use anyhow::{Context, Result, bail, ensure};
-use elpis_appliance::boot_config::{Address, Answers, FILE_MOST, in_file};
-use elpis_appliance::identity::{Identity, is_name};
+use elpis_appliance::boot_config::{BootConfig, MAX_FILE_BYTES, StaticAddress, parse_file};
+use elpis_appliance::identity::{Identity, is_valid_name};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
@@ -15,68 +15,75 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// An address that is not local, used only for a route lookup. Nothing is sent to it (RFC 5737).
-const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
+const ROUTE_PROBE_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
 /// Time to wait for the previous address to return. After that, the machine is assumed to have a new address,
 /// provided that it has a default route.
-const COMES_BACK: Duration = Duration::from_secs(60);
+const PREVIOUS_ADDRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes the environment for the other units. An error in the configuration file aborts the first start;
 /// later starts skip the invalid option.
 pub(super) async fn setup(file: &Path) -> Result<()> {
     let name = file.display().to_string();
-    let read = read(file).with_context(|| format!("cannot read {name}"))?;
-    let known = Identity::read(Path::new(IDENTITY));
-    let kept = match fs::read_to_string(ANSWERS) {
+    let bytes = read_config_file(file).with_context(|| format!("cannot read {name}"))?;
+    let existing = Identity::read(Path::new(IDENTITY_FILE));
+    let stored = match fs::read_to_string(BOOT_CONFIG_FILE) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
-        kept => Some(Answers::parse(&kept.with_context(|| format!("cannot read {ANSWERS}"))?).0),
+        stored => {
+            Some(BootConfig::parse(&stored.with_context(|| format!("cannot read {BOOT_CONFIG_FILE}"))?).0)
+        }
     };
-    let before = kept.as_ref().and_then(|kept| kept.address).map(|address| address.ip);
-    let (mut answers, wrong) = told(&name, &read, kept.as_ref());
-    for text in &wrong {
+    let previous = stored.as_ref().and_then(|stored| stored.address).map(|address| address.ip);
+    let (mut config, errors) = parse_config(&name, &bytes, stored.as_ref());
+    for text in &errors {
         eprintln!("elpis: {text}");
     }
     ensure!(
-        known.is_some() || wrong.is_empty(),
+        existing.is_some() || errors.is_empty(),
         "fix {name}, then run: systemctl restart elpis-setup elpis.target"
     );
-    let identity = match known {
-        Some(known) => known,
+    let identity = match existing {
+        Some(existing) => existing,
         None => {
             let host = nix::unistd::gethostname()?;
-            let own = || name_of(&host.to_string_lossy(), &name);
-            let wanted = answers.name.clone().map_or_else(own, Ok)?;
-            Identity::read_or_make(Path::new(IDENTITY), Some(&wanted))?
+            let from_hostname = || name_from_hostname(&host.to_string_lossy(), &name);
+            let configured = config.name.clone().map_or_else(from_hostname, Ok)?;
+            Identity::read_or_create(Path::new(IDENTITY_FILE), Some(&configured))?
         }
     };
-    if answers.name.is_some_and(|name| name != identity.name) {
+    if config.name.is_some_and(|name| name != identity.name) {
         eprintln!("elpis: {name}: this node is named {} and cannot be renamed", identity.name);
     }
-    answers.name = Some(identity.name.clone());
-    let wanted = answers.address.map(|address| address.ip);
-    let begin = Instant::now();
+    config.name = Some(identity.name.clone());
+    let configured = config.address.map(|address| address.ip);
+    let started = Instant::now();
     let ip = loop {
-        let waits = begin.elapsed() < COMES_BACK;
-        match choose(wanted, before.map(|before| (before, waits)), routed(), &addresses()) {
+        let still_waiting = started.elapsed() < PREVIOUS_ADDRESS_TIMEOUT;
+        match select_address(
+            configured,
+            previous.map(|previous| (previous, still_waiting)),
+            default_route_address(),
+            &addresses(),
+        ) {
             Some(ip) => break ip,
-            None => sleep(LOOK).await,
+            None => sleep(POLL_INTERVAL).await,
         }
     };
     // Persist the address, because another interface may come first after the next boot. The prefix length is
     // irrelevant, because Elpis does not configure this network.
-    answers.address =
-        Some(answers.address.unwrap_or(Address { ip, prefix: 24, gateway: None, dns: [None; 3] }));
-    hand_over(Path::new(ANSWERS), answers.options().as_bytes())?;
-    write_environment(&identity.name, ip, wanted.is_none(), &answers)?;
+    config.address =
+        Some(config.address.unwrap_or(StaticAddress { ip, prefix: 24, gateway: None, dns: [None; 3] }));
+    write_shared(Path::new(BOOT_CONFIG_FILE), config.to_options().as_bytes())?;
+    write_environment(&identity.name, ip, configured.is_none(), &config)?;
     println!("{} at {ip}", identity.name);
     Ok(())
 }
 
 /// Reads the configuration file. A missing file counts as empty.
-fn read(file: &Path) -> std::io::Result<Vec<u8>> {
+fn read_config_file(file: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     match File::open(file) {
-        Ok(file) => file.take(FILE_MOST as u64 + 1).read_to_end(&mut bytes).map(|_| bytes),
+        Ok(file) => file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes).map(|_| bytes),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(bytes),
         Err(error) => Err(error),
     }
@@ -84,37 +91,40 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
 
 /// Parses the configuration file called `name`, and returns the configuration and its errors. `stored` is the
 /// configuration from an earlier start.
-fn told(name: &str, bytes: &[u8], kept: Option<&Answers>) -> (Answers, Vec<String>) {
-    let (mut answers, mut wrong) = match in_file(name, bytes) {
-        Ok(said) => Answers::read(&said),
-        Err(why) => (Answers::default(), vec![why]),
+fn parse_config(name: &str, bytes: &[u8], stored: Option<&BootConfig>) -> (BootConfig, Vec<String>) {
+    let (mut config, mut errors) = match parse_file(name, bytes) {
+        Ok(options) => BootConfig::from_options(&options),
+        Err(why) => (BootConfig::default(), vec![why]),
     };
-    let gateway = answers.address.as_ref().is_some_and(|address| address.gateway.is_some());
-    let theirs = [
-        answers.install.is_some(),
-        !answers.ntp.is_empty(),
-        answers.logs.is_some(),
-        answers.updates.is_some(),
-        !answers.ssh.is_empty(),
-        answers.timezone.is_some(),
+    let gateway = config.address.as_ref().is_some_and(|address| address.gateway.is_some());
+    let appliance_only = [
+        config.install.is_some(),
+        !config.ntp.is_empty(),
+        config.logs.is_some(),
+        config.updates.is_some(),
+        !config.ssh.is_empty(),
+        config.timezone.is_some(),
     ];
-    if gateway || theirs.contains(&true) {
-        wrong.push(format!(
+    if gateway || appliance_only.contains(&true) {
+        errors.push(format!(
             "{name}: install, ntp, logs, updates, ssh, timezone and gateway are for the appliance \
              only: configure them on the host"
         ));
     }
     // Join codes are single-use, so a node that was reset ignores the code that it already used.
-    if kept.is_some_and(|kept| kept.join.is_none()) {
-        answers.join = None;
+    if stored.is_some_and(|stored| stored.join.is_none()) {
+        config.join = None;
     }
-    (Answers { install: None, ntp: Vec::new(), logs: None, updates: None, ssh: Vec::new(), ..answers }, wrong)
+    (
+        BootConfig { install: None, ntp: Vec::new(), logs: None, updates: None, ssh: Vec::new(), ..config },
+        errors,
+    )
 }
 
 /// Derives the node name from the first label of the hostname, if that is a valid name.
-fn name_of(host: &str, file: &str) -> Result<String> {
+fn name_from_hostname(host: &str, file: &str) -> Result<String> {
     let name = host.split('.').next().unwrap_or_default().to_ascii_lowercase();
-    if !is_name(&name) || name == "localhost" {
+    if !is_valid_name(&name) || name == "localhost" {
         bail!(
             "the hostname {host:?} cannot be used as a node name, which may contain only lowercase \
              letters, digits and hyphens: add `name = …` to {file}"
@@ -126,29 +136,29 @@ fn name_of(host: &str, file: &str) -> Result<String> {
 /// Selects the node's address. A configured address is used once the machine has it. Otherwise the previous
 /// address is preferred (its flag says whether to keep waiting for it), then the address of the default
 /// route. A new node accepts any address.
-fn choose(
-    wanted: Option<Ipv4Addr>,
-    before: Option<(Ipv4Addr, bool)>,
+fn select_address(
+    configured: Option<Ipv4Addr>,
+    previous: Option<(Ipv4Addr, bool)>,
     routed: Option<Ipv4Addr>,
-    has: &[Ipv4Addr],
+    assigned: &[Ipv4Addr],
 ) -> Option<Ipv4Addr> {
-    let there = |ip: &Ipv4Addr| has.contains(ip);
-    match (wanted, before) {
-        (Some(wanted), _) => Some(wanted).filter(there),
-        (None, Some((before, true))) => Some(before).filter(there),
+    let is_assigned = |ip: &Ipv4Addr| assigned.contains(ip);
+    match (configured, previous) {
+        (Some(configured), _) => Some(configured).filter(is_assigned),
+        (None, Some((previous, true))) => Some(previous).filter(is_assigned),
         // An existing node must not move to an arbitrary interface.
-        (None, Some((before, false))) => {
-            let only = (has.len() == 1).then(|| has[0]);
-            Some(before).filter(there).or_else(|| routed.filter(there)).or(only)
+        (None, Some((previous, false))) => {
+            let only = (assigned.len() == 1).then(|| assigned[0]);
+            Some(previous).filter(is_assigned).or_else(|| routed.filter(is_assigned)).or(only)
         }
-        (None, None) => routed.filter(there).or_else(|| has.first().copied()),
+        (None, None) => routed.filter(is_assigned).or_else(|| assigned.first().copied()),
     }
 }
 
 /// Returns the source address that this machine would use for outgoing traffic. Nothing is sent.
-fn routed() -> Option<Ipv4Addr> {
+fn default_route_address() -> Option<Ipv4Addr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    socket.connect(ELSEWHERE).ok()?;
+    socket.connect(ROUTE_PROBE_ADDRESS).ok()?;
     match socket.local_addr().ok()?.ip() {
         IpAddr::V4(ip) => Some(ip),
         IpAddr::V6(_) => None,
@@ -162,11 +172,14 @@ mod tests {
     const FILE: &str = "/etc/elpis/elpis.txt";
 
     #[test]
-    fn a_file_says_what_concerns_the_node_alone() {
-        let (answers, wrong) =
-            told(FILE, b"name = north\naddress = 10.0.0.1/24\njoin = a:7946\nwords = a b c d e f", None);
-        assert!(wrong.is_empty(), "{wrong:?}");
-        assert_eq!(answers.options().lines().count(), 4);
+    fn rejects_appliance_only_options() {
+        let (config, errors) = parse_config(
+            FILE,
+            b"name = north\naddress = 10.0.0.1/24\njoin = a:7946\nwords = a b c d e f",
+            None,
+        );
+        assert!(errors.is_empty(), "{errors:?}");
+        assert_eq!(config.to_options().lines().count(), 4);
         for line in [
             "ntp = a",
             "logs = a:1",
@@ -174,67 +187,67 @@ mod tests {
             "address = 10.0.0.1/24\ngateway = 10.0.0.2",
             "colour = blue",
         ] {
-            let (answers, wrong) = told(FILE, line.as_bytes(), None);
-            assert!(wrong.len() == 1 && wrong[0].contains(FILE), "{line}: {wrong:?}");
-            assert!(answers.ntp.is_empty() && answers.install.is_none(), "{line}");
+            let (config, errors) = parse_config(FILE, line.as_bytes(), None);
+            assert!(errors.len() == 1 && errors[0].contains(FILE), "{line}: {errors:?}");
+            assert!(config.ntp.is_empty() && config.install.is_none(), "{line}");
         }
     }
 
     #[test]
-    fn words_are_good_once() {
+    fn join_code_is_single_use() {
         let file = b"join = 10.0.0.1:7946\nwords = a b c d e f";
-        let joins = |kept: Option<&str>| {
-            let kept = kept.map(|kept| Answers::parse(kept).0);
-            told(FILE, file, kept.as_ref()).0.join.map(|join| join.words)
+        let join_code = |stored: Option<&str>| {
+            let stored = stored.map(|stored| BootConfig::parse(stored).0);
+            parse_config(FILE, file, stored.as_ref()).0.join.map(|join| join.code)
         };
-        let words = Some("a b c d e f".to_owned());
-        assert_eq!(joins(None), words, "first start");
+        let expected = Some("a b c d e f".to_owned());
+        assert_eq!(join_code(None), expected, "first start");
         assert_eq!(
-            joins(Some("elpis.join=10.0.0.1:7946 elpis.words=mistyped")),
-            words,
+            join_code(Some("elpis.join=10.0.0.1:7946 elpis.words=mistyped")),
+            expected,
             "code corrected before the node joined"
         );
-        assert_eq!(joins(Some("elpis.name=north")), None, "after a reset");
+        assert_eq!(join_code(Some("elpis.name=north")), None, "after a reset");
     }
 
     #[test]
-    fn names_and_addresses_are_the_machines() {
-        assert_eq!(name_of("North.example.org", FILE).unwrap(), "north");
-        assert!(name_of("my_host", FILE).unwrap_err().to_string().contains(FILE));
+    fn name_and_address_come_from_the_host() {
+        assert_eq!(name_from_hostname("North.example.org", FILE).unwrap(), "north");
+        assert!(name_from_hostname("my_host", FILE).unwrap_err().to_string().contains(FILE));
         let ip = |last| Ipv4Addr::new(10, 0, 0, last);
-        let has = [ip(1), ip(2)];
-        assert_eq!(choose(None, None, Some(ip(2)), &has), Some(ip(2)));
-        assert_eq!(choose(None, None, None, &has), Some(ip(1)));
+        let assigned = [ip(1), ip(2)];
+        assert_eq!(select_address(None, None, Some(ip(2)), &assigned), Some(ip(2)));
+        assert_eq!(select_address(None, None, None, &assigned), Some(ip(1)));
         assert_eq!(
-            choose(Some(ip(3)), Some((ip(1), true)), Some(ip(2)), &has),
+            select_address(Some(ip(3)), Some((ip(1), true)), Some(ip(2)), &assigned),
             None,
             "waits for the configured address"
         );
         assert_eq!(
-            choose(None, Some((ip(3), true)), Some(ip(2)), &has),
+            select_address(None, Some((ip(3), true)), Some(ip(2)), &assigned),
             None,
             "waits for the previous address"
         );
         assert_eq!(
-            choose(None, Some((ip(3), false)), Some(ip(2)), &has),
+            select_address(None, Some((ip(3), false)), Some(ip(2)), &assigned),
             Some(ip(2)),
             "the previous address did not return"
         );
         assert_eq!(
-            choose(None, Some((ip(3), false)), None, &has),
+            select_address(None, Some((ip(3), false)), None, &assigned),
             None,
             "an existing node does not use an arbitrary interface"
         );
         assert_eq!(
-            choose(None, Some((ip(3), false)), None, &[ip(1)]),
+            select_address(None, Some((ip(3), false)), None, &[ip(1)]),
             Some(ip(1)),
             "the only address is used"
         );
         assert_eq!(
-            choose(None, Some((ip(1), true)), Some(ip(2)), &has),
+            select_address(None, Some((ip(1), true)), Some(ip(2)), &assigned),
             Some(ip(1)),
             "the previous address is still assigned"
         );
-        assert_eq!(choose(None, None, Some(ip(2)), &[]), None);
+        assert_eq!(select_address(None, None, Some(ip(2)), &[]), None);
     }
 }

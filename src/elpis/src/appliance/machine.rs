@@ -3,19 +3,19 @@
 //! file: the unit always writes the image in the daemon's directory, and only if it is signed and not older.
 //! The daemon can also make a machine without agents or other nodes join a cluster.
 
-use super::image::Source;
-use super::update::{self, IMAGE};
+use super::image::Image;
+use super::update::{self, IMAGE_FILE};
 use super::{install, join, util};
-use crate::locate::Cluster;
+use crate::locate::ClusterClient;
 use anyhow::{Context, Result, bail, ensure};
-use elpis_appliance::boot_config::Join;
-use elpis_appliance::install::Work;
-use elpis_cluster::daemon::accounts::Admin;
-use elpis_cluster::daemon::discovery::Newcomer;
-use elpis_cluster::daemon::update::{Look, Machine};
+use elpis_appliance::boot_config::JoinTarget;
+use elpis_appliance::install::DiskOperation;
+use elpis_cluster::daemon::accounts::AdminCredentials;
+use elpis_cluster::daemon::discovery::CandidateHost;
+use elpis_cluster::daemon::update::{Machine, MachineState};
 use elpis_cluster::state::Secret;
-use elpis_cluster::types::PROTOCOL;
-use elpis_cluster::update::{Act, is_newer};
+use elpis_cluster::types::PROTOCOL_VERSION;
+use elpis_cluster::update::{UpdateAction, is_newer};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::Read;
@@ -26,22 +26,22 @@ use std::pin::Pin;
 /// Version of the request format.
 const VERSION: u32 = 1;
 /// Maximum size of a request, in bytes.
-const LONGEST: u64 = 1024;
-const ORDER: &str = "order";
+const MAX_REQUEST_BYTES: u64 = 1024;
+const REQUEST_FILE: &str = "order";
 
 /// A request that the node daemon writes for the privileged unit.
 #[derive(Debug, Serialize, Deserialize)]
-struct Order {
+struct Request {
     version: u32,
     #[serde(flatten)]
-    what: What,
+    kind: RequestKind,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-enum What {
+enum RequestKind {
     /// Perform an update action.
-    Image { act: Act, id: i64 },
+    Image { act: UpdateAction, id: i64 },
     /// Abandon this machine's own cluster and join another one.
     Join { address: String, words: Secret },
 }
@@ -49,104 +49,109 @@ enum What {
 /// Handle to the appliance. Requests are written to its request directory.
 #[derive(Debug)]
 pub(crate) struct Appliance {
-    pub(crate) orders: PathBuf,
+    pub(crate) request_dir: PathBuf,
 }
 
 impl Machine for Appliance {
-    fn check(&self, image: &Path) -> Result<String, String> {
+    fn verify_image(&self, image: &Path) -> Result<String, String> {
         check(image).map_err(|error| format!("{error:#}"))
     }
 
-    fn look(&self) -> Look {
-        let runs = update::version().unwrap_or_default();
-        let progress = util::progress().filter(|progress| progress.work == Work::Update);
-        let refuses = if install::is_installed() {
+    fn state(&self) -> MachineState {
+        let running_version = update::version().unwrap_or_default();
+        let progress = util::progress().filter(|progress| progress.operation == DiskOperation::Update);
+        let rejection = if install::is_installed() {
             String::new()
         } else {
             "it is running from its boot medium and stores nothing: install it on a disk first".to_owned()
         };
         let failed = progress.as_ref().and_then(|progress| {
-            let why = progress.error()?.to_owned();
-            Some((progress.order?, why))
+            let reason = progress.error()?.to_owned();
+            Some((progress.request_id?, reason))
         });
         let written = progress.as_ref().filter(|progress| progress.is_done());
-        Look {
-            kept: update::is_kept(&runs),
-            written: written.and_then(|progress| progress.to.clone()).unwrap_or_default(),
-            doing: progress.filter(|p| p.runs()).map(|p| p.line()).unwrap_or_default(),
+        MachineState {
+            confirmed: update::is_confirmed(&running_version),
+            installed: written.and_then(|progress| progress.target_version.clone()).unwrap_or_default(),
+            activity: progress.filter(|p| p.is_running()).map(|p| p.summary()).unwrap_or_default(),
             fell_back: update::failed_version().unwrap_or_default(),
-            refuses,
+            blocker: rejection,
             failed,
-            runs,
+            running: running_version,
         }
     }
 
-    fn order(&self, act: Act, id: i64) -> Result<(), String> {
-        self.leave(What::Image { act, id })
+    fn submit(&self, act: UpdateAction, id: i64) -> Result<(), String> {
+        self.submit(RequestKind::Image { act, id })
     }
 }
 
 impl Appliance {
-    fn leave(&self, what: What) -> Result<(), String> {
-        let order = Order { version: VERSION, what };
+    fn submit(&self, kind: RequestKind) -> Result<(), String> {
+        let request = Request { version: VERSION, kind };
         let write = || {
-            let text = serde_json::to_vec(&order)?;
-            elpis_node_api::atomic_file::write_whole(&self.orders.join(ORDER), &text, 0o600)
+            let text = serde_json::to_vec(&request)?;
+            elpis_node_api::atomic_file::write_atomic(&self.request_dir.join(REQUEST_FILE), &text, 0o600)
         };
-        write().map_err(|error| format!("cannot write a request to {}: {error}", self.orders.display()))
+        write().map_err(|error| format!("cannot write a request to {}: {error}", self.request_dir.display()))
     }
 }
 
-impl Newcomer for Appliance {
-    fn live(&self) -> bool {
+impl CandidateHost for Appliance {
+    fn is_live_system(&self) -> bool {
         !install::is_installed()
     }
 
-    fn agents(&self, admin: Admin) -> Pin<Box<dyn Future<Output = Result<u64, String>> + Send>> {
-        Box::pin(crate::accounts::agents(admin))
+    fn count_agents(
+        &self,
+        admin: AdminCredentials,
+    ) -> Pin<Box<dyn Future<Output = Result<u64, String>> + Send>> {
+        Box::pin(crate::accounts::count_agents(admin))
     }
 
-    fn go(&self, address: &str, words: &str) -> Result<(), String> {
-        self.leave(What::Join { address: address.to_owned(), words: Secret(words.to_owned()) })
+    fn request_join(&self, address: &str, words: &str) -> Result<(), String> {
+        self.submit(RequestKind::Join { address: address.to_owned(), words: Secret(words.to_owned()) })
     }
 }
 
 fn check(image: &Path) -> Result<String> {
-    let source = Source::open(image)?;
-    let (new, old) = (&source.manifest.version, update::version()?);
+    let verified = Image::open(image)?;
+    let (new, old) = (&verified.manifest.version, update::version()?);
     ensure!(!is_newer(&old, new), "the image has version {new}, but this machine already runs {old}");
-    let speaks = source.manifest.speaks;
+    let protocol = verified.manifest.protocol_version;
     ensure!(
-        speaks == PROTOCOL,
-        "the image uses cluster protocol {speaks} and these nodes use {PROTOCOL}, so they cannot run \
+        protocol == PROTOCOL_VERSION,
+        "the image uses cluster protocol {protocol} and these nodes use {PROTOCOL_VERSION}, so they cannot run \
          side by side; update to an intermediate version first"
     );
-    source.check()?;
+    verified.verify()?;
     Ok(new.clone())
 }
 
 /// Executes the pending request. Runs as root.
-pub(super) async fn obey(orders: &Path) -> Result<()> {
-    let path = orders.join(ORDER);
+pub(super) async fn execute_request(request_dir: &Path) -> Result<()> {
+    let path = request_dir.join(REQUEST_FILE);
     let mut text = Vec::new();
     // The node daemon owns the directory, so do not follow symlinks in it.
     let opened = fs::OpenOptions::new().read(true).custom_flags(nix::libc::O_NOFOLLOW).open(&path);
-    let read = opened.and_then(|file| file.take(LONGEST).read_to_end(&mut text));
+    let read = opened.and_then(|file| file.take(MAX_REQUEST_BYTES).read_to_end(&mut text));
     // Remove the request before executing it, because the unit is restarted as long as the file exists.
     fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
     read.with_context(|| format!("cannot read {}", path.display()))?;
-    let order: Order = serde_json::from_slice(&text).context("cannot parse the node daemon's request")?;
-    ensure!(order.version == VERSION, "the request has version {}, expected {VERSION}", order.version);
-    match order.what {
-        What::Image { act: Act::Write, id } => update::write_image(Path::new(IMAGE), id),
-        What::Image { act: Act::Restart, .. } => join::systemctl(&["reboot"]),
-        What::Image { act: Act::Take, .. } => bail!("fetching an image is handled by the node daemon itself"),
-        What::Join { address, words } => {
+    let request: Request = serde_json::from_slice(&text).context("cannot parse the node daemon's request")?;
+    ensure!(request.version == VERSION, "the request has version {}, expected {VERSION}", request.version);
+    match request.kind {
+        RequestKind::Image { act: UpdateAction::Write, id } => update::write_image(Path::new(IMAGE_FILE), id),
+        RequestKind::Image { act: UpdateAction::Restart, .. } => join::systemctl(&["reboot"]),
+        RequestKind::Image { act: UpdateAction::Fetch, .. } => {
+            bail!("fetching an image is handled by the node daemon itself")
+        }
+        RequestKind::Join { address, words } => {
             // This checks independently that the machine has no other nodes or agents. A request from the
             // daemon can never discard those.
-            let to = Join { address, words: words.0 };
-            let said = join::order(&Cluster::of_machine(), &to, None).await;
-            println!("{}", said.inspect_err(|error| join::not_joined(&to, error))?);
+            let target = JoinTarget { address, code: words.0 };
+            let result = join::request(&ClusterClient::for_system_node(), &target, None).await;
+            println!("{}", result.inspect_err(|error| join::record_join_error(&target, error))?);
             Ok(())
         }
     }

@@ -1,14 +1,14 @@
 //! Event loop of the status screen: draws it, reads keys and executes actions.
 
-use super::{facts, install, join, rollback, status, unlock, update};
-use crate::commands::cluster::address_and_words;
-use crate::commands::recover::GiveUp;
-use crate::locate::Cluster;
+use super::{fetch_status, install, join, local_info, rollback, unlock, update};
+use crate::commands::cluster::address_and_join_code;
+use crate::commands::recover::RecoveryAction;
+use crate::locate::ClusterClient;
 use anyhow::{Context, Result};
-use elpis_appliance::install_target::choice_of;
-use elpis_appliance::keybindings::{Asks, Deed, Key, join_of, network_of};
+use elpis_appliance::install_target::parse_install_target;
+use elpis_appliance::keybindings::{Action, Key, Prompt, parse_join, parse_network_input};
 use elpis_appliance::screen::{SIZE, draw};
-use elpis_appliance::view::Facts;
+use elpis_appliance::view::MachineInfo;
 use elpis_node_api::Method;
 use ratatui::backend::CrosstermBackend;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind};
@@ -18,57 +18,58 @@ use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// Interval between status queries to the node.
-const LOOK: Duration = Duration::from_millis(1_000);
+const POLL_INTERVAL: Duration = Duration::from_millis(1_000);
 /// Interval between full redraws, so that a terminal that is connected later also shows the whole screen.
-const ANEW: Duration = Duration::from_secs(10);
+const REDRAW_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn run() -> Result<()> {
     enable_raw_mode().context("not a terminal")?;
-    let shown = show().await;
-    let plain = disable_raw_mode();
-    shown?;
-    plain.context("cannot restore the terminal")
+    let result = event_loop().await;
+    let restored = disable_raw_mode();
+    result?;
+    restored.context("cannot restore the terminal")
 }
 
-async fn show() -> Result<()> {
-    let node = Cluster::of_machine();
+async fn event_loop() -> Result<()> {
+    let node = ClusterClient::for_system_node();
     let backend = CrosstermBackend::new(std::io::stdout());
     let mut terminal = Terminal::with_options(backend, TerminalOptions { viewport: Viewport::Fixed(SIZE) })?;
-    let (mut asks, mut said) = (Asks::default(), Vec::new());
-    let (mut seen, mut looked) = ((facts(), None), None::<Instant>);
-    let mut anew = None::<Instant>;
+    let (mut prompt, mut output) = (Prompt::default(), Vec::new());
+    let (mut snapshot, mut last_poll) = ((local_info(), None), None::<Instant>);
+    let mut last_redraw = None::<Instant>;
     loop {
-        if anew.is_none_or(|last| last.elapsed() > ANEW) {
+        if last_redraw.is_none_or(|last| last.elapsed() > REDRAW_INTERVAL) {
             terminal.clear()?;
             terminal.hide_cursor()?;
-            anew = Some(Instant::now());
+            last_redraw = Some(Instant::now());
         }
-        if looked.is_none_or(|last| last.elapsed() >= LOOK) {
-            seen = (Facts { words: own_words(&node).await, ..facts() }, status(&node).await);
-            looked = Some(Instant::now());
+        if last_poll.is_none_or(|last| last.elapsed() >= POLL_INTERVAL) {
+            snapshot =
+                (MachineInfo { code: own_join_code(&node).await, ..local_info() }, fetch_status(&node).await);
+            last_poll = Some(Instant::now());
         }
-        terminal.draw(|frame| draw(frame, &seen.0, seen.1.as_ref(), &asks.foot(&said)))?;
+        terminal.draw(|frame| draw(frame, &snapshot.0, snapshot.1.as_ref(), &prompt.footer(&output)))?;
         // This blocks only the current thread, which runs nothing else. Keys that were buffered in the
         // meantime are handled immediately.
-        let mut wait = LOOK;
+        let mut wait = POLL_INTERVAL;
         while event::poll(wait)? {
             wait = Duration::ZERO;
             let Some(key) = key(&event::read()?) else { continue };
-            let (next, deed) = asks.press(key);
-            asks = next;
-            if let Some(deed) = deed {
-                said = carry_out(&node, deed).await;
+            let (next, action) = prompt.press(key);
+            prompt = next;
+            if let Some(action) = action {
+                output = execute(&node, action).await;
                 // Force a full redraw: systemd writes over the screen when a unit fails.
-                anew = None;
+                last_redraw = None;
             }
         }
     }
 }
 
 /// Returns this machine's own join code, while it is waiting to be added to a cluster.
-async fn own_words(node: &Cluster) -> Option<String> {
-    let own = node.node(Method::GET, "/v1/cluster/words", None).await.ok()?;
-    own["words"].as_str().map(str::to_owned)
+async fn own_join_code(node: &ClusterClient) -> Option<String> {
+    let response = node.call_node(Method::GET, "/v1/cluster/words", None).await.ok()?;
+    response["words"].as_str().map(str::to_owned)
 }
 
 fn key(event: &Event) -> Option<Key> {
@@ -86,58 +87,67 @@ fn key(event: &Event) -> Option<Key> {
 }
 
 /// Executes an action and returns the lines to display.
-async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
-    let done = match deed {
-        Deed::Clear => return Vec::new(),
-        Deed::LetIn => {
-            let offer = node.node(Method::POST, "/v1/cluster/add-node", Some(&json!({}))).await;
+async fn execute(node: &ClusterClient, action: Action) -> Vec<String> {
+    let result = match action {
+        Action::Clear => return Vec::new(),
+        Action::AddNode => {
+            let offer = node.call_node(Method::POST, "/v1/cluster/add-node", Some(&json!({}))).await;
             offer.map(|offer| {
-                vec!["On the new machine, press j and type:".to_owned(), address_and_words(&offer)]
+                vec!["On the new machine, press j and type:".to_owned(), address_and_join_code(&offer)]
             })
         }
-        Deed::Join(line) => match join_of(&line) {
+        Action::Join(line) => match parse_join(&line) {
             Err(why) => Ok(vec![why]),
-            Ok((join, confirm)) => join::order(node, &join, confirm.as_deref()).await.map(|said| vec![said]),
+            Ok((join, confirm)) => {
+                join::request(node, &join, confirm.as_deref()).await.map(|message| vec![message])
+            }
         },
-        Deed::Disks if install::is_installed() => {
+        Action::ListDisks if install::is_installed() => {
             Ok(vec!["This machine is already installed on a disk.".to_owned()])
         }
-        Deed::Disks => install::list().map(|disks| match disks.is_empty() {
+        Action::ListDisks => install::list_disks().map(|disks| match disks.is_empty() {
             true => vec!["No disk was found other than the boot medium.".to_owned()],
-            false => disks.iter().map(elpis_appliance::disk::Disk::line).collect(),
+            false => disks.iter().map(elpis_appliance::disk::Disk::summary).collect(),
         }),
-        Deed::Install { line, passphrase } => match choice_of(&line) {
+        Action::Install { line, passphrase } => match parse_install_target(&line) {
             Err(why) => Ok(vec![why]),
-            Ok(choice) => install::order(node, &choice, passphrase.as_deref()).await.map(|said| vec![said]),
+            Ok(target) => {
+                install::request(node, &target, passphrase.as_deref()).await.map(|message| vec![message])
+            }
         },
-        Deed::Differs => Ok(vec!["Nothing was changed: the passphrases do not match.".to_owned()]),
-        Deed::Open(typed) => unlock::order(&typed).map(|said| vec![said]),
-        Deed::RecoveryKey => unlock::show_recovery_key(|key| {
+        Action::PassphraseMismatch => {
+            Ok(vec!["Nothing was changed: the passphrases do not match.".to_owned()])
+        }
+        Action::Unlock(input) => unlock::request(&input).map(|message| vec![message]),
+        Action::ShowRecoveryKey => unlock::show_recovery_key(|key| {
             vec![
                 format!("This disk's recovery key is {key}"),
                 "Write it down: it is shown only once, and unlocks the disk if the TPM fails.".to_owned(),
             ]
         }),
-        Deed::Network(line) => match network_of(&line) {
+        Action::SetNetwork(line) => match parse_network_input(&line) {
             Err(why) => Ok(vec![why]),
-            Ok(options) => join::move_to(node, &options).await.map(|said| vec![said]),
+            Ok(options) => join::change_address(node, &options).await.map(|message| vec![message]),
         },
-        Deed::Zone(line) => join::set_zone(node, line.trim()).await.map(|said| vec![said]),
-        Deed::Update => update::order().map(|said| vec![said]),
-        Deed::Previous => rollback::order().map(|said| vec![said]),
-        Deed::Login(code) => super::login::open(&code).map(|()| vec!["logging in".to_owned()]),
-        Deed::Log => super::util::log().map(|lines| match lines.is_empty() {
+        Action::SetTimezone(line) => join::set_timezone(node, line.trim()).await.map(|message| vec![message]),
+        Action::Update => update::request().map(|message| vec![message]),
+        Action::Rollback => rollback::request().map(|message| vec![message]),
+        Action::Login(code) => super::login::open(&code).map(|()| vec!["logging in".to_owned()]),
+        Action::ShowLog => super::util::recent_log().map(|lines| match lines.is_empty() {
             true => vec!["No errors or warnings since boot.".to_owned()],
             false => lines,
         }),
-        Deed::Drain => drain(node).await.map(|said| vec![said]),
-        Deed::Costs => costs(node).await,
-        Deed::GiveUp(names) => give_up(node, &names).await.map(|said| vec![said]),
-        Deed::Reset(name) => join::start_anew(node, name.trim()).await.map(|said| vec![said]),
-        Deed::Password => {
-            let given = node.api(Method::POST, "/api/v1/users/admin/password", Some(&json!({}))).await;
-            given.map(|given| {
-                let password = given["password"].as_str().unwrap_or_default();
+        Action::Drain => toggle_drain(node).await.map(|message| vec![message]),
+        Action::PreviewRecovery => recovery_preview(node).await,
+        Action::DeclareLost(names) => declare_lost(node, &names).await.map(|message| vec![message]),
+        Action::FactoryReset(name) => {
+            join::factory_reset(node, name.trim()).await.map(|message| vec![message])
+        }
+        Action::ResetPassword => {
+            let response =
+                node.call_api(Method::POST, "/api/v1/users/admin/password", Some(&json!({}))).await;
+            response.map(|response| {
+                let password = response["password"].as_str().unwrap_or_default();
                 vec![
                     format!("The new password of user admin is {password}"),
                     "It is shown only once, and must be changed at the first sign-in.".to_owned(),
@@ -145,37 +155,38 @@ async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
             })
         }
         // Go through systemd, so that the units stop in order.
-        Deed::Restart => join::systemctl(&["reboot"]).map(|()| vec!["restarting".to_owned()]),
-        Deed::PowerOff => join::systemctl(&["poweroff"]).map(|()| vec!["powering off".to_owned()]),
+        Action::Restart => join::systemctl(&["reboot"]).map(|()| vec!["restarting".to_owned()]),
+        Action::PowerOff => join::systemctl(&["poweroff"]).map(|()| vec!["powering off".to_owned()]),
     };
-    done.unwrap_or_else(|error| vec![format!("{error:#}")])
+    result.unwrap_or_else(|error| vec![format!("{error:#}")])
 }
 
 /// Returns the recovery from a lost quorum or primary that the status offers.
-async fn way_out(node: &Cluster) -> Result<GiveUp> {
-    let seen = status(node).await.context("the node daemon is not responding yet")?;
-    let none = "no recovery is available; if nodes are unreachable, you can continue without them after two \
+async fn available_recovery(node: &ClusterClient) -> Result<RecoveryAction> {
+    let cluster = fetch_status(node).await.context("the node daemon is not responding yet")?;
+    let unavailable = "no recovery is available; if nodes are unreachable, you can continue without them after two \
          minutes";
-    GiveUp::shown(&seen).context(none)
+    RecoveryAction::suggested(&cluster).context(unavailable)
 }
 
-async fn costs(node: &Cluster) -> Result<Vec<String>> {
-    let costs = way_out(node).await?.costs(node).await?;
-    Ok(costs.text.lines().chain(costs.question.lines()).map(str::to_owned).collect())
+async fn recovery_preview(node: &ClusterClient) -> Result<Vec<String>> {
+    let recovery_preview = available_recovery(node).await?.preview(node).await?;
+    Ok(recovery_preview.text.lines().chain(recovery_preview.prompt.lines()).map(str::to_owned).collect())
 }
 
-async fn give_up(node: &Cluster, names: &str) -> Result<String> {
-    Ok(way_out(node).await?.confirm(node, names).await?.1)
+async fn declare_lost(node: &ClusterClient, names: &str) -> Result<String> {
+    Ok(available_recovery(node).await?.confirm(node, names).await?.1)
 }
 
 /// Drains this node, or undrains it if it is already drained.
-async fn drain(node: &Cluster) -> Result<String> {
-    let seen = status(node).await.context("the node daemon is not responding yet")?;
-    let mine = elpis_appliance::view::mine(&seen).context("this node is not in a cluster yet")?;
-    let (order, said) = match mine.state == "draining" {
+async fn toggle_drain(node: &ClusterClient) -> Result<String> {
+    let cluster = fetch_status(node).await.context("the node daemon is not responding yet")?;
+    let local = elpis_appliance::view::local_node(&cluster).context("this node is not in a cluster yet")?;
+    let (operation, outcome) = match local.state == "draining" {
         true => ("undrain", "is accepting work again"),
         false => ("drain", "is draining"),
     };
-    node.node(Method::POST, &format!("/v1/node/{order}"), Some(&json!({ "node": mine.name }))).await?;
-    Ok(format!("{} {said}", mine.name))
+    node.call_node(Method::POST, &format!("/v1/node/{operation}"), Some(&json!({ "node": local.name })))
+        .await?;
+    Ok(format!("{} {outcome}", local.name))
 }

@@ -2,13 +2,13 @@
 //! TPM or by a key entered on the screen. Keys are passed to external programs through in-memory files that
 //! only root can read.
 
-use super::util::{WORK, run};
-use super::{STATE, join, update};
+use super::util::{RUNTIME_DIR, run};
+use super::{STATE_DIR, join, update};
 use anyhow::{Context, Result, anyhow, ensure};
 use aws_lc_rs::rand;
-use elpis_appliance::disk::{LAYOUT, part_device};
-use elpis_appliance::encryption::{Locked, RECOVERY_BYTES, Unlock, meant, recovery_key};
-use elpis_node_api::atomic_file::write_whole;
+use elpis_appliance::disk::{LAYOUT, partition_device};
+use elpis_appliance::encryption::{LockedDisk, RECOVERY_BYTES, UnlockMethod, candidate_keys, recovery_key};
+use elpis_node_api::atomic_file::write_atomic;
 use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -17,37 +17,37 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// The encrypted partitions: state and data.
-const PARTS: [u32; 2] = [5, 6];
+const ENCRYPTED_PARTITIONS: [u32; 2] = [5, 6];
 const UNIT: &str = "elpis-unlock.service";
 /// File in the state directory that holds the recovery key until a user has viewed it.
-pub(super) const RECOVERY: &str = "recovery.key";
+pub(super) const RECOVERY_KEY_FILE: &str = "recovery.key";
 /// Runtime file with the recovery key of an interactive installation, for the screen.
-const SHOWN: &str = "recovery.key";
+const DISPLAYED_KEY_FILE: &str = "recovery.key";
 /// Runtime file that passes the entered key to the unit.
-const TYPED: &str = "typed.key";
+const ENTERED_KEY_FILE: &str = "typed.key";
 /// Runtime file with the reason why the disk is locked.
-const LOCKED: &str = "locked.json";
+const LOCK_STATE_FILE: &str = "locked.json";
 /// Runtime file that records when the disk was unlocked manually. Its file systems are then checked and
 /// mounted.
-const OPENED: &str = "opened";
+const UNLOCKED_AT_FILE: &str = "opened";
 /// Maximum time for checking and mounting the file systems, in milliseconds.
-const MOUNTS_MS: i64 = 120_000;
+const MOUNT_TIMEOUT_MS: i64 = 120_000;
 /// ACPI table that exists if the firmware reports a TPM 2.0.
-const ANNOUNCED: &str = "/sys/firmware/acpi/tables/TPM2";
-const TPM: &str = "/dev/tpmrm0";
+const TPM_ACPI_TABLE: &str = "/sys/firmware/acpi/tables/TPM2";
+const TPM_DEVICE: &str = "/dev/tpmrm0";
 /// Timeout for TPM operations. It expires before systemd's timeout for the unit, so that the screen can show
 /// instructions.
-const ANSWERS: Duration = Duration::from_secs(60);
+const TPM_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time to wait for the TPM driver.
-const APPEARS: Duration = Duration::from_secs(20);
+const TPM_DRIVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Marker in the LUKS header of a disk that is meant to be unlocked by a TPM, even while no TPM is enrolled.
-const BY_TPM: &str = "elpis-tpm";
+const TPM_SUBSYSTEM: &str = "elpis-tpm";
 /// PCR 7 covers Secure Boot: whether it is enabled, its keys, and the signer of the booted image. The value
 /// is the same for all images from one builder.
 const PCRS: &str = "--tpm2-pcrs=7";
 
-fn file(name: &str) -> PathBuf {
-    Path::new(WORK).join(name)
+fn runtime_path(name: &str) -> PathBuf {
+    Path::new(RUNTIME_DIR).join(name)
 }
 
 /// A temporary key file for an external program, removed on drop.
@@ -56,8 +56,8 @@ struct KeyFile(PathBuf);
 impl KeyFile {
     fn new(key: &str) -> Result<KeyFile> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let file = KeyFile(file(&format!("program-{}.key", NEXT.fetch_add(1, Relaxed))));
-        write_whole(&file.0, key.as_bytes(), 0o600).context("cannot write the key file")?;
+        let file = KeyFile(runtime_path(&format!("program-{}.key", NEXT.fetch_add(1, Relaxed))));
+        write_atomic(&file.0, key.as_bytes(), 0o600).context("cannot write the key file")?;
         Ok(file)
     }
 
@@ -73,9 +73,9 @@ impl Drop for KeyFile {
 }
 
 /// Temporarily unlocked partitions, closed on drop.
-pub(super) struct Opened(Vec<&'static str>);
+pub(super) struct UnlockedPartitions(Vec<&'static str>);
 
-impl Drop for Opened {
+impl Drop for UnlockedPartitions {
     fn drop(&mut self) {
         for name in &self.0 {
             if let Err(error) = run("cryptsetup", &["close", name]) {
@@ -86,70 +86,81 @@ impl Drop for Opened {
 }
 
 fn label(part: u32) -> &'static str {
-    LAYOUT.iter().find(|one| one.number == part).map_or("", |one| one.label)
+    LAYOUT.iter().find(|partition| partition.number == part).map_or("", |partition| partition.label)
 }
 
 /// Returns the device that holds the file system of an encrypted partition.
-pub(super) fn mapped(part: u32) -> String {
+pub(super) fn mapped_device(part: u32) -> String {
     format!("/dev/mapper/{}", label(part))
 }
 
 /// Encrypts and unlocks the state and data partitions. Without a `passphrase`, enrolls the TPM and returns
 /// the recovery key.
-pub(super) fn encrypt(disk: &str, passphrase: Option<&str>) -> Result<(Opened, Option<String>)> {
-    let made = passphrase.is_none().then(made_key).transpose()?;
-    let key = KeyFile::new(passphrase.or(made.as_deref()).unwrap_or_default())?;
-    let by_file = key.option("--key-file");
+pub(super) fn encrypt(disk: &str, passphrase: Option<&str>) -> Result<(UnlockedPartitions, Option<String>)> {
+    let generated = passphrase.is_none().then(generate_recovery_key).transpose()?;
+    let key = KeyFile::new(passphrase.or(generated.as_deref()).unwrap_or_default())?;
+    let key_option = key.option("--key-file");
     // A passphrase can be guessed, so each attempt must be slow. 16 random bytes cannot.
-    let slow: &[&str] = match passphrase {
+    let kdf_options: &[&str] = match passphrase {
         Some(_) => &["--pbkdf=argon2id", "--pbkdf-memory=262144"],
         None => &["--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000"],
     };
-    let mut opened = Opened(Vec::new());
-    for part in PARTS {
-        let (device, name) = (part_device(disk, part), label(part));
-        let kind = if passphrase.is_none() { BY_TPM } else { "elpis-passphrase" };
-        let named =
-            ["luksFormat", "--batch-mode", "--type=luks2", "--label", name, "--subsystem", kind, &by_file];
-        run("cryptsetup", &[&named, slow, &[&device]].concat())?;
+    let mut opened = UnlockedPartitions(Vec::new());
+    for part in ENCRYPTED_PARTITIONS {
+        let (device, name) = (partition_device(disk, part), label(part));
+        let subsystem = if passphrase.is_none() { TPM_SUBSYSTEM } else { "elpis-passphrase" };
+        let format_options = [
+            "luksFormat",
+            "--batch-mode",
+            "--type=luks2",
+            "--label",
+            name,
+            "--subsystem",
+            subsystem,
+            &key_option,
+        ];
+        run("cryptsetup", &[&format_options, kdf_options, &[&device]].concat())?;
         if passphrase.is_none() {
-            seal(&device, &key)?;
+            enroll_tpm(&device, &key)?;
         }
-        run("cryptsetup", &["open", "--type=luks2", &by_file, &device, name])?;
+        run("cryptsetup", &["open", "--type=luks2", &key_option, &device, name])?;
         opened.0.push(name);
     }
-    Ok((opened, made))
+    Ok((opened, generated))
 }
 
-fn made_key() -> Result<String> {
+fn generate_recovery_key() -> Result<String> {
     let mut random = [0; RECOVERY_BYTES];
     rand::fill(&mut random).ok().context("cannot generate random numbers")?;
     Ok(recovery_key(&random))
 }
 
 /// Enrolls this machine's TPM to unlock a partition, as long as the Secure Boot state is unchanged.
-fn seal(device: &str, key: &KeyFile) -> Result<()> {
+fn enroll_tpm(device: &str, key: &KeyFile) -> Result<()> {
     let key = key.option("--unlock-key-file");
     run("systemd-cryptenroll", &[&key, "--tpm2-device=auto", PCRS, device]).map(drop)
 }
 
 /// Enrolls the TPM again, for a partition that was sealed by another TPM or before Secure Boot was changed.
-fn seal_anew(device: &str, key: &KeyFile) -> Result<()> {
+fn reenroll_tpm(device: &str, key: &KeyFile) -> Result<()> {
     // Wipe the old slot first: systemd would treat another TPM's enrollment for the same state as already
     // done.
     run("systemd-cryptenroll", &[&key.option("--unlock-key-file"), "--wipe-slot=tpm2", device])?;
-    needs_tpm()?;
-    seal(device, key)
+    require_tpm()?;
+    enroll_tpm(device, key)
 }
 
 /// Checks that a TPM is available, waiting for its driver if the firmware reports one.
-pub(super) fn needs_tpm() -> Result<()> {
-    let begin = Instant::now();
-    while Path::new(ANNOUNCED).exists() && !Path::new(TPM).exists() && begin.elapsed() < APPEARS {
+pub(super) fn require_tpm() -> Result<()> {
+    let started = Instant::now();
+    while Path::new(TPM_ACPI_TABLE).exists()
+        && !Path::new(TPM_DEVICE).exists()
+        && started.elapsed() < TPM_DRIVER_TIMEOUT
+    {
         sleep(Duration::from_millis(100));
     }
     ensure!(
-        Path::new(TPM).exists(),
+        Path::new(TPM_DEVICE).exists(),
         "this machine has no TPM 2.0, or it is disabled in the firmware settings"
     );
     Ok(())
@@ -157,80 +168,84 @@ pub(super) fn needs_tpm() -> Result<()> {
 
 /// Stores the recovery key for the user to view: in `state` on the disk if given, otherwise for the screen
 /// until the next restart.
-pub(super) fn keep(key: &str, state: Option<&Path>) -> Result<()> {
-    let path = state.map_or_else(|| file(SHOWN), |state| state.join(RECOVERY));
-    write_whole(&path, key.as_bytes(), 0o600).context("cannot save the recovery key")
+pub(super) fn save_recovery_key(key: &str, state: Option<&Path>) -> Result<()> {
+    let path = state.map_or_else(|| runtime_path(DISPLAYED_KEY_FILE), |state| state.join(RECOVERY_KEY_FILE));
+    write_atomic(&path, key.as_bytes(), 0o600).context("cannot save the recovery key")
 }
 
 /// Removes the displayed recovery key of an earlier installation, which is no longer valid.
-pub(super) fn forget_shown() -> Result<()> {
-    elpis_node_api::atomic_file::remove(&file(SHOWN)).context("cannot remove the previous recovery key")
+pub(super) fn clear_displayed_key() -> Result<()> {
+    elpis_node_api::atomic_file::remove(&runtime_path(DISPLAYED_KEY_FILE))
+        .context("cannot remove the previous recovery key")
 }
 
 /// Returns the recovery key of the disk that was just installed on.
-pub(super) fn shown() -> Option<String> {
-    fs::read_to_string(file(SHOWN)).ok()
+pub(super) fn displayed_key() -> Option<String> {
+    fs::read_to_string(runtime_path(DISPLAYED_KEY_FILE)).ok()
 }
 
 /// Returns whether the recovery key of this machine's disk has yet to be viewed.
-pub(super) fn is_unseen() -> bool {
-    Path::new(STATE).join(RECOVERY).exists()
+pub(super) fn has_unseen_recovery_key() -> bool {
+    Path::new(STATE_DIR).join(RECOVERY_KEY_FILE).exists()
 }
 
 /// Passes the recovery key to `show`, then deletes it from this machine.
 pub(super) fn show_recovery_key<T>(show: impl FnOnce(&str) -> T) -> Result<T> {
-    let path = Path::new(STATE).join(RECOVERY);
+    let path = Path::new(STATE_DIR).join(RECOVERY_KEY_FILE);
     let key = fs::read_to_string(&path).context(
         "no recovery key to show: the disk is not encrypted with the TPM, or the key has already been \
          viewed",
     )?;
-    let shown = show(&key);
+    let result = show(&key);
     elpis_node_api::atomic_file::remove(&path).context("cannot remove the recovery key")?;
-    Ok(shown)
+    Ok(result)
 }
 
 /// Unlocks the disk at boot, with the entered key if there is one, otherwise with the TPM.
-pub(super) fn open() -> Result<()> {
-    let (disk, _) = update::running()?;
-    let typed = fs::read_to_string(file(TYPED)).ok();
-    let _ = fs::remove_file(file(TYPED));
+pub(super) fn unlock_at_boot() -> Result<()> {
+    let (disk, _) = update::active_slot()?;
+    let entered = fs::read_to_string(runtime_path(ENTERED_KEY_FILE)).ok();
+    let _ = fs::remove_file(runtime_path(ENTERED_KEY_FILE));
     // A disk with an unreadable header is damaged rather than locked, and the screen reports it as such.
-    let header = run("cryptsetup", &["luksDump", &part_device(&disk, PARTS[0])])?;
-    let by = if header.contains(BY_TPM) { Unlock::Tpm } else { Unlock::Passphrase };
-    let done = match &typed {
-        Some(typed) => by_key(&disk, typed, by),
-        None if by == Unlock::Tpm => within(ANSWERS, "the TPM is not responding", move || by_tpm(&disk)),
+    let header = run("cryptsetup", &["luksDump", &partition_device(&disk, ENCRYPTED_PARTITIONS[0])])?;
+    let method = if header.contains(TPM_SUBSYSTEM) { UnlockMethod::Tpm } else { UnlockMethod::Passphrase };
+    let result = match &entered {
+        Some(entered) => unlock_with_key(&disk, entered, method),
+        None if method == UnlockMethod::Tpm => {
+            with_timeout(TPM_TIMEOUT, "the TPM is not responding", move || unlock_with_tpm(&disk))
+        }
         None => Err(anyhow!("waiting for the passphrase")),
     };
-    if let Err(error) = &done {
+    if let Err(error) = &result {
         // Show only the top-level error. The output of the external programs is in the journal.
-        let why = (typed.is_some() || by == Unlock::Tpm).then(|| error.to_string());
-        let locked = serde_json::to_vec(&Locked { by, why })?;
-        write_whole(&file(LOCKED), &locked, 0o644).context("cannot record why the disk is locked")?;
-        return done;
+        let why = (entered.is_some() || method == UnlockMethod::Tpm).then(|| error.to_string());
+        let locked = serde_json::to_vec(&LockedDisk { method, why })?;
+        write_atomic(&runtime_path(LOCK_STATE_FILE), &locked, 0o644)
+            .context("cannot record why the disk is locked")?;
+        return result;
     }
-    if typed.is_some() {
-        fs::write(file(OPENED), elpis_node_api::boottime_ms().to_string())
+    if entered.is_some() {
+        fs::write(runtime_path(UNLOCKED_AT_FILE), elpis_node_api::boottime_ms().to_string())
             .context("cannot record that the disk is unlocked")?;
     }
-    let _ = fs::remove_file(file(LOCKED));
-    done
+    let _ = fs::remove_file(runtime_path(LOCK_STATE_FILE));
+    result
 }
 
 /// Runs `work` with a timeout. A thread that hangs is abandoned and ends with this process.
-fn within(
+fn with_timeout(
     limit: Duration,
     why: &'static str,
     work: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<()> {
-    let (tell, told) = std::sync::mpsc::channel();
-    std::thread::spawn(move || tell.send(work()));
-    told.recv_timeout(limit).unwrap_or_else(|_| Err(anyhow!(why)))
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(work()));
+    receiver.recv_timeout(limit).unwrap_or_else(|_| Err(anyhow!(why)))
 }
 
 /// Returns the partitions that are still locked.
-fn closed() -> impl Iterator<Item = u32> {
-    PARTS.into_iter().filter(|part| !Path::new(&mapped(*part)).exists())
+fn locked_partitions() -> impl Iterator<Item = u32> {
+    ENCRYPTED_PARTITIONS.into_iter().filter(|part| !Path::new(&mapped_device(*part)).exists())
 }
 
 /// `TPM2_DictionaryAttackLockReset`, authorized by the default empty password (TPM 2.0 Library, Part 3,
@@ -243,27 +258,27 @@ const LOCK_RESET: [u8; 27] = [
 /// Resets the TPM's dictionary attack counter. A TPM counts every power loss as an attack and locks out
 /// temporarily after several, or after three if it is emulated. The reset is safe because the sealed key has
 /// no password that could be guessed.
-fn forgive() -> Result<()> {
-    let mut tpm = fs::File::options().read(true).write(true).open(TPM)?;
+fn reset_tpm_lockout() -> Result<()> {
+    let mut tpm = fs::File::options().read(true).write(true).open(TPM_DEVICE)?;
     tpm.write_all(&LOCK_RESET)?;
-    let mut answer = [0; 64];
-    let length = tpm.read(&mut answer)?;
+    let mut response = [0; 64];
+    let length = tpm.read(&mut response)?;
     // The response consists of a tag, a length and the response code.
-    let good = length >= 10 && answer[6..10] == [0; 4];
-    ensure!(good, "unexpected TPM response {:02x?}", &answer[..length]);
+    let succeeded = length >= 10 && response[6..10] == [0; 4];
+    ensure!(succeeded, "unexpected TPM response {:02x?}", &response[..length]);
     Ok(())
 }
 
-fn by_tpm(disk: &str) -> Result<()> {
-    needs_tpm()?;
-    if let Err(error) = forgive() {
+fn unlock_with_tpm(disk: &str) -> Result<()> {
+    require_tpm()?;
+    if let Err(error) = reset_tpm_lockout() {
         eprintln!(
             "elpis: cannot reset the TPM lockout counter, so many power losses may lock the TPM \
          temporarily: {error:#}"
         );
     }
-    for part in closed() {
-        let device = part_device(disk, part);
+    for part in locked_partitions() {
+        let device = partition_device(disk, part);
         run("cryptsetup", &["open", "--type=luks2", "--token-only", &device, label(part)]).context(
             "the TPM cannot unlock the disk: it was replaced, Secure Boot or its keys changed, or it \
              is locked out after many power losses (restart in an hour to check)",
@@ -274,24 +289,24 @@ fn by_tpm(disk: &str) -> Result<()> {
 
 /// Unlocks the disk with an entered key. After a recovery key, the TPM is enrolled again so that it unlocks
 /// the disk from the next boot.
-fn by_key(disk: &str, typed: &str, by: Unlock) -> Result<()> {
-    let keys = meant(typed);
+fn unlock_with_key(disk: &str, entered: &str, method: UnlockMethod) -> Result<()> {
+    let keys = candidate_keys(entered);
     let mut opened = Vec::new();
-    for part in closed() {
-        let device = part_device(disk, part);
-        let fits = |key: &String| {
+    for part in locked_partitions() {
+        let device = partition_device(disk, part);
+        let try_key = |key: &String| {
             let key = KeyFile::new(key)?;
             run("cryptsetup", &["open", "--type=luks2", &key.option("--key-file"), &device, label(part)])?;
             Ok::<_, anyhow::Error>(key)
         };
-        let mut tried = keys.iter().map(fits);
-        let key = tried.find_map(Result::ok).context("wrong passphrase or recovery key")?;
+        let mut attempts = keys.iter().map(try_key);
+        let key = attempts.find_map(Result::ok).context("wrong passphrase or recovery key")?;
         opened.push((device, key));
     }
     // Do this last, because a TPM can hang.
-    let seal = move || opened.iter().try_for_each(|(device, key)| seal_anew(device, key));
-    if by == Unlock::Tpm
-        && let Err(error) = within(ANSWERS, "the TPM is not responding", seal)
+    let reenroll = move || opened.iter().try_for_each(|(device, key)| reenroll_tpm(device, key));
+    if method == UnlockMethod::Tpm
+        && let Err(error) = with_timeout(TPM_TIMEOUT, "the TPM is not responding", reenroll)
     {
         eprintln!("elpis: the next boot will require the recovery key again: {error:#}");
     }
@@ -299,21 +314,24 @@ fn by_key(disk: &str, typed: &str, by: Unlock) -> Result<()> {
 }
 
 /// Stores the passphrase for the installation unit.
-pub(super) fn hand_passphrase(passphrase: &str) -> Result<()> {
-    write_whole(&file(TYPED), passphrase.as_bytes(), 0o600).context("cannot pass on the passphrase")
+pub(super) fn store_passphrase(passphrase: &str) -> Result<()> {
+    write_atomic(&runtime_path(ENTERED_KEY_FILE), passphrase.as_bytes(), 0o600)
+        .context("cannot pass on the passphrase")
 }
 
 /// Reads and removes the passphrase that [`store_passphrase`] stored.
-pub(super) fn handed_passphrase() -> Result<String> {
-    let passphrase = fs::read_to_string(file(TYPED)).context("no passphrase was provided")?;
-    fs::remove_file(file(TYPED)).context("cannot remove the passphrase file")?;
+pub(super) fn take_passphrase() -> Result<String> {
+    let passphrase =
+        fs::read_to_string(runtime_path(ENTERED_KEY_FILE)).context("no passphrase was provided")?;
+    fs::remove_file(runtime_path(ENTERED_KEY_FILE)).context("cannot remove the passphrase file")?;
     Ok(passphrase)
 }
 
 /// Unlocks the disk with the key that a user entered, and starts the units that were waiting for it.
-pub(super) fn order(typed: &str) -> Result<String> {
+pub(super) fn request(entered: &str) -> Result<String> {
     ensure!(locked().is_some(), "the disk is already unlocked, or this machine has no encrypted disk");
-    write_whole(&file(TYPED), typed.as_bytes(), 0o600).context("cannot write the key file")?;
+    write_atomic(&runtime_path(ENTERED_KEY_FILE), entered.as_bytes(), 0o600)
+        .context("cannot write the key file")?;
     if let Err(error) = join::systemctl(&["start", UNIT]) {
         return Err(match locked().and_then(|locked| locked.why) {
             Some(why) => anyhow!(why),
@@ -329,12 +347,13 @@ pub(super) fn order(typed: &str) -> Result<String> {
 }
 
 /// Returns the state of the locked disk, or `None` if it is not locked.
-pub(super) fn locked() -> Option<Locked> {
-    serde_json::from_slice(&fs::read(file(LOCKED)).ok()?).ok()
+pub(super) fn locked() -> Option<LockedDisk> {
+    serde_json::from_slice(&fs::read(runtime_path(LOCK_STATE_FILE)).ok()?).ok()
 }
 
 /// Returns whether the disk was just unlocked manually, so that its file systems may still be mounting.
-pub(super) fn mounts_soon() -> bool {
-    let opened = fs::read_to_string(file(OPENED)).ok().and_then(|text| text.parse::<i64>().ok());
-    opened.is_some_and(|at| elpis_node_api::boottime_ms() < at + MOUNTS_MS)
+pub(super) fn is_mounting() -> bool {
+    let opened =
+        fs::read_to_string(runtime_path(UNLOCKED_AT_FILE)).ok().and_then(|text| text.parse::<i64>().ok());
+    opened.is_some_and(|at| elpis_node_api::boottime_ms() < at + MOUNT_TIMEOUT_MS)
 }

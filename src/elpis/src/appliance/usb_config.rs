@@ -3,10 +3,10 @@
 //! an unprivileged unit instead.
 
 use super::util::run;
-use super::{ANSWERS, COMMAND_LINE, join, ssh};
+use super::{BOOT_CONFIG_FILE, KERNEL_CMDLINE_FILE, join, ssh};
 use anyhow::{Context, Result};
-use elpis_appliance::boot_config::{Answers, FILE_MOST, Said, in_file, on_line};
-use elpis_appliance::install_target::Choice;
+use elpis_appliance::boot_config::{BootConfig, MAX_FILE_BYTES, RawOption, parse_command_line, parse_file};
+use elpis_appliance::install_target::InstallTarget;
 use fatfs::{FileSystem, FsOptions};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek};
@@ -15,18 +15,18 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// Name of the file in the root directory of the drive.
-const NAME: &str = "elpis.txt";
+const FILE_NAME: &str = "elpis.txt";
 /// Results of the current boot: the file that was read, and the error if reading failed.
-const READ: &str = "/run/elpis-stick/elpis.txt";
-const FAILED: &str = "/run/elpis-stick/failed";
+const CONFIG_COPY_FILE: &str = "/run/elpis-stick/elpis.txt";
+const READ_ERROR_FILE: &str = "/run/elpis-stick/failed";
 /// Errors in the file, one per line. Its existence shows that the configuration has been applied.
-const TAKEN: &str = "/run/elpis-setup/stick";
+const APPLIED_FILE: &str = "/run/elpis-setup/stick";
 /// File that exists once the node daemon has run on this machine.
-const NODE: &str = "/var/lib/elpis/node.json";
+const NODE_FILE: &str = "/var/lib/elpis/node.json";
 /// USB storage drivers. The kernel waits one second before it scans a USB drive for disks.
 const DRIVERS: [&str; 2] = ["/sys/bus/usb/drivers/usb-storage", "/sys/bus/usb/drivers/uas"];
-const SLOW: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(100);
+const DISK_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Searches for a USB drive and saves its configuration file for the unit that sets up the name and address.
 pub(super) fn read() -> Result<()> {
@@ -37,32 +37,33 @@ pub(super) fn read() -> Result<()> {
         }
     };
     settle();
-    let begin = Instant::now();
-    while begin.elapsed() < SLOW && sticks().iter().any(|stick| !has_disk(stick, 3)) {
-        sleep(LOOK);
+    let started = Instant::now();
+    while started.elapsed() < DISK_SCAN_TIMEOUT && usb_drives().iter().any(|drive| !has_disk(drive, 3)) {
+        sleep(POLL_INTERVAL);
     }
     settle();
-    let listed = run("lsblk", &["--noheadings", "--raw", "--paths", "--output", "NAME,LABEL,FSTYPE"])?;
-    for device in listed.lines().filter_map(|line| line.strip_suffix(" ELPIS vfat")) {
+    let output = run("lsblk", &["--noheadings", "--raw", "--paths", "--output", "NAME,LABEL,FSTYPE"])?;
+    for device in output.lines().filter_map(|line| line.strip_suffix(" ELPIS vfat")) {
         let disk = File::open(device).with_context(|| format!("cannot open {device}"));
         // Record an error first: a drive can contain anything, and the FAT library aborts the process on
         // unexpected data.
-        let failed = |why: &str| {
+        let record_error = |why: &str| {
             let text = format!("USB drive {device}: {why}");
-            fs::write(FAILED, text).with_context(|| format!("cannot write {FAILED}"))
+            fs::write(READ_ERROR_FILE, text).with_context(|| format!("cannot write {READ_ERROR_FILE}"))
         };
-        failed("the file system is corrupt: reformat the drive")?;
-        let read = disk.and_then(file_of);
-        fs::remove_file(FAILED).with_context(|| format!("cannot remove {FAILED}"))?;
+        record_error("the file system is corrupt: reformat the drive")?;
+        let read = disk.and_then(read_config_file);
+        fs::remove_file(READ_ERROR_FILE).with_context(|| format!("cannot remove {READ_ERROR_FILE}"))?;
         match read {
             Ok(Some(bytes)) => {
-                println!("using {NAME} from {device}");
-                return fs::write(READ, bytes).with_context(|| format!("cannot write {READ}"));
+                println!("using {FILE_NAME} from {device}");
+                return fs::write(CONFIG_COPY_FILE, bytes)
+                    .with_context(|| format!("cannot write {CONFIG_COPY_FILE}"));
             }
-            Ok(None) => println!("{device} has no {NAME}"),
+            Ok(None) => println!("{device} has no {FILE_NAME}"),
             Err(error) => {
                 eprintln!("elpis: {device}: {error:#}");
-                failed(&format!("{error:#}"))?;
+                record_error(&format!("{error:#}"))?;
             }
         }
     }
@@ -70,7 +71,7 @@ pub(super) fn read() -> Result<()> {
 }
 
 /// Returns the USB drives that the kernel has detected, whether or not their disks have appeared yet.
-fn sticks() -> Vec<PathBuf> {
+fn usb_drives() -> Vec<PathBuf> {
     let drivers = DRIVERS.iter().filter_map(|driver| fs::read_dir(driver).ok());
     let links = drivers.flatten().flatten().map(|entry| entry.path());
     // A device interface, such as 1-2:1.0.
@@ -87,124 +88,131 @@ fn has_disk(folder: &Path, depth: u8) -> bool {
 
 /// Reads the configuration file from a FAT file system, up to one byte more than the size limit. Returns
 /// `None` if the file does not exist.
-fn file_of(mut disk: File) -> Result<Option<Vec<u8>>> {
+fn read_config_file(mut disk: File) -> Result<Option<Vec<u8>>> {
     disk.rewind()?;
     let system = FileSystem::new(disk, FsOptions::new()).context("cannot read the file system")?;
-    let file = match system.root_dir().open_file(NAME) {
+    let file = match system.root_dir().open_file(FILE_NAME) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error).with_context(|| format!("cannot open {NAME}")),
+        Err(error) => return Err(error).with_context(|| format!("cannot open {FILE_NAME}")),
     };
     let mut bytes = Vec::new();
-    file.take(FILE_MOST as u64 + 1).read_to_end(&mut bytes).with_context(|| format!("cannot read {NAME}"))?;
+    file.take(MAX_FILE_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)
+        .with_context(|| format!("cannot read {FILE_NAME}"))?;
     Ok(Some(bytes))
 }
 
 /// Returns the options from the USB drive, and any errors that affect the file as a whole.
-pub(super) fn said() -> (Vec<Said>, Vec<String>) {
-    let failed = fs::read_to_string(FAILED).ok().into_iter();
-    match fs::read(READ) {
-        Ok(bytes) => match in_file(NAME, &bytes) {
-            Ok(said) => (said, failed.collect()),
-            Err(why) => (Vec::new(), failed.chain([why]).collect()),
+pub(super) fn usb_options() -> (Vec<RawOption>, Vec<String>) {
+    let read_error = fs::read_to_string(READ_ERROR_FILE).ok().into_iter();
+    match fs::read(CONFIG_COPY_FILE) {
+        Ok(bytes) => match parse_file(FILE_NAME, &bytes) {
+            Ok(usb_options) => (usb_options, read_error.collect()),
+            Err(why) => (Vec::new(), read_error.chain([why]).collect()),
         },
-        Err(error) if error.kind() == ErrorKind::NotFound => (Vec::new(), failed.collect()),
-        Err(error) => (Vec::new(), failed.chain([format!("cannot read {READ}: {error}")]).collect()),
+        Err(error) if error.kind() == ErrorKind::NotFound => (Vec::new(), read_error.collect()),
+        Err(error) => {
+            (Vec::new(), read_error.chain([format!("cannot read {CONFIG_COPY_FILE}: {error}")]).collect())
+        }
     }
 }
 
 /// Merges the options from the USB drive into the persisted boot configuration. This happens once per boot,
 /// so that later changes on the screen take precedence. Errors are shown on the screen and do not stop the
 /// boot.
-pub(super) fn take() {
-    if Path::new(TAKEN).exists() {
+pub(super) fn apply() {
+    if Path::new(APPLIED_FILE).exists() {
         return;
     }
-    let mut wrong = keep().unwrap_or_else(|error| {
+    let mut errors = persist_options().unwrap_or_else(|error| {
         vec![format!("cannot apply the configuration from the USB drive: {error:#}")]
     });
-    wrong.extend(let_in().unwrap_or_else(|error| Some(format!("cannot enable SSH: {error:#}"))));
-    for text in &wrong {
+    errors.extend(apply_ssh_keys().unwrap_or_else(|error| Some(format!("cannot enable SSH: {error:#}"))));
+    for text in &errors {
         eprintln!("elpis: {text}");
     }
-    if let Err(error) = fs::write(TAKEN, wrong.join("\n")) {
-        eprintln!("elpis: cannot write {TAKEN}: {error}");
+    if let Err(error) = fs::write(APPLIED_FILE, errors.join("\n")) {
+        eprintln!("elpis: cannot write {APPLIED_FILE}: {error}");
     }
 }
 
 /// Authorizes the SSH keys from the kernel command line or, on a new machine only, from the USB drive.
 /// Inserting a drive into an existing node and restarting it must not give shell access. Returns a message if
 /// the keys were rejected.
-fn let_in() -> Result<Option<String>> {
-    let line = fs::read_to_string(COMMAND_LINE).with_context(|| format!("cannot read {COMMAND_LINE}"))?;
-    let (line, stick) = (Answers::parse(&line).0.ssh, Answers::read(&said().0).0.ssh);
-    let by_stick = line.is_empty();
-    let keys = if by_stick { stick } else { line };
-    if keys.is_empty() || ssh::lets_in(&keys) {
+fn apply_ssh_keys() -> Result<Option<String>> {
+    let line = fs::read_to_string(KERNEL_CMDLINE_FILE)
+        .with_context(|| format!("cannot read {KERNEL_CMDLINE_FILE}"))?;
+    let (line, drive) = (BootConfig::parse(&line).0.ssh, BootConfig::from_options(&usb_options().0).0.ssh);
+    let from_usb = line.is_empty();
+    let keys = if from_usb { drive } else { line };
+    if keys.is_empty() || ssh::has_exactly_keys(&keys) {
         return Ok(None);
     }
-    if by_stick && Path::new(NODE).exists() {
+    if from_usb && Path::new(NODE_FILE).exists() {
         let why = "this machine is already a node: run `elpis appliance ssh` on it to change the SSH keys";
-        return Ok(Some(format!("{NAME}: {why}")));
+        return Ok(Some(format!("{FILE_NAME}: {why}")));
     }
-    ssh::let_in(&keys)?;
+    ssh::set_authorized_keys(&keys)?;
     Ok(None)
 }
 
 /// Persists the options from the USB drive and returns their errors.
-fn keep() -> Result<Vec<String>> {
-    let (said, mut wrong) = said();
-    if !said.is_empty() {
-        let kept = match fs::read_to_string(ANSWERS) {
+fn persist_options() -> Result<Vec<String>> {
+    let (options, mut errors) = usb_options();
+    if !options.is_empty() {
+        let stored = match fs::read_to_string(BOOT_CONFIG_FILE) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            read => read.with_context(|| format!("cannot read {ANSWERS}"))?,
+            read => read.with_context(|| format!("cannot read {BOOT_CONFIG_FILE}"))?,
         };
-        let (answers, mistakes) = merged(&kept, said, Path::new(NODE).exists());
-        wrong.extend(mistakes);
-        join::hand_over(Path::new(ANSWERS), answers.options().as_bytes())?;
+        let (config, merge_errors) = merge(&stored, options, Path::new(NODE_FILE).exists());
+        errors.extend(merge_errors);
+        join::write_shared(Path::new(BOOT_CONFIG_FILE), config.to_options().as_bytes())?;
     }
-    Ok(wrong)
+    Ok(errors)
 }
 
 /// Merges the options from a USB drive into the stored configuration. `is_existing_node` means that the node
 /// has been in a cluster, which knows it by its name and address. Those are set only once or by a user, and a
 /// drive prepared for another machine must not change them.
-fn merged(kept: &str, said: Vec<Said>, old: bool) -> (Answers, Vec<String>) {
-    let mut answers = Answers::parse(kept).0;
-    let (told, _) = Answers::read(&said);
-    if told.address.is_some() {
+fn merge(stored: &str, options: Vec<RawOption>, is_existing_node: bool) -> (BootConfig, Vec<String>) {
+    let mut config = BootConfig::parse(stored).0;
+    let (from_usb, _) = BootConfig::from_options(&options);
+    if from_usb.address.is_some() {
         // A new address also replaces the gateway.
-        answers.address = None;
+        config.address = None;
     }
-    let (mut new, mut wrong) = Answers::read(&[on_line(&answers.options()), said].concat());
-    if old {
-        let (kept, _) = Answers::parse(kept);
+    let (mut new, mut errors) =
+        BootConfig::from_options(&[parse_command_line(&config.to_options()), options].concat());
+    if is_existing_node {
+        let (stored, _) = BootConfig::parse(stored);
         // The drive used for the installation may still be inserted, so only different values are an error.
-        let moves = told.address.is_some() && told.address != kept.address;
-        if moves || (told.join.is_some() && told.join != kept.join) {
-            wrong.push(format!(
-                "{NAME}: this machine is already a node: only ntp, logs, updates, timezone and plain \
+        let changes_address = from_usb.address.is_some() && from_usb.address != stored.address;
+        if changes_address || (from_usb.join.is_some() && from_usb.join != stored.join) {
+            errors.push(format!(
+                "{FILE_NAME}: this machine is already a node: only ntp, logs, updates, timezone and plain \
                  were applied"
             ));
         }
-        let Answers { ntp, logs, updates, plain, timezone, .. } = new;
-        new = Answers { ntp, logs, updates, plain, timezone, ..kept };
-    } else if told.install.is_some_and(|choice| choice.erase) {
-        wrong.push(format!("{NAME}: a disk that is not empty can only be erased from the status screen"));
+        let BootConfig { ntp, logs, updates, plain, timezone, .. } = new;
+        new = BootConfig { ntp, logs, updates, plain, timezone, ..stored };
+    } else if from_usb.install.is_some_and(|target| target.erase) {
+        errors
+            .push(format!("{FILE_NAME}: a disk that is not empty can only be erased from the status screen"));
     }
-    (new, wrong)
+    (new, errors)
 }
 
 /// Returns the install target from the USB drive. The drive stays inserted across restarts, so `erase` is
 /// always ignored.
-pub(super) fn install() -> Option<Choice> {
-    let choice = Answers::read(&said().0).0.install?;
-    Some(Choice { erase: false, ..choice })
+pub(super) fn install_target() -> Option<InstallTarget> {
+    let target = BootConfig::from_options(&usb_options().0).0.install?;
+    Some(InstallTarget { erase: false, ..target })
 }
 
 /// Returns the errors in the USB configuration, for the screen.
-pub(super) fn mistakes() -> Vec<String> {
-    fs::read_to_string(TAKEN).unwrap_or_default().lines().map(str::to_owned).collect()
+pub(super) fn config_errors() -> Vec<String> {
+    fs::read_to_string(APPLIED_FILE).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -212,7 +220,7 @@ mod tests {
     use super::*;
     use std::io::Write;
 
-    fn stick(name: &str, bytes: &[u8]) -> File {
+    fn fat_image(name: &str, bytes: &[u8]) -> File {
         let mut disk = tempfile::tempfile().unwrap();
         disk.set_len(2 << 20).unwrap();
         fatfs::format_volume(&mut disk, fatfs::FormatVolumeOptions::new()).unwrap();
@@ -224,47 +232,53 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_found_and_bounded() {
-        assert_eq!(file_of(stick("ELPIS.TXT", b"name = north")).unwrap().unwrap(), b"name = north");
-        let long = file_of(stick(NAME, &[b'#'; FILE_MOST + 100])).unwrap().unwrap();
-        assert_eq!(long.len(), FILE_MOST + 1);
-        assert!(file_of(stick("other.txt", b"")).unwrap().is_none());
+    fn finds_file_and_limits_its_size() {
+        assert_eq!(
+            read_config_file(fat_image("ELPIS.TXT", b"name = north")).unwrap().unwrap(),
+            b"name = north"
+        );
+        let long = read_config_file(fat_image(FILE_NAME, &[b'#'; MAX_FILE_BYTES + 100])).unwrap().unwrap();
+        assert_eq!(long.len(), MAX_FILE_BYTES + 1);
+        assert!(read_config_file(fat_image("other.txt", b"")).unwrap().is_none());
     }
 
     #[test]
-    fn a_stick_changes_what_nobody_else_knows() {
-        let said = |text: &str| in_file(NAME, text.as_bytes()).unwrap();
-        let kept = "elpis.address=10.0.0.1/24 elpis.gateway=10.0.0.254 elpis.ntp=a";
+    fn existing_node_accepts_only_local_options() {
+        let parse = |text: &str| parse_file(FILE_NAME, text.as_bytes()).unwrap();
+        let stored = "elpis.address=10.0.0.1/24 elpis.gateway=10.0.0.254 elpis.ntp=a";
         let file = "name = south\naddress = 10.0.1.9/24\nntp = b\ninstall = vda erase";
-        let (new, wrong) = merged(kept, said(file), false);
-        assert_eq!(new.options(), "elpis.name=south\nelpis.address=10.0.1.9/24\nelpis.ntp=b\n");
-        assert!(wrong.len() == 1 && wrong[0].contains("only be erased from the status screen"), "{wrong:?}");
-        let (new, wrong) = merged(kept, said(file), true);
-        assert_eq!(new.options(), "elpis.address=10.0.0.1/24\nelpis.gateway=10.0.0.254\nelpis.ntp=b\n");
-        assert!(wrong.len() == 1 && wrong[0].contains("already a node"), "{wrong:?}");
-        let (_, wrong) = merged(kept, said("address = 10.0.0.1/24\ngateway = 10.0.0.254"), true);
-        assert!(wrong.is_empty(), "the node's own drive is still inserted: {wrong:?}");
-        let (new, wrong) = merged(kept, said("gateway = 10.0.0.253\njoin = a b:1"), false);
+        let (new, errors) = merge(stored, parse(file), false);
+        assert_eq!(new.to_options(), "elpis.name=south\nelpis.address=10.0.1.9/24\nelpis.ntp=b\n");
+        assert!(
+            errors.len() == 1 && errors[0].contains("only be erased from the status screen"),
+            "{errors:?}"
+        );
+        let (new, errors) = merge(stored, parse(file), true);
+        assert_eq!(new.to_options(), "elpis.address=10.0.0.1/24\nelpis.gateway=10.0.0.254\nelpis.ntp=b\n");
+        assert!(errors.len() == 1 && errors[0].contains("already a node"), "{errors:?}");
+        let (_, errors) = merge(stored, parse("address = 10.0.0.1/24\ngateway = 10.0.0.254"), true);
+        assert!(errors.is_empty(), "the node's own drive is still inserted: {errors:?}");
+        let (new, errors) = merge(stored, parse("gateway = 10.0.0.253\njoin = a b:1"), false);
         assert_eq!(new.address.and_then(|address| address.gateway).unwrap().to_string(), "10.0.0.253");
-        assert!(wrong.len() == 1 && wrong[0].contains("line 2"), "{wrong:?}");
+        assert!(errors.len() == 1 && errors[0].contains("line 2"), "{errors:?}");
     }
 
     #[test]
-    fn a_stick_without_its_disk_is_waited_for() {
-        let stick = tempfile::tempdir().unwrap();
-        fs::create_dir_all(stick.path().join("host6/target6:0:0/6:0:0:0")).unwrap();
-        assert!(!has_disk(stick.path(), 3));
-        fs::create_dir_all(stick.path().join("host6/target6:0:0/6:0:0:0/block/sdb")).unwrap();
-        assert!(has_disk(stick.path(), 3));
+    fn detects_when_the_disk_of_a_drive_appears() {
+        let drive = tempfile::tempdir().unwrap();
+        fs::create_dir_all(drive.path().join("host6/target6:0:0/6:0:0:0")).unwrap();
+        assert!(!has_disk(drive.path(), 3));
+        fs::create_dir_all(drive.path().join("host6/target6:0:0/6:0:0:0/block/sdb")).unwrap();
+        assert!(has_disk(drive.path(), 3));
     }
 
     #[test]
-    fn what_is_no_file_system_is_an_error() {
+    fn invalid_file_system_is_an_error() {
         let disk = tempfile::tempfile().unwrap();
-        assert!(file_of(disk.try_clone().unwrap()).is_err(), "empty");
+        assert!(read_config_file(disk.try_clone().unwrap()).is_err(), "empty");
         let mut noise = disk.try_clone().unwrap();
         let bytes: Vec<u8> = (0..65_536u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         noise.write_all(&bytes).unwrap();
-        assert!(file_of(disk).is_err(), "noise");
+        assert!(read_config_file(disk).is_err(), "noise");
     }
 }

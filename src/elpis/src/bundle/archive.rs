@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 /// A bundle that is being written.
 pub(super) struct Archive {
     tar: tar::Builder<GzEncoder<BufWriter<File>>>,
-    draft: Draft,
+    temp_file: TempFile,
     out: PathBuf,
     /// Top-level directory inside the archive.
-    top: String,
+    root_dir: String,
     now: u64,
     redactor: Redactor,
     files: Vec<(String, u64)>,
@@ -24,7 +24,7 @@ pub(super) struct Archive {
 }
 
 /// Summary of a finished bundle.
-pub(super) struct Done {
+pub(super) struct BundleSummary {
     pub(super) bytes: u64,
     /// Name and size in bytes of each file, in archive order.
     pub(super) files: Vec<(String, u64)>,
@@ -33,31 +33,31 @@ pub(super) struct Done {
 }
 
 /// Temporary file that is deleted on drop, so a failed run leaves nothing behind.
-struct Draft(PathBuf);
+struct TempFile(PathBuf);
 
-impl Drop for Draft {
+impl Drop for TempFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }
 }
 
 impl Archive {
-    pub(super) fn create(out: &Path, top: &str, now: i64, redactor: Redactor) -> Result<Archive> {
+    pub(super) fn create(out: &Path, root_dir: &str, now: i64, redactor: Redactor) -> Result<Archive> {
         if fs::symlink_metadata(out).is_ok() {
             bail!("{} already exists; choose another name with --out", out.display());
         }
-        let mut draft = out.as_os_str().to_owned();
-        draft.push(format!(".{}.part", std::process::id()));
-        let draft = PathBuf::from(draft);
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft);
+        let mut temp_file = out.as_os_str().to_owned();
+        temp_file.push(format!(".{}.part", std::process::id()));
+        let temp_file = PathBuf::from(temp_file);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_file);
         let file = file.with_context(|| {
-            format!("cannot write {}; choose another location with --out FILE.tar.gz", draft.display())
+            format!("cannot write {}; choose another location with --out FILE.tar.gz", temp_file.display())
         })?;
         Ok(Archive {
             tar: tar::Builder::new(GzEncoder::new(BufWriter::new(file), Compression::default())),
-            draft: Draft(draft),
+            temp_file: TempFile(temp_file),
             out: out.to_owned(),
-            top: top.to_owned(),
+            root_dir: root_dir.to_owned(),
             now: u64::try_from(now).unwrap_or(0),
             redactor,
             files: Vec::new(),
@@ -66,30 +66,30 @@ impl Archive {
     }
 
     /// Adds a text file after redacting known secrets.
-    pub(super) fn text(&mut self, name: &str, text: &str) -> Result<()> {
-        let text = self.redactor.clean(text);
+    pub(super) fn add_text(&mut self, name: &str, text: &str) -> Result<()> {
+        let text = self.redactor.redact(text);
         let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
         header.set_mode(0o600);
         header.set_mtime(self.now);
         self.tar
-            .append_data(&mut header, format!("{}/{name}", self.top), text.as_bytes())
-            .with_context(|| format!("cannot write {name} to {}", self.draft.0.display()))?;
+            .append_data(&mut header, format!("{}/{name}", self.root_dir), text.as_bytes())
+            .with_context(|| format!("cannot write {name} to {}", self.temp_file.0.display()))?;
         self.files.push((name.to_owned(), text.len() as u64));
         Ok(())
     }
 
     /// Adds a value as indented JSON.
-    pub(super) fn json(&mut self, name: &str, value: &Value) -> Result<()> {
-        self.text(name, &format!("{value:#}\n"))
+    pub(super) fn add_json(&mut self, name: &str, value: &Value) -> Result<()> {
+        self.add_text(name, &format!("{value:#}\n"))
     }
 
     /// Adds a response as a file, or records the error if the request failed.
-    pub(super) fn answer(&mut self, name: &str, answer: Result<String, String>) -> Result<()> {
-        match answer {
+    pub(super) fn add_response(&mut self, name: &str, response: Result<String, String>) -> Result<()> {
+        match response {
             Ok(text) => match serde_json::from_str::<Value>(&text) {
-                Ok(value) if name.ends_with(".json") => self.json(name, &value),
-                _ => self.text(name, &text),
+                Ok(value) if name.ends_with(".json") => self.add_json(name, &value),
+                _ => self.add_text(name, &text),
             },
             Err(why) => {
                 self.missing(format!("{name}: {why}"));
@@ -99,35 +99,35 @@ impl Archive {
     }
 
     /// Records an item that could not be collected.
-    pub(super) fn missing(&mut self, what: impl Into<String>) {
-        self.missing.push(what.into());
+    pub(super) fn missing(&mut self, item: impl Into<String>) {
+        self.missing.push(item.into());
     }
 
     /// Adds the README and moves the archive to its final name.
-    pub(super) fn finish(mut self, about: &str) -> Result<Done> {
-        let mut text = about.to_owned();
+    pub(super) fn finish(mut self, readme: &str) -> Result<BundleSummary> {
+        let mut text = readme.to_owned();
         if !self.missing.is_empty() {
             text.push_str("\nNot included:\n");
         }
-        for what in &self.missing {
-            text.push_str(&format!("- {what}\n"));
+        for item in &self.missing {
+            text.push_str(&format!("- {item}\n"));
         }
-        self.text("README.txt", &text)?;
+        self.add_text("README.txt", &text)?;
         let file = self.tar.into_inner()?.finish()?.into_inner()?;
         file.sync_all()?;
         let bytes = file.metadata()?.len();
         // A hard link never overwrites. On file systems without hard links, fall back to an existence check
         // and a rename.
-        if fs::hard_link(&self.draft.0, &self.out).is_err() {
+        if fs::hard_link(&self.temp_file.0, &self.out).is_err() {
             if fs::symlink_metadata(&self.out).is_ok() {
                 bail!(
                     "{} was created by another process in the meantime; choose another name with --out",
                     self.out.display()
                 );
             }
-            fs::rename(&self.draft.0, &self.out)?;
+            fs::rename(&self.temp_file.0, &self.out)?;
         }
-        Ok(Done { bytes, files: self.files, missing: self.missing })
+        Ok(BundleSummary { bytes, files: self.files, missing: self.missing })
     }
 }
 
@@ -138,20 +138,20 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_bundle_is_whole_private_and_never_replaces() {
+    fn bundle_is_atomic_private_and_never_overwrites() {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("b.tar.gz");
         let mut archive = Archive::create(&out, "b", 7, Redactor::default()).unwrap();
-        archive.answer("a.json", Ok("{\"x\":1}".into())).unwrap();
-        archive.answer("b.txt", Err("no response".into())).unwrap();
+        archive.add_response("a.json", Ok("{\"x\":1}".into())).unwrap();
+        archive.add_response("b.txt", Err("no response".into())).unwrap();
         assert!(!out.exists());
         let done = archive.finish("about\n").unwrap();
         assert_eq!(
             done.files.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(),
             ["a.json", "README.txt"]
         );
-        let found = fs::metadata(&out).unwrap();
-        assert_eq!((found.permissions().mode() & 0o777, found.len()), (0o600, done.bytes));
+        let metadata = fs::metadata(&out).unwrap();
+        assert_eq!((metadata.permissions().mode() & 0o777, metadata.len()), (0o600, done.bytes));
         let mut read = tar::Archive::new(flate2::read::GzDecoder::new(File::open(&out).unwrap()));
         let mut texts = read.entries().unwrap().map(|entry| {
             let mut text = String::new();

@@ -9,7 +9,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Maximum number of bytes read from each file.
-const LONGEST: u64 = 256 << 10;
+const MAX_FILE_BYTES: u64 = 256 << 10;
 
 /// File names in the bundle, each with the system file that it is copied from.
 const FILES: [(&str, &str); 16] = [
@@ -32,32 +32,32 @@ const FILES: [(&str, &str); 16] = [
 ];
 
 /// Adds the system files, and the disk usage of the system directories and of `dirs`.
-pub(super) fn add(archive: &mut Archive, folders: &[PathBuf]) -> Result<()> {
+pub(super) fn add(archive: &mut Archive, dirs: &[PathBuf]) -> Result<()> {
     for (name, path) in FILES {
         // Kernels and containers differ in which files they have, so missing ones are not reported.
         if let Some(text) = read(Path::new(path)) {
-            archive.text(&format!("machine/{name}"), &text)?;
+            archive.add_text(&format!("machine/{name}"), &text)?;
         }
     }
     let root = [PathBuf::from("/"), PathBuf::from("/var/lib")];
-    let disks: Vec<Value> = root.iter().chain(folders).filter_map(|folder| disk(folder)).collect();
-    archive.json("machine/disk-free.json", &Value::Array(disks))
+    let disks: Vec<Value> = root.iter().chain(dirs).filter_map(|dir| disk_usage(dir)).collect();
+    archive.add_json("machine/disk-free.json", &Value::Array(disks))
 }
 
 fn read(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
-    File::open(path).ok()?.take(LONGEST).read_to_end(&mut bytes).ok()?;
+    File::open(path).ok()?.take(MAX_FILE_BYTES).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn disk(folder: &Path) -> Option<Value> {
-    let found = statvfs(folder).ok()?;
-    let size = found.fragment_size();
+fn disk_usage(dir: &Path) -> Option<Value> {
+    let stats = statvfs(dir).ok()?;
+    let size = stats.fragment_size();
     Some(json!({
-        "folder": folder,
-        "bytes": found.blocks().saturating_mul(size),
-        "bytes_free": found.blocks_available().saturating_mul(size),
-        "files": found.files(),
-        "files_free": found.files_available(),
+        "folder": dir,
+        "bytes": stats.blocks().saturating_mul(size),
+        "bytes_free": stats.blocks_available().saturating_mul(size),
+        "files": stats.files(),
+        "files_free": stats.files_available(),
     }))
 }

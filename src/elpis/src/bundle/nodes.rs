@@ -4,7 +4,7 @@
 use super::archive::Archive;
 use crate::dev::layout::Layout;
 use crate::dev::{control, mariadb, process};
-use crate::locate::{Cluster, Place};
+use crate::locate::{ClusterClient, LocalNode};
 use anyhow::Result;
 use elpis_node_api::Method;
 use nix::fcntl::OFlag;
@@ -16,26 +16,26 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for one request.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the run history report, which is slow for a long time range.
-const LEDGER: Duration = Duration::from_secs(30);
+const RUN_HISTORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of spool files that are counted.
-const MOST_FILES: u64 = 1_000_000;
+const MAX_SPOOL_FILES: u64 = 1_000_000;
 /// Files in a node's data directory that contain no secrets.
-const OPEN: [&str; 2] = ["node.json", "incarnations.json"];
+const PUBLIC_FILES: [&str; 2] = ["node.json", "incarnations.json"];
 
 /// Adds diagnostics for all local nodes.
-pub(super) async fn add(archive: &mut Archive, cluster: &Cluster, log_bytes: u64) -> Result<()> {
-    let places = cluster.places()?;
-    for place in &places {
-        answers(archive, place).await?;
-        if let Some(folder) = &place.folder {
-            contents(archive, &place.name, folder, log_bytes)?;
+pub(super) async fn add(archive: &mut Archive, cluster: &ClusterClient, log_bytes: u64) -> Result<()> {
+    let nodes = cluster.local_nodes()?;
+    for node in &nodes {
+        add_responses(archive, node).await?;
+        if let Some(folder) = &node.data_dir {
+            add_data_dir(archive, &node.name, folder, log_bytes)?;
         }
     }
-    ledger(archive, &places).await?;
+    add_run_history(archive, &nodes).await?;
     match cluster.layout() {
-        Some(layout) => development(archive, layout, log_bytes)?,
+        Some(layout) => add_dev_cluster(archive, layout, log_bytes)?,
         None => archive.missing(
             "logs: they are in the systemd journal; collect them with: journalctl -u 'elpis-*' --since \
              -1h",
@@ -46,76 +46,75 @@ pub(super) async fn add(archive: &mut Archive, cluster: &Cluster, log_bytes: u64
 
 /// Adds the responses from a node's sockets. After one failed request, the remaining ones in that socket's
 /// list are skipped.
-async fn answers(archive: &mut Archive, place: &Place) -> Result<()> {
-    let questions = [
-        (&place.node_socket, &["/v1/status", "/metrics"][..], ["status.json", "node-metrics.txt"]),
-        (&place.api_socket, &["/metrics", "/api/v1/database"][..], ["console-metrics.txt", "database.json"]),
+async fn add_responses(archive: &mut Archive, node: &LocalNode) -> Result<()> {
+    let requests = [
+        (&node.node_socket, &["/v1/status", "/metrics"][..], ["status.json", "node-metrics.txt"]),
+        (&node.api_socket, &["/metrics", "/api/v1/database"][..], ["console-metrics.txt", "database.json"]),
     ];
-    for (socket, paths, names) in questions {
+    for (socket, paths, names) in requests {
         for (path, name) in paths.iter().zip(names) {
-            let answer = ask(socket, path, PATIENCE).await;
-            let silent = answer.is_err();
-            archive.answer(&format!("nodes/{}/{name}", place.name), answer)?;
-            if silent {
+            let response = fetch(socket, path, REQUEST_TIMEOUT).await;
+            let failed = response.is_err();
+            archive.add_response(&format!("nodes/{}/{name}", node.name), response)?;
+            if failed {
                 break;
             }
         }
     }
-    let question = json!({});
-    let levels =
-        elpis_node_api::request::<Value>(&place.node_socket, Method::POST, "/v1/log", Some(&question));
-    if let Ok(Ok(levels)) = tokio::time::timeout(PATIENCE, levels).await {
-        archive.json(&format!("nodes/{}/log-levels.json", place.name), &levels)?;
+    let body = json!({});
+    let levels = elpis_node_api::request::<Value>(&node.node_socket, Method::POST, "/v1/log", Some(&body));
+    if let Ok(Ok(levels)) = tokio::time::timeout(REQUEST_TIMEOUT, levels).await {
+        archive.add_json(&format!("nodes/{}/log-levels.json", node.name), &levels)?;
     }
     Ok(())
 }
 
-async fn ask(socket: &Path, path: &str, limit: Duration) -> Result<String, String> {
-    match tokio::time::timeout(limit, elpis_node_api::request_text(socket, path)).await {
-        Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
+async fn fetch(socket: &Path, path: &str, timeout: Duration) -> Result<String, String> {
+    match tokio::time::timeout(timeout, elpis_node_api::request_text(socket, path)).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no response within {} s", timeout.as_secs())),
     }
 }
 
-async fn ledger(archive: &mut Archive, places: &[Place]) -> Result<()> {
-    let mut why = "no nodes found".to_owned();
-    for place in places {
-        match ask(&place.api_socket, "/api/v1/ledger", LEDGER).await {
-            Ok(text) => return archive.answer("cluster/ledger.json", Ok(text)),
-            Err(error) => why = error,
+async fn add_run_history(archive: &mut Archive, nodes: &[LocalNode]) -> Result<()> {
+    let mut last_error = "no nodes found".to_owned();
+    for node in nodes {
+        match fetch(&node.api_socket, "/api/v1/ledger", RUN_HISTORY_TIMEOUT).await {
+            Ok(text) => return archive.add_response("cluster/ledger.json", Ok(text)),
+            Err(error) => last_error = error,
         }
     }
-    archive.answer("cluster/ledger.json", Err(why))
+    archive.add_response("cluster/ledger.json", Err(last_error))
 }
 
 /// Adds the public files, file listing, spool statistics and logs from a node's data directory.
-fn contents(archive: &mut Archive, node: &str, folder: &Path, log_bytes: u64) -> Result<()> {
-    for name in OPEN {
+fn add_data_dir(archive: &mut Archive, node: &str, folder: &Path, log_bytes: u64) -> Result<()> {
+    for name in PUBLIC_FILES {
         if let Some(text) = tail(&folder.join(name), 1 << 20) {
-            archive.text(&format!("nodes/{node}/{name}"), &text)?;
+            archive.add_text(&format!("nodes/{node}/{name}"), &text)?;
         }
     }
     let mut files: Vec<Value> = Vec::new();
-    for (name, found) in entries(folder) {
+    for (name, metadata) in entries(folder) {
         files.push(
-            json!({ "name": name, "bytes": found.len(), "mode": format!("{:o}", found.mode() & 0o7777) }),
+            json!({ "name": name, "bytes": metadata.len(), "mode": format!("{:o}", metadata.mode() & 0o7777) }),
         );
     }
-    archive.json(&format!("nodes/{node}/folder.json"), &Value::Array(files))?;
-    archive.json(&format!("nodes/{node}/spool.json"), &spool(&folder.join("spool")))?;
+    archive.add_json(&format!("nodes/{node}/folder.json"), &Value::Array(files))?;
+    archive.add_json(&format!("nodes/{node}/spool.json"), &spool_stats(&folder.join("spool")))?;
     for (name, _) in entries(&folder.join("log")) {
         if let Some(text) = tail(&folder.join("log").join(&name), log_bytes) {
-            archive.text(&format!("nodes/{node}/logs/{name}"), &text)?;
+            archive.add_text(&format!("nodes/{node}/logs/{name}"), &text)?;
         }
     }
     Ok(())
 }
 
 /// Adds the configuration, processes and logs of a development cluster.
-fn development(archive: &mut Archive, layout: &Layout, log_bytes: u64) -> Result<()> {
+fn add_dev_cluster(archive: &mut Archive, layout: &Layout, log_bytes: u64) -> Result<()> {
     for (name, path) in [("cluster/ports.json", "ports.json"), ("cluster/my.cnf", "mariadb/my.cnf")] {
         if let Some(text) = tail(&layout.dir.join(path), 1 << 20) {
-            archive.text(name, &text)?;
+            archive.add_text(name, &text)?;
         }
     }
     let logs = [
@@ -125,23 +124,23 @@ fn development(archive: &mut Archive, layout: &Layout, log_bytes: u64) -> Result
     ];
     for (name, path) in logs {
         if let Some(text) = tail(&path, log_bytes) {
-            archive.text(name, &text)?;
+            archive.add_text(name, &text)?;
         }
     }
     for node in layout.ports()?.nodes {
-        let found = control::files_of(layout, &node.name)?.into_iter().map(|(file, folder)| {
+        let found = control::pid_files(layout, &node.name)?.into_iter().map(|(file, folder)| {
             let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            (name, process::find(&file, &folder).map_or(Value::Null, |found| describe(found.pid)))
+            (name, process::find(&file, &folder).map_or(Value::Null, |found| process_info(found.pid)))
         });
         let found: serde_json::Map<String, Value> = found.collect();
-        archive.json(&format!("nodes/{}/processes.json", node.name), &Value::Object(found))?;
+        archive.add_json(&format!("nodes/{}/processes.json", node.name), &Value::Object(found))?;
     }
     Ok(())
 }
 
 /// Returns the command line and resource usage of a process. The command line is safe to include because no
 /// option takes a secret.
-fn describe(pid: i32) -> Value {
+fn process_info(pid: i32) -> Value {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let line: Vec<String> = line
         .split(|b| *b == 0)
@@ -149,46 +148,46 @@ fn describe(pid: i32) -> Value {
         .map(|part| String::from_utf8_lossy(part).into())
         .collect();
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let wanted =
+    let fields =
         ["State", "VmHWM", "VmRSS", "Threads", "voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"];
-    let figures: serde_json::Map<String, Value> = status
+    let metrics: serde_json::Map<String, Value> = status
         .lines()
         .filter_map(|line| line.split_once(':'))
-        .filter(|(name, _)| wanted.contains(name))
+        .filter(|(name, _)| fields.contains(name))
         .map(|(name, value)| (name.to_owned(), value.trim().into()))
         .collect();
     let files = fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
-    json!({ "pid": pid, "command": line, "status": figures, "open_files": files })
+    json!({ "pid": pid, "command": line, "status": metrics, "open_files": files })
 }
 
 /// Returns the number of files and bytes in each spool subdirectory, without reading any file.
-fn spool(folder: &Path) -> Value {
+fn spool_stats(folder: &Path) -> Value {
     let mut counts = serde_json::Map::new();
-    let mut left = MOST_FILES;
-    for (name, found) in entries(folder) {
+    let mut remaining = MAX_SPOOL_FILES;
+    for (name, metadata) in entries(folder) {
         let (mut files, mut bytes) = (0, 0);
-        if found.is_dir() {
-            count(&folder.join(&name), &mut left, &mut files, &mut bytes);
+        if metadata.is_dir() {
+            count_files(&folder.join(&name), &mut remaining, &mut files, &mut bytes);
             counts.insert(name, json!({ "files": files, "bytes": bytes }));
         }
     }
-    if left == 0 {
-        counts.insert("note".into(), format!("stopped counting after {MOST_FILES} files").into());
+    if remaining == 0 {
+        counts.insert("note".into(), format!("stopped counting after {MAX_SPOOL_FILES} files").into());
     }
     Value::Object(counts)
 }
 
-fn count(folder: &Path, left: &mut u64, files: &mut u64, bytes: &mut u64) {
-    for (name, found) in entries(folder) {
-        if *left == 0 {
+fn count_files(folder: &Path, remaining: &mut u64, files: &mut u64, bytes: &mut u64) {
+    for (name, metadata) in entries(folder) {
+        if *remaining == 0 {
             return;
         }
-        *left -= 1;
-        if found.is_dir() {
-            count(&folder.join(name), left, files, bytes);
+        *remaining -= 1;
+        if metadata.is_dir() {
+            count_files(&folder.join(name), remaining, files, bytes);
         } else {
             *files += 1;
-            *bytes += found.len();
+            *bytes += metadata.len();
         }
     }
 }
@@ -211,14 +210,14 @@ fn entries(folder: &Path) -> Vec<(String, fs::Metadata)> {
 fn tail(path: &Path, bytes: u64) -> Option<String> {
     let mut file =
         fs::OpenOptions::new().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(path).ok()?;
-    let found = file.metadata().ok().filter(fs::Metadata::is_file)?;
-    let skipped = found.len().saturating_sub(bytes);
+    let metadata = file.metadata().ok().filter(fs::Metadata::is_file)?;
+    let skipped = metadata.len().saturating_sub(bytes);
     file.seek(SeekFrom::Start(skipped)).ok()?;
     let mut end = Vec::new();
     file.take(bytes).read_to_end(&mut end).ok()?;
     let text = String::from_utf8_lossy(&end);
     Some(match text.split_once('\n') {
-        Some((_, whole)) if skipped > 0 => whole.to_owned(),
+        Some((_, complete_lines)) if skipped > 0 => complete_lines.to_owned(),
         _ => text.into_owned(),
     })
 }
@@ -228,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_log_has_whole_lines_and_links_are_no_logs() {
+    fn tail_returns_complete_lines_and_ignores_symlinks() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("a.log");
         fs::write(&log, "one\ntwo\nthree\n").unwrap();
@@ -240,12 +239,12 @@ mod tests {
     }
 
     #[test]
-    fn a_spool_is_counted_not_read() {
+    fn spool_stats_contain_only_counts_and_sizes() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("in/0af")).unwrap();
         fs::write(dir.path().join("in/0af/agent.secret.data"), "12345").unwrap();
         fs::write(dir.path().join("in/x"), "1").unwrap();
-        assert_eq!(spool(dir.path()), json!({ "in": { "files": 2, "bytes": 6 } }));
-        assert_eq!(spool(&dir.path().join("nowhere")), json!({}));
+        assert_eq!(spool_stats(dir.path()), json!({ "in": { "files": 2, "bytes": 6 } }));
+        assert_eq!(spool_stats(&dir.path().join("nowhere")), json!({}));
     }
 }

@@ -9,11 +9,11 @@ use std::path::Path;
 
 const REMOVED: &str = "[removed]";
 /// Minimum length of a secret in bytes. Shorter strings would match unrelated text.
-const SHORTEST: usize = 6;
+const MIN_SECRET_LEN: usize = 6;
 /// Maximum number of bytes read from a file that holds secrets.
-const LONGEST: u64 = 64 << 10;
+const MAX_FILE_BYTES: u64 = 64 << 10;
 /// Maximum depth of subdirectories searched for secrets.
-const DEPTH: usize = 3;
+const MAX_DEPTH: usize = 3;
 
 /// Replaces known secrets, private keys and URL passwords in text.
 #[derive(Debug, Default)]
@@ -23,18 +23,18 @@ pub(super) struct Redactor {
 
 impl Redactor {
     /// Creates a redactor for the passwords, tokens, keys and accounts in a development cluster's directory.
-    pub(super) fn of_folder(folder: &Path) -> Redactor {
+    pub(super) fn from_dir(dir: &Path) -> Redactor {
         let mut secrets = Vec::new();
-        collect(folder, DEPTH, &mut secrets);
-        secrets.retain(|secret| secret.len() >= SHORTEST);
+        collect_secrets(dir, MAX_DEPTH, &mut secrets);
+        secrets.retain(|secret| secret.len() >= MIN_SECRET_LEN);
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         secrets.dedup();
         Redactor { secrets }
     }
 
     /// Returns the text with all secrets redacted.
-    pub(super) fn clean(&self, text: &str) -> String {
-        let mut text = without_passwords(&without_keys(text));
+    pub(super) fn redact(&self, text: &str) -> String {
+        let mut text = redact_url_passwords(&redact_private_keys(text));
         for secret in &self.secrets {
             if text.contains(secret.as_str()) {
                 text = text.replace(secret.as_str(), REMOVED);
@@ -44,23 +44,23 @@ impl Redactor {
     }
 }
 
-fn collect(folder: &Path, depth: usize, secrets: &mut Vec<String>) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+fn collect_secrets(dir: &Path, depth: usize, secrets: &mut Vec<String>) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let (path, Ok(kind)) = (entry.path(), entry.file_type()) else { continue };
         if kind.is_dir() && depth > 0 && path.file_name().is_some_and(|name| name != "data") {
-            collect(&path, depth - 1, secrets);
+            collect_secrets(&path, depth - 1, secrets);
         }
-        let end = path.extension().and_then(|end| end.to_str()).unwrap_or_default();
-        if !kind.is_file() || !matches!(end, "password" | "token" | "key" | "sql") {
+        let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
+        if !kind.is_file() || !matches!(extension, "password" | "token" | "key" | "sql") {
             continue;
         }
         let mut bytes = Vec::new();
-        let read = File::open(&path).and_then(|file| file.take(LONGEST).read_to_end(&mut bytes));
+        let read = File::open(&path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
         if read.is_err() {
             continue;
         }
         let text = String::from_utf8_lossy(&bytes);
-        match end {
+        match extension {
             "sql" => secrets
                 .extend(text.split(" BY '").skip(1).filter_map(|s| Some(s.split_once('\'')?.0.to_owned()))),
             "key" => {
@@ -72,7 +72,7 @@ fn collect(folder: &Path, depth: usize, secrets: &mut Vec<String>) {
 }
 
 /// Redacts PEM-encoded private keys.
-fn without_keys(text: &str) -> String {
+fn redact_private_keys(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN ";
     const KEY: &str = "PRIVATE KEY-----";
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
@@ -97,18 +97,18 @@ fn without_keys(text: &str) -> String {
 }
 
 /// Redacts passwords in URLs (`scheme://user:password@host`).
-fn without_passwords(text: &str) -> String {
+fn redact_url_passwords(text: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((before, after)) = rest.split_once("://") {
         out.push_str(before);
         out.push_str("://");
         let end = after.find(|c: char| c.is_whitespace() || "/\"'<>?".contains(c)).unwrap_or(after.len());
-        let (authority, behind) = after.split_at(end);
+        let (authority, remainder) = after.split_at(end);
         match authority.rsplit_once('@').and_then(|(user, host)| Some((user.split_once(':')?.0, host))) {
             Some((user, host)) => out.push_str(&format!("{user}:{REMOVED}@{host}")),
             None => out.push_str(authority),
         }
-        rest = behind;
+        rest = remainder;
     }
     out.push_str(rest);
     out
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_secret_in_the_folder_is_secret_in_a_log() {
+    fn redacts_secrets_found_in_the_cluster_directory() {
         let dir = tempfile::tempdir().unwrap();
         let node = dir.path().join("n1");
         std::fs::create_dir(&node).unwrap();
@@ -128,21 +128,21 @@ mod tests {
         std::fs::write(node.join("x.key"), "-----BEGIN K-----\nAAAABBBBCCCC\nDDDDEEEE\n-----END K-----\n")
             .unwrap();
         std::fs::write(dir.path().join("a.sql"), "ALTER USER 'e' IDENTIFIED BY 'pass of sql';").unwrap();
-        let redactor = Redactor::of_folder(dir.path());
+        let redactor = Redactor::from_dir(dir.path());
         let log = "a hunter2hunter2 b 0123456789abcdef c DDDDEEEE d pass of sql e n1";
-        assert_eq!(redactor.clean(log), "a [removed] b [removed] c [removed] d [removed] e n1");
+        assert_eq!(redactor.redact(log), "a [removed] b [removed] c [removed] d [removed] e n1");
     }
 
     #[test]
-    fn keys_and_passwords_in_addresses_go_unknown_as_they_are() {
-        let clean = |text: &str| Redactor::default().clean(text);
+    fn redacts_unknown_private_keys_and_url_passwords() {
+        let redact = |text: &str| Redactor::default().redact(text);
         let key = "a\n-----BEGIN EC PRIVATE KEY-----\nMHc\n-----END EC PRIVATE KEY-----\nb";
-        assert_eq!(clean(key), "a\n[removed]\nb");
-        assert_eq!(clean("x -----BEGIN PRIVATE KEY-----\nMHc"), "x [removed]");
+        assert_eq!(redact(key), "a\n[removed]\nb");
+        assert_eq!(redact("x -----BEGIN PRIVATE KEY-----\nMHc"), "x [removed]");
         let public = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n";
-        assert_eq!(clean(public), public);
-        assert_eq!(clean("mysql://e:p@ss@h:3306/x?y"), "mysql://e:[removed]@h:3306/x?y");
+        assert_eq!(redact(public), public);
+        assert_eq!(redact("mysql://e:p@ss@h:3306/x?y"), "mysql://e:[removed]@h:3306/x?y");
         let plain = "https://127.0.0.1:8443/ and a:b@c and mysql://localhost/x?socket=/s";
-        assert_eq!(clean(plain), plain);
+        assert_eq!(redact(plain), plain);
     }
 }

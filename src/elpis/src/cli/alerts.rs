@@ -1,6 +1,6 @@
 //! `elpis alert`, `elpis problem` and `elpis downtime`.
 
-use super::settings::{PutCompound, PutRule, PutWay, SetDelivery, SetUpAlerts, Settings};
+use super::settings::{PutChannel, PutCompound, PutRule, SetDelivery, SetUpAlerts, Settings};
 use crate::commands::time;
 use clap::Subcommand;
 
@@ -16,7 +16,7 @@ pub(crate) enum Alert {
     /// Send a test notification and wait until it is delivered
     Test {
         /// Name of the channel; by default all channels
-        way: Option<String>,
+        channel: Option<String>,
         /// How long to wait for the delivery
         #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = time::seconds_in(1..=3_600))]
         wait: u32,
@@ -37,7 +37,7 @@ pub(crate) enum Alert {
     Commands,
     /// List, add, change or delete notification channels
     #[command(subcommand)]
-    Way(AlertWay),
+    Channel(AlertChannel),
     /// Show or change the delivery settings: SMTP server, proxy, console URL and heartbeat
     Delivery {
         #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) enum Alert {
     },
     /// Show the notification log, and resend or dismiss notifications
     #[command(subcommand)]
-    Message(AlertMessage),
+    Notification(AlertNotification),
     /// List the rules that apply to a module, and whether each has fired
     Status {
         /// Module ID
@@ -81,7 +81,7 @@ pub(crate) enum Alert {
         rule: String,
     },
     /// Show who would be notified of a problem with a module. Nothing is sent
-    Who {
+    Recipients {
         /// Module ID
         #[arg(value_parser = super::monitor::id)]
         module: u64,
@@ -118,21 +118,21 @@ pub(crate) enum AlertCompound {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum AlertWay {
+pub(crate) enum AlertChannel {
     /// Add or change a channel
     ///
     /// Example: `elpis alert channel set Phone --to https://ntfy.sh/my-topic`
     Set {
         name: String,
         #[command(flatten)]
-        settings: Settings<PutWay>,
+        settings: Settings<PutChannel>,
     },
     /// Delete a channel that no rule uses
     Delete { name: String },
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum AlertMessage {
+pub(crate) enum AlertNotification {
     /// Resend a notification that failed or needs review, together with those grouped with it
     Resend {
         /// Notification ID, from `elpis alert notification list`
@@ -164,7 +164,7 @@ pub(crate) enum Problem {
         until: Option<String>,
     },
     /// Unacknowledge problems, so that notifications resume
-    Release {
+    Unack {
         #[arg(required = true, value_parser = super::monitor::id)]
         ids: Vec<u64>,
     },

@@ -89,7 +89,7 @@ pub(crate) enum Appliance {
     /// Roll back to the version before the last update, at the next restart (root)
     ///
     /// Stored data is not changed. Run the command again to return to the newer version.
-    Previous,
+    Rollback,
     /// Select the other slot for the next boot (elpis-previous.service)
     #[command(hide = true)]
     TurnSlot,

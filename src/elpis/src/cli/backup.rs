@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// Credentials for S3-compatible object storage or an SFTP server. Without these options, the cluster's
 /// settings apply.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Opens {
+pub(crate) struct RemoteCredentials {
     /// Endpoint URL for s3:// destinations; by default Amazon S3 in the given region
     #[arg(long, value_name = "URL", requires = "s3_access_key")]
     pub(crate) s3_endpoint: Option<String>,
@@ -27,7 +27,7 @@ pub(crate) struct Opens {
     pub(crate) sftp_host_key: Option<String>,
 }
 
-impl Opens {
+impl RemoteCredentials {
     /// Whether no credentials were given, so that the cluster's settings apply.
     pub(crate) fn is_empty(&self) -> bool {
         self.s3_access_key.is_none() && self.sftp_key_file.is_none()
@@ -64,7 +64,7 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "DESTINATION")]
         to: PathBuf,
         #[command(flatten)]
-        opens: Opens,
+        credentials: RemoteCredentials,
         /// Skip the verification. The backup does not count as valid until `elpis backup verify` has passed
         #[arg(long)]
         no_verify: bool,
@@ -90,7 +90,7 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "DESTINATION")]
         from: Option<PathBuf>,
         #[command(flatten)]
-        opens: Opens,
+        credentials: RemoteCredentials,
     },
     /// Verify a backup by restoring it into a temporary database and comparing the row counts
     Verify {
@@ -99,7 +99,7 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "DESTINATION")]
         from: PathBuf,
         #[command(flatten)]
-        opens: Opens,
+        credentials: RemoteCredentials,
         /// File with the secret key from `elpis backup key`; required for another cluster's backup
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
@@ -112,7 +112,7 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "DESTINATION")]
         from: PathBuf,
         #[command(flatten)]
-        opens: Opens,
+        credentials: RemoteCredentials,
         /// File with the secret key from `elpis backup key`; required for another cluster's backup
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,

@@ -12,11 +12,11 @@ pub(crate) struct NodeCommand {
     #[command(flatten)]
     pub(crate) daemon: Option<NodeDaemon>,
     #[command(subcommand)]
-    pub(crate) command: Option<NodeOrder>,
+    pub(crate) command: Option<NodeAction>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum NodeOrder {
+pub(crate) enum NodeAction {
     /// Move all work to other nodes without a gap
     Drain { node: String },
     /// Allow a drained node to take work again
@@ -41,11 +41,11 @@ pub(crate) struct LogLevel {
     pub(crate) role: Option<String>,
     /// How long the level applies: 30s, 10m, 2h
     #[arg(long = "for", value_name = "DURATION", requires = "level", default_value = "15m", value_parser = parse_duration)]
-    pub(crate) time: u32,
+    pub(crate) duration: u32,
 }
 
-fn known_roles(text: &str) -> Result<String, String> {
-    text.parse::<elpis_node_api::Chosen>().map(|_| text.to_owned())
+fn parse_roles(text: &str) -> Result<String, String> {
+    text.parse::<elpis_node_api::RoleSelection>().map(|_| text.to_owned())
 }
 
 fn roles() -> clap::builder::PossibleValuesParser {
@@ -55,7 +55,7 @@ fn roles() -> clap::builder::PossibleValuesParser {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Update {
     /// Upload an update image to this node. It must be signed, and not older than the running version
-    Take {
+    Upload {
         /// The file elpis-VERSION.iso, or its URL; by default the URL in the machine's `updates` setting
         #[arg(value_name = "FILE|URL")]
         image: Option<String>,
@@ -89,18 +89,18 @@ pub(crate) enum Certificate {
         files: Vec<PathBuf>,
         /// Instead of files, use the certificate that the database has stored for NODE
         #[arg(long, value_name = "NODE", conflicts_with = "files")]
-        kept: Option<String>,
+        stored: Option<String>,
     },
     /// List the custom certificates that are stored in the database and its backups
-    Kept,
+    List,
     /// Revert to the machine's self-signed certificate
-    Own,
+    Reset,
     /// Print the console's current certificate as PEM
     Pem,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum AddressOrder {
+pub(crate) enum AddressAction {
     /// Add a virtual IP. A node claims it immediately; nodes need a network interface in its subnet
     Add {
         /// An IPv4 address, such as 10.0.0.50
@@ -167,7 +167,7 @@ pub(crate) enum Cluster {
     },
     /// Manage virtual IPs, which move to another node when their holder fails
     #[command(subcommand)]
-    Address(AddressOrder),
+    Address(AddressAction),
     /// Show or change the timing profile, which sets how quickly a node failure is detected
     ///
     /// A change does not interrupt monitoring; the node daemons restart one at a time.
@@ -184,7 +184,7 @@ pub(crate) enum Cluster {
         node: Option<String>,
         /// Comma-separated roles: data-server, network-server, console; or all, or none. Add no-database, as
         /// in all,no-database, to stop the node's database replica; database or all starts it again
-        #[arg(value_parser = known_roles)]
+        #[arg(value_parser = parse_roles)]
         roles: Option<String>,
     },
     /// Continue with this node alone after quorum is lost permanently
@@ -263,7 +263,7 @@ pub(crate) enum Database {
     /// Rows that the replica lacks are lost. See docs/how-to/recover-primary.md.
     Adopt(Adopt),
     /// Show or set data retention, in days; 0 means forever
-    Keep(Keep),
+    Retention(Retention),
     /// Delete old samples and events of selected modules before they expire. Shows the amount and asks for
     /// confirmation
     Purge(Purge),
@@ -293,7 +293,7 @@ pub(crate) struct Purge {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Keep {
+pub(crate) struct Retention {
     /// Retention of numeric samples, which are deleted in whole months
     #[arg(long, value_name = "DAYS", value_parser = duration_in(Unit::Days, 0..=36_500))]
     pub(crate) samples: Option<u32>,

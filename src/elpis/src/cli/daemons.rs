@@ -20,7 +20,7 @@ pub(crate) enum Profile {
 
 impl Profile {
     /// Returns the selected profile, or `None` if it has to be measured.
-    pub(crate) fn named(self) -> Option<elpis_cluster::profile::Profile> {
+    pub(crate) fn selected(self) -> Option<elpis_cluster::profile::Profile> {
         use elpis_cluster::profile::Profile as Named;
         match self {
             Profile::Auto => None,
@@ -88,7 +88,7 @@ pub(crate) struct NodeDaemon {
 
 /// The paths through which a service finds its node.
 #[derive(Args, Debug)]
-pub(crate) struct Place {
+pub(crate) struct NodePaths {
     /// The node daemon's socket, node.sock
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: PathBuf,
@@ -100,7 +100,7 @@ pub(crate) struct Place {
 #[derive(Args, Debug)]
 pub(crate) struct TentacleServerOptions {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) paths: NodePaths,
     /// Address to listen on for agents
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: SocketAddr,
@@ -114,7 +114,7 @@ pub(crate) struct TentacleServerOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) certificates: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) given: Given,
+    pub(crate) custom_certificate: CustomCertificate,
     /// File with the password that agents must send (`server_pwd`); by default tentacle.password in the data
     /// directory, if it exists. Use TLS to protect the password in transit
     #[arg(long, value_name = "FILE")]
@@ -128,24 +128,24 @@ pub(crate) struct TentacleServerOptions {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Given {
+pub(crate) struct CustomCertificate {
     /// Directory of the custom certificate that replaces the self-signed one; by default `certificate` in the
     /// data directory
     #[arg(long = "given-certificate", value_name = "DIR")]
-    pub(crate) given: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
 }
 
-impl Given {
+impl CustomCertificate {
     pub(crate) fn certificate(&self, data: &Path) -> PathBuf {
-        let folder = self.given.clone().unwrap_or_else(|| data.join("certificate"));
-        folder.join(elpis_tls::custom_cert::FILE)
+        let folder = self.directory.clone().unwrap_or_else(|| data.join("certificate"));
+        folder.join(elpis_tls::custom_cert::FILE_NAME)
     }
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct DbGateOptions {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) paths: NodePaths,
     /// Address to listen on for the database proxies of other nodes (mTLS)
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: SocketAddr,
@@ -205,7 +205,7 @@ pub(crate) struct LogForwarderOptions {
 #[derive(Args, Debug)]
 pub(crate) struct DataServerOptions {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) paths: NodePaths,
     /// Do not record individual check runs, to benchmark the cost of the run history
     #[arg(long, hide = true)]
     pub(crate) no_run_list: bool,
@@ -224,7 +224,7 @@ pub(crate) struct NetworkServerOptions {
 #[derive(Args, Debug)]
 pub(crate) struct ConsoleOptions {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) paths: NodePaths,
     /// Address to listen on for browsers and API clients (TLS)
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: SocketAddr,
@@ -239,7 +239,7 @@ pub(crate) struct ConsoleOptions {
     #[arg(long, value_name = "PATH", requires = "certificate")]
     pub(crate) certificate_key: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) given: Given,
+    pub(crate) custom_certificate: CustomCertificate,
     /// Default URL from which update images are downloaded
     #[arg(long, value_name = "URL")]
     pub(crate) updates: Option<String>,
@@ -256,5 +256,5 @@ pub(crate) struct ConsoleOptions {
 
 fn network(text: &str) -> Result<(IpAddr, u8), String> {
     let wrong = || format!("{text}: expected a network in CIDR notation, such as 10.0.0.0/8");
-    elpis_appliance::boot_config::network(text).ok_or_else(wrong)
+    elpis_appliance::boot_config::parse_network(text).ok_or_else(wrong)
 }

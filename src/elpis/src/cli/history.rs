@@ -23,7 +23,7 @@ pub(crate) enum History {
         /// Switch to another history database although the current one has samples, which will no longer be
         /// visible
         #[arg(long)]
-        anew: bool,
+        start_fresh: bool,
         /// Take over the history database of another cluster, such as the one whose backup was restored here.
         /// That cluster can no longer write to it
         #[arg(long)]

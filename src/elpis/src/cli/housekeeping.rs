@@ -1,17 +1,17 @@
 //! `elpis housekeeping`, and `pandora_db` for existing crontabs.
 
-use super::Scope;
+use super::GlobalOptions;
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Maintenance {
+pub(crate) enum Housekeeping {
     /// Run housekeeping now and wait until it finishes. Fails if it is already running
-    Run(Maintain),
+    Run(HousekeepingOptions),
 }
 
 #[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct Maintain {
+pub(crate) struct HousekeepingOptions {
     /// If housekeeping is already running, run it again afterwards
     #[arg(long, short)]
     pub(crate) force: bool,
@@ -29,9 +29,9 @@ pub(crate) struct PandoraDb {
     #[arg(value_name = "CONF")]
     pub(crate) configuration: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) maintain: Maintain,
+    pub(crate) options: HousekeepingOptions,
     #[command(flatten)]
-    pub(crate) scope: Scope,
+    pub(crate) globals: GlobalOptions,
 }
 
 #[cfg(test)]
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn crontabs_of_before_are_understood() {
+    fn accepts_pandora_db_command_lines() {
         for (line, force, no_compaction) in [
             ("pandora_db /etc/pandora/pandora_server.conf", false, false),
             ("pandora_db /etc/pandora/pandora_server.conf -f", true, false),
@@ -48,7 +48,7 @@ mod tests {
             ("pandora_db -fp", true, true),
         ] {
             let read = PandoraDb::try_parse_from(line.split_whitespace()).unwrap();
-            assert_eq!((read.maintain.force, read.maintain.no_compaction), (force, no_compaction), "{line}");
+            assert_eq!((read.options.force, read.options.no_compaction), (force, no_compaction), "{line}");
         }
         assert!(PandoraDb::try_parse_from(["pandora_db", "a", "b"]).is_err());
     }

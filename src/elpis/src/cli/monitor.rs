@@ -9,7 +9,7 @@ pub(crate) enum Agent {
     /// List all agents
     List,
     /// Show an agent with its modules
-    Show(OneAgent),
+    Show(AgentSelector),
     /// Add an agent before it sends its first report
     Add {
         /// Agent name, as its reports will state it
@@ -38,7 +38,7 @@ pub(crate) enum Agent {
     /// Delete an agent and its modules
     Delete {
         #[command(flatten)]
-        agent: OneAgent,
+        agent: AgentSelector,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
@@ -47,7 +47,7 @@ pub(crate) enum Agent {
 
 /// Selects one agent. A number is treated as a name; an ID is written as `id:12` or `--id 12`.
 #[derive(Args, Debug)]
-pub(crate) struct OneAgent {
+pub(crate) struct AgentSelector {
     /// Agent name, alias, or id:12
     #[arg(required_unless_present = "id")]
     pub(crate) agent: Option<String>,
@@ -56,7 +56,7 @@ pub(crate) struct OneAgent {
     pub(crate) id: Option<u32>,
 }
 
-impl OneAgent {
+impl AgentSelector {
     /// Returns the agent's key as the API expects it.
     pub(crate) fn key(self) -> String {
         self.id.map_or_else(|| self.agent.unwrap_or_default(), |id| format!("id:{id}"))
@@ -177,7 +177,7 @@ pub(crate) enum Group {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum General {
+pub(crate) enum SettingsAction {
     /// Change settings, for example `elpis settings set --timezone Europe/Berlin`
     Set {
         #[command(flatten)]
@@ -285,7 +285,7 @@ pub(crate) enum Event {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Ledger {
+pub(crate) enum RunHistory {
     /// Count the check runs that were scheduled, recorded, missed and recorded twice
     Check {
         /// Start time: an age such as 10m, "yesterday 22:00", "2026-11-25 10:00" (in the cluster's time zone) or Unix seconds; by default the start of the cluster
@@ -306,11 +306,11 @@ pub(crate) enum Job {
 }
 
 /// Parses an ID, written as `12` or `id:12`.
-pub(super) fn id(typed: &str) -> Result<u64, String> {
-    let number = typed.strip_prefix("id:").unwrap_or(typed);
+pub(super) fn id(input: &str) -> Result<u64, String> {
+    let number = input.strip_prefix("id:").unwrap_or(input);
     number.parse().map_err(|_| "an ID is a number; see `elpis module list`".to_owned())
 }
 
-fn event_id(typed: &str) -> Result<u64, String> {
-    typed.parse().map_err(|_| "an ID is a number; see `elpis event list`".to_owned())
+fn event_id(input: &str) -> Result<u64, String> {
+    input.parse().map_err(|_| "an ID is a number; see `elpis event list`".to_owned())
 }

@@ -1,9 +1,9 @@
 //! Command-line options for settings, generated from the same table as the API and the forms.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use elpis_console::operations::{Field, Operation, Place};
-use elpis_monitor::Wanted;
-use elpis_monitor::setting::Typed;
+use elpis_console::operations::{Field, Operation, ParamLocation};
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::FieldType;
 use std::io::Read;
 use std::path::PathBuf;
 
@@ -11,14 +11,14 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings<O> {
     /// The values as entered, by setting key.
-    pub(crate) wanted: Wanted,
+    pub(crate) values: SettingValues,
     /// Files that contain secrets, which must not appear on a command line.
     pub(crate) files: Vec<(String, PathBuf)>,
     of: std::marker::PhantomData<O>,
 }
 
 /// Marker type that names the operation whose settings become options.
-pub(crate) trait Of: Clone + Default + std::fmt::Debug {
+pub(crate) trait OperationMarker: Clone + Default + std::fmt::Debug {
     const OPERATION: &'static str;
 }
 
@@ -26,7 +26,7 @@ macro_rules! operations {
     ($($name:ident = $operation:literal;)*) => { $(
         #[derive(Clone, Debug, Default)]
         pub(crate) struct $name;
-        impl Of for $name { const OPERATION: &'static str = $operation; }
+        impl OperationMarker for $name { const OPERATION: &'static str = $operation; }
     )* };
 }
 operations! {
@@ -41,13 +41,15 @@ operations! {
     SetDelivery = "alert delivery set";
     PutCompound = "alert compound set";
     PutRule = "alert rule set";
-    PutWay = "alert way set";
+    PutChannel = "alert way set";
 }
 
 fn fields(operation: &str) -> Vec<Field> {
-    let fields = Operation::named(operation).map(Operation::takes).unwrap_or_default();
+    let fields = Operation::by_name(operation).map(Operation::fields).unwrap_or_default();
     // Required fields are declared as separate arguments.
-    let is_setting = |field: &Field| matches!(field.place, Place::Body | Place::Settings) && !field.required;
+    let is_setting = |field: &Field| {
+        matches!(field.location, ParamLocation::Body | ParamLocation::Settings) && !field.required
+    };
     fields.into_iter().filter(is_setting).collect()
 }
 
@@ -69,32 +71,32 @@ fn read_file(path: &str) -> Result<String, clap::Error> {
 }
 
 /// Returns the option name of a setting. The option of a secret takes a file.
-fn option(field: &Field) -> &'static str {
+fn option_name(field: &Field) -> &'static str {
     let dashed = field.name.replace('_', "-");
     // Leaking is harmless: it happens once per option in a short-lived process.
-    if field.typed == Typed::Secret || is_file(field) {
+    if field.field_type == FieldType::Secret || is_file(field) {
         format!("{dashed}-file").leak()
     } else {
         dashed.leak()
     }
 }
 
-impl<O: Of> Args for Settings<O> {
+impl<O: OperationMarker> Args for Settings<O> {
     fn augment_args(command: Command) -> Command {
         fields(O::OPERATION).into_iter().fold(command, |command, field| {
-            let argument = clap::Arg::new(field.name).long(option(&field)).help_heading("Settings");
-            command.arg(match field.typed {
+            let argument = clap::Arg::new(field.name).long(option_name(&field)).help_heading("Settings");
+            command.arg(match field.field_type {
                 _ if is_file(&field) => argument.value_name("FILE").help(field.help),
-                Typed::Number => argument.value_name("NUMBER").help(field.help),
-                Typed::Duration => argument.value_name("DURATION").help(field.help),
-                Typed::Time => argument.value_name("TIME").help(field.help).allow_hyphen_values(true),
-                Typed::Flag => argument.value_name("YES|NO").help(field.help),
-                Typed::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
-                Typed::Choice(_) => argument.value_name("WORD").help(field.help),
-                Typed::Secret => argument
+                FieldType::Number => argument.value_name("NUMBER").help(field.help),
+                FieldType::Duration => argument.value_name("DURATION").help(field.help),
+                FieldType::Time => argument.value_name("TIME").help(field.help).allow_hyphen_values(true),
+                FieldType::Boolean => argument.value_name("YES|NO").help(field.help),
+                FieldType::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
+                FieldType::Choice(_) => argument.value_name("WORD").help(field.help),
+                FieldType::Secret => argument
                     .value_name("FILE")
                     .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
-                Typed::Text | Typed::Lines => {
+                FieldType::Text | FieldType::Multiline => {
                     argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
                 }
             })
@@ -106,17 +108,17 @@ impl<O: Of> Args for Settings<O> {
     }
 }
 
-impl<O: Of> FromArgMatches for Settings<O> {
+impl<O: OperationMarker> FromArgMatches for Settings<O> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut settings = Settings::default();
         for field in fields(O::OPERATION) {
-            let Some(typed) = matches.get_one::<String>(field.name) else { continue };
-            match field.typed {
-                Typed::Secret => settings.files.push((field.name.to_owned(), PathBuf::from(typed))),
+            let Some(input) = matches.get_one::<String>(field.name) else { continue };
+            match field.field_type {
+                FieldType::Secret => settings.files.push((field.name.to_owned(), PathBuf::from(input))),
                 _ if is_file(&field) => {
-                    drop(settings.wanted.insert(field.name.to_owned(), read_file(typed)?));
+                    drop(settings.values.insert(field.name.to_owned(), read_file(input)?));
                 }
-                _ => drop(settings.wanted.insert(field.name.to_owned(), typed.clone())),
+                _ => drop(settings.values.insert(field.name.to_owned(), input.clone())),
             }
         }
         Ok(settings)

@@ -1,9 +1,9 @@
 //! `elpis certificate …`: manages the TLS certificate of this node's console and Tentacle server, through the
 //! console's socket.
 
-use super::cluster::said;
-use crate::cli::{Certificate, Scope};
-use crate::locate::Cluster;
+use super::cluster::print_result;
+use crate::cli::{Certificate, GlobalOptions};
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, ensure};
 use elpis_node_api::Method;
@@ -14,50 +14,57 @@ use std::path::PathBuf;
 
 const PATH: &str = "/api/v1/certificate";
 
-pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Certificate>) -> Result<()> {
-    match order {
+pub(super) async fn run(
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
+    command: Option<Certificate>,
+) -> Result<()> {
+    match command {
         None => {
-            let shown = cluster.api(Method::GET, PATH, None).await?;
-            said(scope, &shown, &text(&shown));
+            let certificate = cluster.call_api(Method::GET, PATH, None).await?;
+            print_result(scope, &certificate, &format_certificate(&certificate));
         }
-        Some(Certificate::Set { files, kept }) => {
-            let body = match kept {
+        Some(Certificate::Set { files, stored }) => {
+            let body = match stored {
                 Some(node) => json!({ "kept": node }),
-                None => json!({ "pem": read(&files)? }),
+                None => json!({ "pem": read_pem_files(&files)? }),
             };
-            let shown = cluster.api(Method::POST, PATH, Some(&body)).await?;
-            said(
+            let certificate = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
+            print_result(
                 scope,
-                &shown,
-                &format!("certificate installed; agents will see it within seconds\n{}", text(&shown)),
+                &certificate,
+                &format!(
+                    "certificate installed; agents will see it within seconds\n{}",
+                    format_certificate(&certificate)
+                ),
             );
         }
-        Some(Certificate::Kept) => {
-            let all = cluster.api(Method::GET, "/api/v1/certificates", None).await?;
-            said(scope, &all, &kept(&all));
+        Some(Certificate::List) => {
+            let all = cluster.call_api(Method::GET, "/api/v1/certificates", None).await?;
+            print_result(scope, &all, &format_stored(&all));
         }
-        Some(Certificate::Own) => {
-            let shown = cluster.api(Method::DELETE, PATH, None).await?;
-            said(scope, &shown, &text(&shown));
+        Some(Certificate::Reset) => {
+            let certificate = cluster.call_api(Method::DELETE, PATH, None).await?;
+            print_result(scope, &certificate, &format_certificate(&certificate));
         }
         Some(Certificate::Pem) => {
-            let shown = cluster.api(Method::GET, PATH, None).await?;
-            output::print(shown["pem"].as_str().unwrap_or_default());
+            let certificate = cluster.call_api(Method::GET, PATH, None).await?;
+            output::print(certificate["pem"].as_str().unwrap_or_default());
         }
     }
     Ok(())
 }
 
 /// Returns the concatenated contents of the files.
-fn read(files: &[PathBuf]) -> Result<String> {
+fn read_pem_files(files: &[PathBuf]) -> Result<String> {
     let mut all = String::new();
     for path in files {
         let bytes = custom_cert::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         ensure!(
-            bytes.len() <= custom_cert::LONGEST,
+            bytes.len() <= custom_cert::MAX_PEM_BYTES,
             "{} is larger than {} bytes",
             path.display(),
-            custom_cert::LONGEST
+            custom_cert::MAX_PEM_BYTES
         );
         let text = String::from_utf8(bytes).with_context(|| {
             format!(
@@ -71,17 +78,18 @@ fn read(files: &[PathBuf]) -> Result<String> {
     Ok(all)
 }
 
-fn names(of: &Value) -> String {
-    let names: Vec<&str> = of["names"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+fn names(certificate: &Value) -> String {
+    let names: Vec<&str> =
+        certificate["names"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     names.join(", ")
 }
 
 /// Formats the certificates stored in the database as a table.
-fn kept(all: &Value) -> String {
-    let row = |one: &Value| {
-        let word = |key: &str| one[key].as_str().unwrap_or_default().to_owned();
-        let ends = super::time::show(one["ends"].as_i64().unwrap_or_default());
-        vec![word("node"), names(one), ends, word("sha256")]
+fn format_stored(all: &Value) -> String {
+    let row = |certificate: &Value| {
+        let field = |key: &str| certificate[key].as_str().unwrap_or_default().to_owned();
+        let expires = super::time::format_utc(certificate["ends"].as_i64().unwrap_or_default());
+        vec![field("node"), names(certificate), expires, field("sha256")]
     };
     let rows: Vec<Vec<String>> = all.as_array().into_iter().flatten().map(row).collect();
     output::table(
@@ -92,21 +100,21 @@ fn kept(all: &Value) -> String {
 }
 
 /// Formats the details of the active certificate.
-fn text(shown: &Value) -> String {
-    let word = |key: &str| shown[key].as_str().unwrap_or_default();
-    let whose = if shown["given"] == true { "given" } else { "this machine's default certificate" };
-    let ends = super::time::show(shown["ends"].as_i64().unwrap_or_default());
+fn format_certificate(certificate: &Value) -> String {
+    let field = |key: &str| certificate[key].as_str().unwrap_or_default();
+    let origin = if certificate["given"] == true { "given" } else { "this machine's default certificate" };
+    let expires = super::time::format_utc(certificate["ends"].as_i64().unwrap_or_default());
     let mut text = format!(
-        "{}: {whose}\nnames {}\nexpires {ends}\nSHA-256 {}\n",
-        word("node"),
-        names(shown),
-        word("sha256")
+        "{}: {origin}\nnames {}\nexpires {expires}\nSHA-256 {}\n",
+        field("node"),
+        names(certificate),
+        field("sha256")
     );
-    if !word("warning").is_empty() {
-        let _ = writeln!(text, "{}", word("warning"));
+    if !field("warning").is_empty() {
+        let _ = writeln!(text, "{}", field("warning"));
     }
-    if !word("problem").is_empty() {
-        let _ = writeln!(text, "the custom certificate cannot be used: {}", word("problem"));
+    if !field("problem").is_empty() {
+        let _ = writeln!(text, "the custom certificate cannot be used: {}", field("problem"));
     }
     text
 }

@@ -1,8 +1,8 @@
 //! `elpis database migrate`, `elpis database show`, `elpis database purge`.
 
 use super::{housekeeping, recover, secret, time};
-use crate::cli::{DatabaseArgs, Purge, Scope};
-use crate::locate::Cluster;
+use crate::cli::{DatabaseArgs, GlobalOptions, Purge};
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
 use elpis_monitor::format;
@@ -10,43 +10,43 @@ use elpis_node_api::Method;
 use elpis_store::{Endpoint, Migrated, Secret};
 use serde_json::{Value, json};
 
-pub(super) async fn order(to: &DatabaseArgs, as_json: bool) -> Result<()> {
-    let done = migrate(&to.url, &to.user, secret::read(to.password_file.as_deref())?).await?;
+pub(super) async fn run_migrate(args: &DatabaseArgs, as_json: bool) -> Result<()> {
+    let migration = migrate(&args.url, &args.user, secret::read(args.password_file.as_deref())?).await?;
     if as_json {
-        output::json(&json!({ "from": done.from, "to": done.to }));
+        output::print_json(&json!({ "from": migration.from, "to": migration.to }));
     } else {
-        output::line(&match done.from {
-            Some(from) if from == done.to => format!("the schema is already at version {from}"),
-            Some(from) => format!("schema migrated from version {from} to {}", done.to),
-            None => format!("schema created at version {}", done.to),
+        output::print_line(&match migration.from {
+            Some(from) if from == migration.to => format!("the schema is already at version {from}"),
+            Some(from) => format!("schema migrated from version {from} to {}", migration.to),
+            None => format!("schema created at version {}", migration.to),
         });
     }
     Ok(())
 }
 
 /// Number of tables that are listed, starting with the largest.
-const TABLES: usize = 12;
+const MAX_LISTED_TABLES: usize = 12;
 
-pub(super) async fn show(cluster: &Cluster, scope: &Scope) -> Result<()> {
-    let facts = cluster.api(Method::GET, "/api/v1/database", None).await?;
+pub(super) async fn show(cluster: &ClusterClient, scope: &GlobalOptions) -> Result<()> {
+    let diagnostics = cluster.call_api(Method::GET, "/api/v1/database", None).await?;
     if scope.json {
-        output::json(&facts);
+        output::print_json(&diagnostics);
     } else {
-        output::print(&text(&facts));
+        output::print(&format_diagnostics(&diagnostics));
     }
     Ok(())
 }
 
-fn text(facts: &Value) -> String {
-    let bytes = |value: &Value| format::size(value.as_f64().unwrap_or_default());
+fn format_diagnostics(diagnostics: &Value) -> String {
+    let bytes = |value: &Value| format::format_size(value.as_f64().unwrap_or_default());
     let size = |table: &Value| {
         table["data_bytes"].as_i64().unwrap_or_default() + table["index_bytes"].as_i64().unwrap_or_default()
     };
-    let mut tables: Vec<&Value> = facts["tables"].as_array().into_iter().flatten().collect();
+    let mut tables: Vec<&Value> = diagnostics["tables"].as_array().into_iter().flatten().collect();
     tables.sort_by_key(|table| std::cmp::Reverse(size(table)));
-    let all: i64 = tables.iter().map(|table| size(table)).sum();
-    let mut text = format!("{} in {}\n", bytes(&all.into()), output::cell(facts, "server"));
-    let samples = &facts["samples"];
+    let total: i64 = tables.iter().map(|table| size(table)).sum();
+    let mut text = format!("{} in {}\n", bytes(&total.into()), output::cell(diagnostics, "server"));
+    let samples = &diagnostics["samples"];
     text.push_str(&match samples["rows_a_day"].as_f64() {
         Some(rows) => {
             format!("numeric data grows by {rows} rows per day, {}", bytes(&samples["bytes_a_day"]))
@@ -58,13 +58,13 @@ fn text(facts: &Value) -> String {
     }
     text.push('\n');
     if let Some(at) = samples["next_purge"].as_i64() {
-        text.push_str(&format!("the oldest month will be deleted at {}\n", time::show(at)));
+        text.push_str(&format!("the oldest month will be deleted at {}\n", time::format_utc(at)));
     }
-    for disk in facts["disks"].as_array().into_iter().flatten() {
-        let lasts =
+    for disk in diagnostics["disks"].as_array().into_iter().flatten() {
+        let time_left =
             disk["days_left"].as_i64().map_or_else(String::new, |days| format!(", {days} days until full"));
         text.push_str(&format!(
-            "{}: {} free{lasts}\n",
+            "{}: {} free{time_left}\n",
             output::cell(disk, "node"),
             bytes(&disk["free_bytes"])
         ));
@@ -72,52 +72,52 @@ fn text(facts: &Value) -> String {
     let row = |table: &&Value| {
         vec![output::cell(table, "name"), bytes(&size(table).into()), output::cell(table, "rows")]
     };
-    let rows: Vec<Vec<String>> = tables.iter().take(TABLES).map(row).collect();
+    let rows: Vec<Vec<String>> = tables.iter().take(MAX_LISTED_TABLES).map(row).collect();
     text.push_str(&output::table(&["table", "size", "approx. rows"], &rows, "no tables"));
     text
 }
 
 /// Shows what would be deleted, prompts for confirmation, starts the purge and waits for it to finish.
-pub(super) async fn purge(cluster: &Cluster, scope: &Scope, purge: &Purge) -> Result<()> {
-    let order = |dry_run: bool| {
+pub(super) async fn purge(cluster: &ClusterClient, scope: &GlobalOptions, purge: &Purge) -> Result<()> {
+    let request_body = |dry_run: bool| {
         json!({
             "agent": purge.agent.as_deref().unwrap_or_default(), "group": purge.group.as_deref().unwrap_or_default(),
             "type": purge.module_type.as_deref().unwrap_or_default(), "older_than": purge.older_than, "dry_run": dry_run,
         })
     };
     let path = "/api/v1/database/purge";
-    let mut counted = cluster.api(Method::POST, path, Some(&order(true))).await?;
+    let mut response = cluster.call_api(Method::POST, path, Some(&request_body(true))).await?;
     let kinds: Vec<&str> =
-        counted["kinds"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let whose = format!("older than {} days, for {}", purge.older_than, output::cell(&counted, "of"));
-    let nothing = kinds.is_empty();
-    let what = if nothing { "nothing".to_owned() } else { kinds.join(", ") };
+        response["kinds"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let criteria = format!("older than {} days, for {}", purge.older_than, output::cell(&response, "of"));
+    let is_empty = kinds.is_empty();
+    let description = if is_empty { "nothing".to_owned() } else { kinds.join(", ") };
     if !scope.json {
-        output::line(&output::safe(&format!("{what} {whose}")));
+        output::print_line(&output::sanitize(&format!("{description} {criteria}")));
     }
-    if !purge.dry_run && !nothing {
+    if !purge.dry_run && !is_empty {
         if !purge.yes {
             let rows: u64 =
-                ["numbers", "texts", "events"].iter().filter_map(|kind| counted[kind].as_u64()).sum();
-            let typed = recover::typed(&format!("type {rows} to delete them: "), "--yes")?;
-            ensure!(typed == rows.to_string(), "nothing was deleted: the confirmation did not match {rows}");
+                ["numbers", "texts", "events"].iter().filter_map(|kind| response[kind].as_u64()).sum();
+            let input = recover::prompt_line(&format!("type {rows} to delete them: "), "--yes")?;
+            ensure!(input == rows.to_string(), "nothing was deleted: the confirmation did not match {rows}");
         }
-        counted = cluster.api(Method::POST, path, Some(&order(false))).await?;
-        let jobs = housekeeping::ended(cluster, &["purge"]).await?;
+        response = cluster.call_api(Method::POST, path, Some(&request_body(false))).await?;
+        let jobs = housekeeping::wait_for_jobs(cluster, &["purge"]).await?;
         let failed = jobs.iter().find(|job| job["state"] != "done");
         let result = jobs.first().map_or_else(String::new, |job| output::cell(job, "result"));
         ensure!(
             failed.is_none(),
             "the purge is incomplete: {}. The purge job will retry automatically",
-            output::safe(&result)
+            output::sanitize(&result)
         );
-        counted["result"] = json!(result);
+        response["result"] = json!(result);
         if !scope.json {
-            output::line(&output::safe(&format!("purge: {result}")));
+            output::print_line(&output::sanitize(&format!("purge: {result}")));
         }
     }
     if scope.json {
-        output::json(&counted);
+        output::print_json(&response);
     }
     Ok(())
 }
@@ -134,26 +134,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_known_yet_is_said() {
+    fn shows_growth_only_when_known() {
         let table = |name: &str, bytes: i64| json!({ "name": name, "rows": 7, "data_bytes": bytes, "index_bytes": 0 });
-        let mut facts = json!({
+        let mut diagnostics = json!({
             "server": "11.8", "tables": [table("small", 2048), table("large", 3 << 20)],
             "disks": [{ "node": "n1", "free_bytes": 5_i64 << 30, "days_left": null }],
             "samples": { "rows_a_day": null, "bytes_a_day": null, "saved": null, "next_purge": null },
         });
-        let young = text(&facts);
+        let without_history = format_diagnostics(&diagnostics);
         assert!(
-            young.starts_with(
+            without_history.starts_with(
                 "3.0 MiB in 11.8\nthe growth of numeric data will be known after one day\nn1: 5.0 GiB \
                  free\n"
             ),
-            "{young}"
+            "{without_history}"
         );
-        assert!(young.find("large") < young.find("small"), "{young}");
-        facts["samples"] =
+        assert!(without_history.find("large") < without_history.find("small"), "{without_history}");
+        diagnostics["samples"] =
             json!({ "rows_a_day": 1000.0, "bytes_a_day": 51200.0, "saved": 0.72, "next_purge": 86_400 });
-        facts["disks"][0]["days_left"] = 12.into();
-        let text = text(&facts);
+        diagnostics["disks"][0]["days_left"] = 12.into();
+        let text = format_diagnostics(&diagnostics);
         for part in [
             "numeric data grows by 1000 rows per day, 50 KiB; 72 % of the samples",
             "the oldest month will be deleted at 1970-01-02",

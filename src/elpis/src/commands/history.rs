@@ -1,8 +1,8 @@
 //! `elpis history …`: configures the history database and shows its status.
 
 use super::{edit, time};
-use crate::cli::{History, Scope};
-use crate::locate::Cluster;
+use crate::cli::{GlobalOptions, History};
+use crate::locate::ClusterClient;
 use crate::output::{self, cell};
 use anyhow::{Result, bail, ensure};
 use elpis_node_api::Method;
@@ -11,43 +11,49 @@ use std::time::{Duration, Instant};
 
 const PATH: &str = "/api/v1/history";
 /// Time allowed for the nodes to create a history database.
-const MAKING: Duration = Duration::from_secs(180);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(180);
 
-pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: History) -> Result<()> {
-    match order {
-        History::Set { here, settings, same_host, anew, take_over } => {
-            let mut wanted = edit::wanted(&settings)?;
+pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command: History) -> Result<()> {
+    match command {
+        History::Set { here, settings, same_host, start_fresh: anew, take_over } => {
+            let mut values = edit::setting_values(&settings)?;
             if here {
-                wanted["url"] = "here".into();
+                values["url"] = "here".into();
             }
             let [same_host, anew, take_over] = [same_host, anew, take_over].map(u8::from);
             let path = format!("{PATH}?same_host={same_host}&anew={anew}&take_over={take_over}");
-            let begin = Instant::now();
-            let done = loop {
-                let answer = cluster.api(Method::PATCH, &path, Some(&wanted)).await?;
+            let started = Instant::now();
+            let result = loop {
+                let response = cluster.call_api(Method::PATCH, &path, Some(&values)).await?;
                 // An `error` field means that the database is still being created.
-                let Some(why) = answer["error"].as_str() else { break answer };
-                ensure!(begin.elapsed() < MAKING, "{}", output::safe(why));
+                let Some(why) = response["error"].as_str() else { break response };
+                ensure!(started.elapsed() < CREATE_TIMEOUT, "{}", output::sanitize(why));
             };
-            edit::changed(scope, &done, false);
+            edit::print_changes(scope, &result, false);
         }
         History::Test { settings } => {
-            let wanted = edit::wanted(&settings)?;
-            let look = cluster.api(Method::POST, &format!("{PATH}/test"), Some(&wanted)).await?;
-            tested(scope, &look)?;
+            let values = edit::setting_values(&settings)?;
+            let test_result = cluster.call_api(Method::POST, &format!("{PATH}/test"), Some(&values)).await?;
+            print_test_result(scope, &test_result)?;
         }
         History::Off { forget } => {
             let path = format!("{PATH}?forget={}", u8::from(forget));
-            edit::changed(scope, &cluster.api(Method::DELETE, &path, None).await?, false);
+            edit::print_changes(scope, &cluster.call_api(Method::DELETE, &path, None).await?, false);
         }
         History::ReleaseHold => {
-            edit::changed(scope, &cluster.api(Method::DELETE, &format!("{PATH}/hold"), None).await?, false);
+            edit::print_changes(
+                scope,
+                &cluster.call_api(Method::DELETE, &format!("{PATH}/hold"), None).await?,
+                false,
+            );
         }
         History::Status => {
-            let status = cluster.api(Method::GET, PATH, None).await?;
+            let status = cluster.call_api(Method::GET, PATH, None).await?;
             match scope.json {
-                true => output::json(&status),
-                false => said(&status).iter().for_each(|line| output::line(&output::safe(line))),
+                true => output::print_json(&status),
+                false => {
+                    format_status(&status).iter().for_each(|line| output::print_line(&output::sanitize(line)))
+                }
             }
             edit::print_notice(scope, &status);
         }
@@ -57,63 +63,71 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: History) -> R
 
 /// Warns if a list is shorter than `limit` and older entries may be missing because the history database is
 /// unreachable. The list response has no field for this.
-pub(super) async fn say_if_away(cluster: &Cluster, what: &str, list: &Value, limit: u32, from: Option<i64>) {
+pub(super) async fn warn_if_unreachable(
+    cluster: &ClusterClient,
+    data_kind: &str,
+    list: &Value,
+    limit: u32,
+    from: Option<i64>,
+) {
     if list.as_array().is_some_and(|rows| rows.len() >= limit as usize) {
         return;
     }
-    match cluster.api(Method::GET, PATH, None).await {
-        Ok(status) if is_away(&status, what, from) => say_away(what),
+    match cluster.call_api(Method::GET, PATH, None).await {
+        Ok(status) if may_be_incomplete(&status, data_kind, from) => warn_unreachable(data_kind),
         Ok(_) => {}
-        Err(error) => eprintln!("elpis: cannot determine whether older {what} are missing: {error:#}"),
+        Err(error) => eprintln!("elpis: cannot determine whether older {data_kind} are missing: {error:#}"),
     }
 }
 
-pub(super) fn say_away(what: &str) {
+pub(super) fn warn_unreachable(data_kind: &str) {
     eprintln!(
-        "elpis: older {what} may be missing because the history database is unreachable; see `elpis \
+        "elpis: older {data_kind} may be missing because the history database is unreachable; see `elpis \
          history status`"
     );
 }
 
 /// Returns whether the history database is unreachable and holds the only copy of some data since `from`.
-fn is_away(status: &Value, what: &str, from: Option<i64>) -> bool {
-    let course = if what == "events" { &status["events"] } else { status };
-    let moved = course["watermark"].as_i64().unwrap_or(0);
-    status["configured"] == true && status["reachable"] == false && from.unwrap_or(0) < moved
+fn may_be_incomplete(status: &Value, data_kind: &str, from: Option<i64>) -> bool {
+    let progress = if data_kind == "events" { &status["events"] } else { status };
+    let watermark = progress["watermark"].as_i64().unwrap_or(0);
+    status["configured"] == true && status["reachable"] == false && from.unwrap_or(0) < watermark
 }
 
-fn tested(scope: &Scope, look: &Value) -> Result<()> {
-    let problem = look["problem"].as_str().unwrap_or_default();
+fn print_test_result(scope: &GlobalOptions, test_result: &Value) -> Result<()> {
+    let problem = test_result["problem"].as_str().unwrap_or_default();
     if scope.json {
-        output::json(look);
+        output::print_json(test_result);
     } else if problem.is_empty() {
-        let (url, server, host) = (cell(look, "url"), cell(look, "server"), cell(look, "host"));
-        output::line(&output::safe(&format!("{url} can be used: {server} on {host}")));
-        if look["same_host"] == true {
-            output::line(
+        let (url, server, host) =
+            (cell(test_result, "url"), cell(test_result, "server"), cell(test_result, "host"));
+        output::print_line(&output::sanitize(&format!("{url} can be used: {server} on {host}")));
+        if test_result["same_host"] == true {
+            output::print_line(
                 "it runs on the same host as the main database, so `elpis history set` requires \
                  --same-host",
             );
         }
     } else {
-        for statement in look["statements"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            output::line(&output::safe(&format!("{statement};")));
+        for statement in test_result["statements"].as_array().into_iter().flatten().filter_map(Value::as_str)
+        {
+            output::print_line(&output::sanitize(&format!("{statement};")));
         }
     }
     if !problem.is_empty() {
-        bail!("{}", output::safe(problem));
+        bail!("{}", output::sanitize(problem));
     }
     Ok(())
 }
 
 /// Formats the status of the history database.
-fn said(status: &Value) -> Vec<String> {
+fn format_status(status: &Value) -> Vec<String> {
     if status["configured"] != true {
         return vec!["no history database is configured; see `elpis history set --help`".to_owned()];
     }
     let mut lines = vec![format!(
         "{}: {}",
-        place(status),
+        format_location(status),
         match status["problem"].as_str() {
             None | Some("") => "reachable".to_owned(),
             Some(problem) => problem.to_owned(),
@@ -123,40 +137,44 @@ fn said(status: &Value) -> Vec<String> {
         true => format!("samples are archived after {} days", status["days"]),
         false => "samples are no longer archived; those already archived remain readable".to_owned(),
     });
-    let at = |name: &str| status[name].as_i64().unwrap_or(0);
-    lines.push(match (at("copied_until"), at("watermark")) {
-        (0, _) => format!("{} samples copied; the first pass is still running", at("rows")),
-        (copied, 0) => format!("{} samples copied, complete up to {}", at("rows"), time::show(copied)),
-        (copied, moved) => format!(
+    let number = |name: &str| status[name].as_i64().unwrap_or(0);
+    lines.push(match (number("copied_until"), number("watermark")) {
+        (0, _) => format!("{} samples copied; the first pass is still running", number("rows")),
+        (copied, 0) => {
+            format!("{} samples copied, complete up to {}", number("rows"), time::format_utc(copied))
+        }
+        (copied, watermark) => format!(
             "{} samples copied, complete up to {}; those before {} are only in the history database",
-            at("rows"),
-            time::show(copied),
-            time::show(moved)
+            number("rows"),
+            time::format_utc(copied),
+            time::format_utc(watermark)
         ),
     });
-    lines.extend(of_events(status));
+    lines.extend(format_event_status(status));
     lines
 }
 
 /// Formats the archiving status of events, or returns `None` if event archiving is off and has never copied
 /// any.
-fn of_events(status: &Value) -> Option<String> {
+fn format_event_status(status: &Value) -> Option<String> {
     let (days, events) = (status["event_days"].as_i64().unwrap_or(0), &status["events"]);
-    let at = |name: &str| events[name].as_i64().unwrap_or(0);
-    let moves = match (days, status["moves"] == true) {
-        (0, _) if at("rows") == 0 => return None,
+    let number = |name: &str| events[name].as_i64().unwrap_or(0);
+    let policy = match (days, status["moves"] == true) {
+        (0, _) if number("rows") == 0 => return None,
         (0, _) | (_, false) => "events are no longer archived".to_owned(),
         (days, true) => format!("events are archived after {days} days"),
     };
-    let only = match at("watermark") {
+    let archived_only = match number("watermark") {
         0 => String::new(),
-        moved => format!("; most of those before {} are only in the history database", time::show(moved)),
+        watermark => {
+            format!("; most of those before {} are only in the history database", time::format_utc(watermark))
+        }
     };
-    Some(format!("{moves}; {} copied{only}", at("rows")))
+    Some(format!("{policy}; {} copied{archived_only}", number("rows")))
 }
 
 /// Formats the location of the history database: its URL, or the nodes that run it.
-fn place(status: &Value) -> String {
+fn format_location(status: &Value) -> String {
     let nodes = status["nodes"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let nodes: Vec<&str> = nodes.collect();
     match (status["here"] == true, nodes.split_first()) {
@@ -173,14 +191,16 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_operator_reads_how_far_it_is() {
-        assert!(said(&json!({ "configured": false }))[0].contains("no history database is configured"));
+    fn formats_archiving_progress() {
+        assert!(
+            format_status(&json!({ "configured": false }))[0].contains("no history database is configured")
+        );
         let mut status = json!({
             "configured": true, "moves": true, "url": "mysql://me@h:3306/old", "days": 30, "problem": "",
             "rows": 5, "copied_until": 0, "watermark": 0,
         });
         assert_eq!(
-            said(&status),
+            format_status(&status),
             [
                 "mysql://me@h:3306/old: reachable",
                 "samples are archived after 30 days",
@@ -189,31 +209,33 @@ mod tests {
         );
         (status["problem"], status["moves"]) = ("unreachable".into(), false.into());
         (status["copied_until"], status["watermark"]) = (172_800.into(), 86_400.into());
-        let lines = said(&status);
+        let lines = format_status(&status);
         assert_eq!(lines[0], "mysql://me@h:3306/old: unreachable");
         status["here"] = true.into();
-        for (nodes, said) in [
+        for (nodes, expected) in [
             (json!([]), "on the nodes: unreachable"),
             (json!(["n3"]), "on n3, with no replica yet: unreachable"),
             (json!(["n3", "n2"]), "on n3, with a replica on n2: unreachable"),
         ] {
             status["nodes"] = nodes;
-            assert_eq!(super::said(&status)[0], said);
+            assert_eq!(super::format_status(&status)[0], expected);
         }
         assert!(
             lines[1].starts_with("samples are no longer archived")
                 && lines[2].contains("are only in the history database"),
             "{lines:?}"
         );
-        assert!(!is_away(&status, "values", None), "reachability is unknown");
+        assert!(!may_be_incomplete(&status, "values", None), "reachability is unknown");
         status["reachable"] = false.into();
-        assert!(is_away(&status, "values", None) && !is_away(&status, "values", Some(86_400)));
-        assert!(!is_away(&status, "events", None), "no events have been archived");
+        assert!(
+            may_be_incomplete(&status, "values", None) && !may_be_incomplete(&status, "values", Some(86_400))
+        );
+        assert!(!may_be_incomplete(&status, "events", None), "no events have been archived");
         (status["event_days"], status["events"]) = (90.into(), json!({ "rows": 4, "watermark": 0 }));
-        assert_eq!(said(&status)[3], "events are no longer archived; 4 copied");
+        assert_eq!(format_status(&status)[3], "events are no longer archived; 4 copied");
         status["moves"] = true.into();
-        assert_eq!(said(&status)[3], "events are archived after 90 days; 4 copied");
+        assert_eq!(format_status(&status)[3], "events are archived after 90 days; 4 copied");
         status["events"]["watermark"] = 86_400.into();
-        assert!(said(&status)[3].contains("4 copied; most of those before "));
+        assert!(format_status(&status)[3].contains("4 copied; most of those before "));
     }
 }

@@ -1,7 +1,7 @@
 //! `elpis housekeeping run`: triggers the housekeeping jobs and waits for them to finish.
 
-use crate::cli::{Maintain, Scope};
-use crate::locate::Cluster;
+use crate::cli::{GlobalOptions, HousekeepingOptions};
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, bail};
 use elpis_node_api::Method;
@@ -9,72 +9,80 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time allowed for a job to start. A worker normally starts it within seconds, or slightly later after a
 /// failover.
-const BEGIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for the jobs to finish. It exceeds their own time limits.
-const END: Duration = Duration::from_secs(2 * 3600);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
-pub(super) async fn run(cluster: &Cluster, scope: &Scope, order: Maintain) -> Result<()> {
-    let wish = json!({ "force": order.force, "no_compaction": order.no_compaction });
-    let asked = cluster.api(Method::POST, "/api/v1/maintenance", Some(&wish)).await?;
-    let names: Vec<&str> = asked["jobs"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let jobs = ended(cluster, &names).await?;
-    let (text, failed) = said(&jobs);
+pub(super) async fn run(
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
+    options: HousekeepingOptions,
+) -> Result<()> {
+    let body = json!({ "force": options.force, "no_compaction": options.no_compaction });
+    let response = cluster.call_api(Method::POST, "/api/v1/maintenance", Some(&body)).await?;
+    let names: Vec<&str> =
+        response["jobs"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let jobs = wait_for_jobs(cluster, &names).await?;
+    let (text, failed) = summarize(&jobs);
     if scope.json {
-        output::json(&json!({ "jobs": jobs }));
+        output::print_json(&json!({ "jobs": jobs }));
     } else if !failed {
-        output::line(&output::safe(&text));
+        output::print_line(&output::sanitize(&text));
     }
     if failed {
-        bail!("{}", output::safe(&text));
+        bail!("{}", output::sanitize(&text));
     }
     Ok(())
 }
 
 /// Waits until the requested jobs have run, and returns their status rows.
-pub(super) async fn ended(cluster: &Cluster, names: &[&str]) -> Result<Vec<Value>> {
-    let begin = Instant::now();
-    let mut waits_since = begin;
+pub(super) async fn wait_for_jobs(cluster: &ClusterClient, names: &[&str]) -> Result<Vec<Value>> {
+    let started = Instant::now();
+    let mut idle_since = started;
     loop {
-        let all = cluster.api(Method::GET, "/api/v1/jobs", None).await?;
-        let named = |job: &&Value| names.iter().any(|name| job["name"] == **name);
-        let jobs: Vec<Value> = all.as_array().into_iter().flatten().filter(named).cloned().collect();
-        let runs = |job: &Value| job["state"] == "running";
-        if jobs.iter().all(|job| !runs(job) && job["asked"] == 0) {
+        let all = cluster.call_api(Method::GET, "/api/v1/jobs", None).await?;
+        let is_requested = |job: &&Value| names.iter().any(|name| job["name"] == **name);
+        let jobs: Vec<Value> = all.as_array().into_iter().flatten().filter(is_requested).cloned().collect();
+        let is_running = |job: &Value| job["state"] == "running";
+        if jobs.iter().all(|job| !is_running(job) && job["asked"] == 0) {
             return Ok(jobs);
         }
-        if jobs.iter().any(runs) {
-            waits_since = Instant::now();
+        if jobs.iter().any(is_running) {
+            idle_since = Instant::now();
         }
-        if waits_since.elapsed() > BEGIN {
+        if idle_since.elapsed() > START_TIMEOUT {
             bail!(
                 "the job has not started after {} s; it will start as soon as a worker is running (see \
                  `elpis cluster status`)",
-                BEGIN.as_secs()
+                START_TIMEOUT.as_secs()
             );
         }
-        if begin.elapsed() > END {
+        if started.elapsed() > FINISH_TIMEOUT {
             bail!(
                 "the job is still running after {} h; `elpis job list` shows its status",
-                END.as_secs() / 3600
+                FINISH_TIMEOUT.as_secs() / 3600
             );
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns a one-line summary of the jobs, and whether any of them failed.
-fn said(jobs: &[Value]) -> (String, bool) {
+fn summarize(jobs: &[Value]) -> (String, bool) {
     let failed = |job: &&Value| job["state"] != "done";
     let line = |job: &Value| {
         let (name, result) = (output::cell(job, "name"), output::cell(job, "result"));
         format!("{name}: {result}")
     };
-    let bad: Vec<String> = jobs.iter().filter(failed).map(line).collect();
-    if !bad.is_empty() {
-        return (format!("housekeeping failed: {}. It will be retried automatically", bad.join("; ")), true);
+    let failures: Vec<String> = jobs.iter().filter(failed).map(line).collect();
+    if !failures.is_empty() {
+        return (
+            format!("housekeeping failed: {}. It will be retried automatically", failures.join("; ")),
+            true,
+        );
     }
     (format!("housekeeping done: {}", jobs.iter().map(line).collect::<Vec<_>>().join("; ")), false)
 }
@@ -84,16 +92,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_says_what_happened() {
+    fn summarizes_jobs_in_one_line() {
         let job =
             |name: &str, state: &str, result: &str| json!({ "name": name, "state": state, "result": result });
         let purge = job("purge", "done", "3 rows deleted");
         let other = |state| job("compaction", state, "nothing is due");
         assert_eq!(
-            said(&[purge.clone(), other("done")]),
+            summarize(&[purge.clone(), other("done")]),
             ("housekeeping done: purge: 3 rows deleted; compaction: nothing is due".to_owned(), false)
         );
-        let (text, failed) = said(&[purge, other("failed")]);
+        let (text, failed) = summarize(&[purge, other("failed")]);
         assert!(failed && text.starts_with("housekeeping failed: compaction: nothing is due."), "{text}");
     }
 }

@@ -1,120 +1,122 @@
 //! Formats the output of `elpis cluster status`, `elpis cluster profile` and `elpis cluster roles`.
 
 use super::time;
-use crate::locate::Cluster;
-use crate::output::{self, cell, safe};
+use crate::locate::ClusterClient;
+use crate::output::{self, cell, sanitize};
 use anyhow::Result;
 use elpis_node_api::Method;
 use serde_json::Value;
 use std::time::Duration;
 
-const REDRAW: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of recent failovers and primary changes that are listed.
-const NEWEST: usize = 5;
+const MAX_LISTED_FAILOVERS: usize = 5;
 
 /// Redraws the status every second, or prints one line of JSON per second.
-pub(super) async fn watch(cluster: &Cluster, as_json: bool) -> Result<()> {
+pub(super) async fn watch(cluster: &ClusterClient, as_json: bool) -> Result<()> {
     loop {
-        let seen = cluster.node(Method::GET, "/v1/status", None).await;
+        let status = cluster.call_node(Method::GET, "/v1/status", None).await;
         if !as_json {
-            output::control(output::CLEAR_SCREEN);
+            output::print_control(output::CLEAR_SCREEN);
         }
-        match (seen, as_json) {
-            (Ok(seen), true) => output::line(&seen.to_string()),
-            (Ok(seen), false) => output::print(&text(&seen)),
-            (Err(e), true) => output::line(&serde_json::json!({ "error": format!("{e:#}") }).to_string()),
-            (Err(e), false) => output::line(&format!("{e:#}")),
+        match (status, as_json) {
+            (Ok(status), true) => output::print_line(&status.to_string()),
+            (Ok(status), false) => output::print(&format_status(&status)),
+            (Err(e), true) => {
+                output::print_line(&serde_json::json!({ "error": format!("{e:#}") }).to_string())
+            }
+            (Err(e), false) => output::print_line(&format!("{e:#}")),
         }
-        tokio::time::sleep(REDRAW).await;
+        tokio::time::sleep(REFRESH_INTERVAL).await;
     }
 }
 
 /// Formats the complete cluster status.
-pub(super) fn text(seen: &Value) -> String {
-    match seen["state"].as_str() {
+pub(super) fn format_status(status: &Value) -> String {
+    match status["state"].as_str() {
         Some("no-cluster") => {
             return "this node is not in a cluster; create one with `elpis cluster init`, or join one with \
              `elpis join`\n"
                 .into();
         }
         Some("joining") => return "this node is joining a cluster\n".into(),
-        Some("given-up") => return format!("{}\n", cell(seen, "reason")),
+        Some("given-up") => return format!("{}\n", cell(status, "reason")),
         _ => {}
     }
-    let master = match &seen["master"] {
+    let master = match &status["master"] {
         Value::Null => "no master".to_owned(),
-        name => format!("master {}", safe(name.as_str().unwrap_or("?"))),
+        name => format!("master {}", sanitize(name.as_str().unwrap_or("?"))),
     };
     let mut text = format!(
         "cluster {}  {master}  term {}  generation {}\n",
-        cell(seen, "cluster"),
-        cell(seen, "term"),
-        cell(seen, "generation")
+        cell(status, "cluster"),
+        cell(status, "term"),
+        cell(status, "generation")
     );
-    let reason = seen["reason"].as_str().filter(|r| !r.is_empty()).map(|r| format!(": {}", safe(r)));
-    text.push_str(&match seen["can_lose"].as_u64() {
+    let reason = status["reason"].as_str().filter(|r| !r.is_empty()).map(|r| format!(": {}", sanitize(r)));
+    text.push_str(&match status["can_lose"].as_u64() {
         Some(1) => format!("tolerates 1 node failure{}\n", reason.unwrap_or_default()),
         other => format!("tolerates {} node failures{}\n", other.unwrap_or(0), reason.unwrap_or_default()),
     });
-    text.push_str(&majority(&seen["majority"]));
-    let shards = &seen["shards"];
+    text.push_str(&format_quorum_loss(&status["majority"]));
+    let shards = &status["shards"];
     text.push_str(&format!("{} of {} shards owned", cell(shards, "owned"), cell(shards, "total")));
-    text.push_str(&format!(", {} moving\n", seen["moves"].as_u64().unwrap_or(0)));
-    text.push_str(&profile_line(&seen["profile"]));
-    let accounts = &seen["database"]["accounts"];
+    text.push_str(&format!(", {} moving\n", status["moves"].as_u64().unwrap_or(0)));
+    text.push_str(&format_profile_line(&status["profile"]));
+    let accounts = &status["database"]["accounts"];
     if accounts.is_object() {
-        let (made, wanted) = (cell(accounts, "made"), cell(accounts, "wanted"));
-        text.push_str(&format!("{made} of {wanted} database accounts created\n"));
+        let (created, required) = (cell(accounts, "made"), cell(accounts, "wanted"));
+        text.push_str(&format!("{created} of {required} database accounts created\n"));
     }
-    text.push_str(&database(&seen["database"]));
-    for (address, node) in seen["addresses"].as_object().into_iter().flatten() {
+    text.push_str(&format_database(&status["database"]));
+    for (address, node) in status["addresses"].as_object().into_iter().flatten() {
         let node = node.as_str().filter(|node| !node.is_empty()).unwrap_or("no node yet");
-        text.push_str(&format!("virtual IP {} assigned to {}\n", safe(address), safe(node)));
+        text.push_str(&format!("virtual IP {} assigned to {}\n", sanitize(address), sanitize(node)));
     }
-    text.push_str(&waiting(seen));
+    text.push_str(&format_waiting_machines(status));
     text.push('\n');
-    text.push_str(&nodes(seen));
-    for warning in seen["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        text.push_str(&format!("\nwarning: {}", safe(warning)));
+    text.push_str(&format_nodes(status));
+    for warning in status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        text.push_str(&format!("\nwarning: {}", sanitize(warning)));
     }
-    text.push_str(&failovers(seen));
-    text.push_str(&moved(&seen["database"]["moved"]));
+    text.push_str(&format_failovers(status));
+    text.push_str(&format_primary_changes(&status["database"]["moved"]));
     text
 }
 
 /// Formats the machines that are waiting to join, and the progress of the one being added.
-fn waiting(seen: &Value) -> String {
+fn format_waiting_machines(status: &Value) -> String {
     let mut text = String::new();
-    for one in seen["waiting"].as_array().into_iter().flatten() {
-        let (name, address) = (cell(one, "name"), cell(one, "address"));
+    for machine in status["waiting"].as_array().into_iter().flatten() {
+        let (name, address) = (cell(machine, "name"), cell(machine, "address"));
         text.push_str(&format!(
             "{name} at {address} is waiting to join: run elpis cluster accept {address} with the join \
              code on its screen\n"
         ));
-        if one["live"] == true {
+        if machine["live"] == true {
             text.push_str(
                 "  it is running from the install media and loses all data on reboot; install it first by \
              pressing i on its screen\n",
             );
         }
     }
-    let accept = &seen["accept"];
+    let accept = &status["accept"];
     let step = accept["step"].as_str().unwrap_or_default();
     if !step.is_empty() {
-        text.push_str(&format!("{} is being added, step {}\n", cell(accept, "address"), safe(step)));
+        text.push_str(&format!("{} is being added, step {}\n", cell(accept, "address"), sanitize(step)));
     }
     text
 }
 
 /// Formats the timing profile, which determines how quickly an unresponsive node is declared down.
-fn profile_line(profile: &Value) -> String {
-    let Some(wanted) = profile["wanted"].as_str() else { return String::new() };
-    let mut text = format!("profile {}", safe(wanted));
+fn format_profile_line(profile: &Value) -> String {
+    let Some(requested) = profile["wanted"].as_str() else { return String::new() };
+    let mut text = format!("profile {}", sanitize(requested));
     if profile["settled"] == false {
         let claim = cell(profile, "claim");
         text.push_str(&format!(" requested, leases still use {claim}"));
-        if let Some(waits) = profile["waits"].as_str().filter(|waits| !waits.is_empty()) {
-            text.push_str(&format!("; waiting for {}", safe(waits)));
+        if let Some(blocker) = profile["waits"].as_str().filter(|blocker| !blocker.is_empty()) {
+            text.push_str(&format!("; waiting for {}", sanitize(blocker)));
         }
     }
     text.push('\n');
@@ -122,9 +124,9 @@ fn profile_line(profile: &Value) -> String {
 }
 
 /// Formats the output of `elpis cluster profile`: the timing profile and each node's measured latencies.
-pub(super) fn profile(seen: &Value) -> String {
-    if !seen["profile"].is_object() {
-        return text(seen);
+pub(super) fn format_profile(status: &Value) -> String {
+    if !status["profile"].is_object() {
+        return format_status(status);
     }
     let row = |node: &Value| {
         let timing = &node["timing"];
@@ -146,8 +148,8 @@ pub(super) fn profile(seen: &Value) -> String {
             ms("trip_p99_ms"),
         ]
     };
-    let rows: Vec<Vec<String>> = seen["nodes"].as_array().into_iter().flatten().map(row).collect();
-    let head = [
+    let rows: Vec<Vec<String>> = status["nodes"].as_array().into_iter().flatten().map(row).collect();
+    let columns = [
         "name",
         "profile",
         "fits",
@@ -158,26 +160,30 @@ pub(super) fn profile(seen: &Value) -> String {
         "handshake p90",
         "master rtt p99",
     ];
-    let fits = match seen["profile"]["fits"].as_str() {
-        Some(fits) if !fits.is_empty() => format!("the measured latencies fit profile {}\n", safe(fits)),
+    let fits = match status["profile"]["fits"].as_str() {
+        Some(fits) if !fits.is_empty() => format!("the measured latencies fit profile {}\n", sanitize(fits)),
         _ => String::new(),
     };
-    format!("{}{fits}\n{}", profile_line(&seen["profile"]), output::table(&head, &rows, "no nodes"))
+    format!(
+        "{}{fits}\n{}",
+        format_profile_line(&status["profile"]),
+        output::table(&columns, &rows, "no nodes")
+    )
 }
 
 /// Formats a loss of quorum: when it began, and how to recover.
-fn majority(line: &Value) -> String {
+fn format_quorum_loss(line: &Value) -> String {
     if !line.is_object() {
         return String::new();
     }
-    let since = time::show_ms(line["since"].as_i64().unwrap_or(0));
+    let since = time::format_utc_ms(line["since"].as_i64().unwrap_or(0));
     let mut text = format!("NO QUORUM (no contact with a master since {since})\n");
     match line["command"].as_str().filter(|command| !command.is_empty()) {
         Some(command) => {
             let on = cell(line, "on");
             text.push_str(&format!(
                 "  if the missing nodes are permanently lost, run on {on}: {}\n",
-                safe(command)
+                sanitize(command)
             ));
         }
         None => text.push_str(
@@ -188,35 +194,39 @@ fn majority(line: &Value) -> String {
 }
 
 /// Formats the state of the database that the nodes run.
-fn database(database: &Value) -> String {
+fn format_database(database: &Value) -> String {
     if !database["primary"].is_string() {
         return String::new();
     }
-    let set: Vec<String> =
-        database["ack_set"].as_array().into_iter().flatten().filter_map(Value::as_str).map(safe).collect();
+    let ack_set: Vec<String> = database["ack_set"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .map(sanitize)
+        .collect();
     let mode = match database["mode"].as_str() {
         _ if database["failing_over"] == true => "failover in progress".to_owned(),
         Some("single") => "NO REPLICA: losing this node loses data; add a node".to_owned(),
-        Some("waiting") => format!("replicating to {}, not yet confirmed to be in sync", set.join(", ")),
-        _ => format!("every commit is replicated to one of {}", set.join(", ")),
+        Some("waiting") => format!("replicating to {}, not yet confirmed to be in sync", ack_set.join(", ")),
+        _ => format!("every commit is replicated to one of {}", ack_set.join(", ")),
     };
     let (primary, epoch) = (cell(database, "primary"), cell(database, "epoch"));
     if database["waits"].is_object() {
-        return format!("database: epoch {epoch}; {}", waits(&database["waits"]));
+        return format!("database: epoch {epoch}; {}", format_no_primary(&database["waits"]));
     }
     format!("database: primary {primary}, epoch {epoch}; {mode}\n")
 }
 
 /// Formats the state without a primary: the missing nodes, the position of each replica, and how to recover.
-fn waits(waits: &Value) -> String {
+fn format_no_primary(wait: &Value) -> String {
     let since =
-        waits["since"].as_i64().filter(|at| *at > 0).map(|at| format!(" (since {})", time::show_ms(at)));
-    let mut text = format!("NO PRIMARY{}: {}\n", since.unwrap_or_default(), cell(waits, "text"));
-    text.push_str(&positions(&waits["positions"]));
-    match waits["command"].as_str().filter(|command| !command.is_empty()) {
-        Some(command) => {
-            text.push_str(&format!("  if the missing nodes are permanently lost, run: {}\n", safe(command)))
-        }
+        wait["since"].as_i64().filter(|at| *at > 0).map(|at| format!(" (since {})", time::format_utc_ms(at)));
+    let mut text = format!("NO PRIMARY{}: {}\n", since.unwrap_or_default(), cell(wait, "text"));
+    text.push_str(&format_positions(&wait["positions"]));
+    match wait["command"].as_str().filter(|command| !command.is_empty()) {
+        Some(command) => text
+            .push_str(&format!("  if the missing nodes are permanently lost, run: {}\n", sanitize(command))),
         None => text.push_str(
             "  start the missing nodes; a command to recover without them appears after 2 minutes\n",
         ),
@@ -225,45 +235,45 @@ fn waits(waits: &Value) -> String {
 }
 
 /// Formats the last known replication position of each node.
-pub(super) fn positions(positions: &Value) -> String {
+pub(super) fn format_positions(positions: &Value) -> String {
     let mut text = String::new();
     for line in positions.as_array().into_iter().flatten() {
-        let lives = if line["lives"] == true { "lives" } else { "unreachable" };
-        let heard = line["heard"].as_i64().unwrap_or(0);
+        let reachability = if line["lives"] == true { "lives" } else { "unreachable" };
+        let reported_at = line["heard"].as_i64().unwrap_or(0);
         let position = match line["position"].as_u64() {
-            Some(position) => format!("position {position} as of {}", time::show_ms(heard)),
+            Some(position) => format!("position {position} as of {}", time::format_utc_ms(reported_at)),
             None => "position unknown".to_owned(),
         };
-        text.push_str(&format!("  {} ({lives}): {position}\n", cell(line, "node")));
+        text.push_str(&format!("  {} ({reachability}): {position}\n", cell(line, "node")));
     }
     text
 }
 
-fn moved(moved: &Value) -> String {
+fn format_primary_changes(moved: &Value) -> String {
     let all = moved.as_array().cloned().unwrap_or_default();
     if all.is_empty() {
         return String::new();
     }
     let row = |line: &Value| {
-        let of = |field: &str| cell(line, field);
+        let field_text = |field: &str| cell(line, field);
         vec![
-            of("from"),
-            of("to"),
-            time::show_ms(when(line)),
-            of("epoch"),
-            of("promoted_ms"),
-            of("opened_ms"),
-            of("reason"),
+            field_text("from"),
+            field_text("to"),
+            time::format_utc_ms(timestamp_ms(line)),
+            field_text("epoch"),
+            field_text("promoted_ms"),
+            field_text("opened_ms"),
+            field_text("reason"),
         ]
     };
-    let rows: Vec<Vec<String>> = all.iter().take(NEWEST).map(row).collect();
-    let head = ["old primary", "new primary", "at", "epoch", "promoted ms", "available ms", "reason"];
-    format!("\n{}", output::table(&head, &rows, ""))
+    let rows: Vec<Vec<String>> = all.iter().take(MAX_LISTED_FAILOVERS).map(row).collect();
+    let columns = ["old primary", "new primary", "at", "epoch", "promoted ms", "available ms", "reason"];
+    format!("\n{}", output::table(&columns, &rows, ""))
 }
 
-fn nodes(seen: &Value) -> String {
-    let rows: Vec<Vec<String>> = seen["nodes"].as_array().into_iter().flatten().map(node).collect();
-    let head = [
+fn format_nodes(status: &Value) -> String {
+    let rows: Vec<Vec<String>> = status["nodes"].as_array().into_iter().flatten().map(node_row).collect();
+    let columns = [
         "name",
         "id",
         "state",
@@ -277,23 +287,23 @@ fn nodes(seen: &Value) -> String {
         "disk",
         "services",
     ];
-    output::table(&head, &rows, "no nodes") + &lacks(seen)
+    output::table(&columns, &rows, "no nodes") + &format_limitations(status)
 }
 
 /// Formats one line for each node's disabled roles, and one for each reason why it cannot own shards or run
 /// checks.
-fn lacks(seen: &Value) -> String {
+fn format_limitations(status: &Value) -> String {
     let mut text = String::new();
-    for node in seen["nodes"].as_array().into_iter().flatten() {
+    for node in status["nodes"].as_array().into_iter().flatten() {
         let name = cell(node, "name");
-        let off = names(&node["roles_off"]);
-        if !off.is_empty() {
-            text.push_str(&format!("{name}: disabled roles: {off}\n"));
+        let disabled = names(&node["roles_off"]);
+        if !disabled.is_empty() {
+            text.push_str(&format!("{name}: disabled roles: {disabled}\n"));
         }
-        for (field, what) in [("unfit", "cannot own shards"), ("cannot_probe", "cannot run checks")] {
-            let by_order = field == "cannot_probe" && off.contains("network-server");
-            if let Some(why) = node[field].as_str().filter(|why| !why.is_empty() && !by_order) {
-                text.push_str(&format!("{name}: {what}: {}\n", safe(why)));
+        for (field, limitation) in [("unfit", "cannot own shards"), ("cannot_probe", "cannot run checks")] {
+            let is_intentional = field == "cannot_probe" && disabled.contains("network-server");
+            if let Some(why) = node[field].as_str().filter(|why| !why.is_empty() && !is_intentional) {
+                text.push_str(&format!("{name}: {limitation}: {}\n", sanitize(why)));
             }
         }
     }
@@ -301,32 +311,39 @@ fn lacks(seen: &Value) -> String {
 }
 
 fn names(list: &Value) -> String {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(safe).collect::<Vec<_>>().join(", ")
+    list.as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .map(sanitize)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Formats the output of `elpis cluster roles`: the roles of each node.
-pub(super) fn roles(seen: &Value) -> String {
-    if !seen["nodes"].is_array() {
-        return text(seen);
+pub(super) fn format_roles(status: &Value) -> String {
+    if !status["nodes"].is_array() {
+        return format_status(status);
     }
     let row = |node: &Value| {
-        let off = names(&node["roles_off"]);
-        let off = if off.is_empty() { "-".to_owned() } else { off };
-        vec![cell(node, "name"), names(&node["roles"]), off, cell(node, "shards"), cell(node, "probes")]
+        let disabled = names(&node["roles_off"]);
+        let disabled = if disabled.is_empty() { "-".to_owned() } else { disabled };
+        vec![cell(node, "name"), names(&node["roles"]), disabled, cell(node, "shards"), cell(node, "probes")]
     };
-    let rows: Vec<Vec<String>> = seen["nodes"].as_array().into_iter().flatten().map(row).collect();
-    output::table(&["name", "roles", "disabled", "shards", "check shards"], &rows, "no nodes") + &lacks(seen)
+    let rows: Vec<Vec<String>> = status["nodes"].as_array().into_iter().flatten().map(row).collect();
+    output::table(&["name", "roles", "disabled", "shards", "check shards"], &rows, "no nodes")
+        + &format_limitations(status)
 }
 
 /// Returns the roles of each node as JSON.
-pub(super) fn roles_json(seen: &Value) -> Value {
+pub(super) fn roles_json(status: &Value) -> Value {
     let fields = ["name", "roles", "roles_off", "shards", "probes", "unfit", "cannot_probe"];
     let node =
         |node: &Value| fields.iter().map(|field| ((*field).to_owned(), node[*field].clone())).collect();
-    seen["nodes"].as_array().into_iter().flatten().map(node).collect::<Vec<serde_json::Map<_, _>>>().into()
+    status["nodes"].as_array().into_iter().flatten().map(node).collect::<Vec<serde_json::Map<_, _>>>().into()
 }
 
-fn node(node: &Value) -> Vec<String> {
+fn node_row(node: &Value) -> Vec<String> {
     let voter = if node["voter"] == true { "yes" } else { "no" };
     let lease = match node["lease_ms_left"].as_i64() {
         Some(ms) if ms > 0 => format!("{ms} ms"),
@@ -336,7 +353,7 @@ fn node(node: &Value) -> Vec<String> {
         .as_object()
         .into_iter()
         .flatten()
-        .map(|(name, state)| format!("{} {}", safe(name), safe(state.as_str().unwrap_or("?"))))
+        .map(|(name, state)| format!("{} {}", sanitize(name), sanitize(state.as_str().unwrap_or("?"))))
         .collect();
     let services = match services.iter().all(|s| s.ends_with(" up")) {
         true if !services.is_empty() => format!("all {} up", services.len()),
@@ -352,14 +369,14 @@ fn node(node: &Value) -> Vec<String> {
         cell(node, "probes"),
         lease,
         cell(node, "address"),
-        copy(&node["database"]),
-        disk(&node["disk"]),
+        format_database_state(&node["database"]),
+        format_disk(&node["disk"]),
         services,
     ]
 }
 
 /// Formats the free space on a node's database disk, with an upper-case warning if it is low.
-fn disk(disk: &Value) -> String {
+fn format_disk(disk: &Value) -> String {
     let Some(free) = disk["free_bytes"].as_u64() else { return "-".to_owned() };
     let free = match free {
         0..0x4000_0000 => format!("{} MiB free", free >> 20),
@@ -367,35 +384,35 @@ fn disk(disk: &Value) -> String {
     };
     match disk["room"].as_str() {
         Some("enough") | None => free,
-        Some(short) => format!("{}, {free}", safe(short).to_uppercase()),
+        Some(level) => format!("{}, {free}", sanitize(level).to_uppercase()),
     }
 }
 
 /// Formats the state of a node's database server.
-fn copy(copy: &Value) -> String {
-    let Some(main) = copy["main"].as_str() else { return "-".to_owned() };
-    let works = copy["works"] == true;
-    let lag = copy["lag_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| format!(", {} s behind", ms / 1000));
+fn format_database_state(server: &Value) -> String {
+    let Some(main) = server["main"].as_str() else { return "-".to_owned() };
+    let is_working = server["works"] == true;
+    let lag = server["lag_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| format!(", {} s behind", ms / 1000));
     match main {
-        "primary" if works => "primary".to_owned(),
+        "primary" if is_working => "primary".to_owned(),
         "primary" => "primary, unavailable".to_owned(),
-        "replica" if copy["in_s"] == true && works => {
+        "replica" if server["in_s"] == true && is_working => {
             format!("replica, semi-sync{}", lag.unwrap_or_default())
         }
-        "replica" if copy["in_s"] == true => "replica, not acknowledging".to_owned(),
-        other => format!("{}{}", safe(other), lag.unwrap_or_default()),
+        "replica" if server["in_s"] == true => "replica, not acknowledging".to_owned(),
+        other => format!("{}{}", sanitize(other), lag.unwrap_or_default()),
     }
 }
 
-fn failovers(seen: &Value) -> String {
-    let all = seen["failovers"].as_array().cloned().unwrap_or_default();
+fn format_failovers(status: &Value) -> String {
+    let all = status["failovers"].as_array().cloned().unwrap_or_default();
     if all.is_empty() {
         return String::new();
     }
     let mut newest: Vec<&Value> = all.iter().collect();
-    newest.sort_by_key(|f| std::cmp::Reverse(when(f)));
-    let rows: Vec<Vec<String>> = newest.into_iter().take(NEWEST).map(failover).collect();
-    let head = [
+    newest.sort_by_key(|f| std::cmp::Reverse(timestamp_ms(f)));
+    let rows: Vec<Vec<String>> = newest.into_iter().take(MAX_LISTED_FAILOVERS).map(failover_row).collect();
+    let columns = [
         "failed node",
         "at",
         "detected ms",
@@ -405,20 +422,20 @@ fn failovers(seen: &Value) -> String {
         "missed",
         "recorded twice",
     ];
-    format!("\n{}", output::table(&head, &rows, ""))
+    format!("\n{}", output::table(&columns, &rows, ""))
 }
 
 /// Returns the `at` field in Unix milliseconds, whether it is given in seconds or in milliseconds.
-pub(crate) fn when(failover: &Value) -> i64 {
+pub(crate) fn timestamp_ms(failover: &Value) -> i64 {
     let at = failover["at"].as_i64().or_else(|| failover["at_ms"].as_i64()).unwrap_or(0);
     if at < 100_000_000_000 { at.saturating_mul(1_000) } else { at }
 }
 
-fn failover(failover: &Value) -> Vec<String> {
+fn failover_row(failover: &Value) -> Vec<String> {
     let number = |field: &str| cell(failover, field);
     vec![
         number("node"),
-        time::show_ms(when(failover)),
+        time::format_utc_ms(timestamp_ms(failover)),
         number("detected_ms"),
         number("reassigned_ms"),
         number("first_result_ms"),
@@ -434,8 +451,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_status_reads_well_and_a_broken_one_does_no_harm() {
-        let seen = json!({
+    fn formats_status_and_tolerates_malformed_input() {
+        let status = json!({
             "cluster": "dev", "generation": 1, "master": "n1", "term": 3, "can_lose": 1, "reason": "", "moves": 2,
             "nodes": [{"id": 5, "name": "n1", "address": "127.0.0.1:1", "state": "live", "voter": true, "session": 7,
                        "shards": 4096, "probes": 1024, "roles": ["data-server", "network-server"],
@@ -445,7 +462,7 @@ mod tests {
             "waiting": [{"name": "wren", "address": "10.0.0.7:7946", "live": true}],
             "failovers": [{"node": "n2", "at": 1_764_064_800, "detected_ms": 900, "reassigned_ms": 1200}]
         });
-        let text = text(&seen);
+        let text = format_status(&status);
         assert!(text.contains("cluster dev  master n1  term 3"), "{text}");
         assert!(text.contains("data-server hung"), "{text}");
         assert!(text.contains("6 of 9 database accounts created"), "{text}");
@@ -457,25 +474,30 @@ mod tests {
         assert!(!text.contains('\u{1b}'));
         assert!(text.contains("4096    1024 "), "{text}");
         let lines = "n1: disabled roles: console\nn1: cannot run checks: network-server is down\n";
-        assert!(text.contains(lines) && roles(&seen).ends_with(lines), "{text}");
-        assert!(roles(&seen).contains("data-server, network-server  console "), "{}", roles(&seen));
-        assert_eq!(roles_json(&seen)[0]["roles_off"], json!(["console"]));
-        super::text(&json!({ "nodes": 3, "shards": [] }));
+        assert!(text.contains(lines) && format_roles(&status).ends_with(lines), "{text}");
+        assert!(
+            format_roles(&status).contains("data-server, network-server  console "),
+            "{}",
+            format_roles(&status)
+        );
+        assert_eq!(roles_json(&status)[0]["roles_off"], json!(["console"]));
+        super::format_status(&json!({ "nodes": 3, "shards": [] }));
     }
 
     #[test]
-    fn a_lost_majority_is_said_with_the_way_out() {
-        let mut seen = json!({
+    fn quorum_loss_shows_recovery_command() {
+        let mut status = json!({
             "state": "member", "cluster": "c", "master": null, "can_lose": 0, "reason": "no majority: n1 does not",
             "majority": {"text": "", "missing": ["n1"], "since": 1_764_064_800_000_i64, "on": "", "command": ""}
         });
-        let early = text(&seen);
+        let early = format_status(&status);
         assert!(early.contains("no majority: n1 does not") && early.contains("after 2 minutes"), "{early}");
-        seen["majority"]["command"] = "elpis cluster recover --survivors n2".into();
-        seen["majority"]["on"] = "n2".into();
-        let late = text(&seen);
+        status["majority"]["command"] = "elpis cluster recover --survivors n2".into();
+        status["majority"]["on"] = "n2".into();
+        let late = format_status(&status);
         assert!(late.contains("permanently lost, run on n2: elpis cluster recover --survivors n2"), "{late}");
-        let out = text(&json!({ "state": "given-up", "reason": "the cluster went on without this node" }));
+        let out =
+            format_status(&json!({ "state": "given-up", "reason": "the cluster went on without this node" }));
         assert_eq!(out, "the cluster went on without this node\n");
     }
 }

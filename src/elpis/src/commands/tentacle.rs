@@ -1,31 +1,31 @@
 //! `elpis tentacle-client`: sends and fetches files.
 
 use super::secret;
-use crate::cli::{Scope, TentacleClient, TentacleTarget};
-use crate::locate::Cluster;
+use crate::cli::{GlobalOptions, TentacleClient, TentacleTarget};
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result};
 use elpis_tentacle::client::{self, ClientConfig, Tls};
 use std::time::Duration;
 
 /// Maximum size of a fetched file in bytes.
-const LARGEST: u64 = 64 << 20;
+const MAX_FETCH_BYTES: u64 = 64 << 20;
 
-pub(super) async fn run(scope: &Scope, order: TentacleClient) -> Result<()> {
-    match order {
+pub(super) async fn run(scope: &GlobalOptions, command: TentacleClient) -> Result<()> {
+    match command {
         TentacleClient::Send { server, files } => {
-            client::send(&config(scope, server)?, &files).await?;
-            output::line(&format!("{} sent", files.len()));
+            client::send(&client_config(scope, server)?, &files).await?;
+            output::print_line(&format!("{} sent", files.len()));
         }
         TentacleClient::Fetch { server, names, into } => {
-            client::fetch(&config(scope, server)?, &names, &into).await?;
-            output::line(&format!("{} fetched", names.len()));
+            client::fetch(&client_config(scope, server)?, &names, &into).await?;
+            output::print_line(&format!("{} fetched", names.len()));
         }
     }
     Ok(())
 }
 
-fn config(scope: &Scope, target: TentacleTarget) -> Result<ClientConfig> {
+fn client_config(scope: &GlobalOptions, target: TentacleTarget) -> Result<ClientConfig> {
     let address = match target.server {
         Some(server) => server,
         None => dev_server(scope)?,
@@ -37,12 +37,12 @@ fn config(scope: &Scope, target: TentacleTarget) -> Result<ClientConfig> {
         (None, false) => Tls::Off,
     };
     let password = target.password_file.map(|file| secret::read(Some(&file))).transpose()?;
-    Ok(ClientConfig { address, tls, password, idle, size: LARGEST })
+    Ok(ClientConfig { address, tls, password, idle_timeout: idle, max_file_size: MAX_FETCH_BYTES })
 }
 
 /// Returns the Tentacle address of the development cluster's selected node, or of its first node.
-fn dev_server(scope: &Scope) -> Result<String> {
-    let cluster = Cluster::find(scope).context("--server is required")?;
+fn dev_server(scope: &GlobalOptions) -> Result<String> {
+    let cluster = ClusterClient::locate(scope).context("--server is required")?;
     let layout = cluster.layout().context("--server HOST:PORT is required")?;
     let nodes = layout.ports()?.nodes;
     let node = nodes.iter().find(|node| scope.on.as_ref().is_none_or(|on| node.name == *on));

@@ -31,25 +31,25 @@ pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
 fn decode(bytes: &[u8]) -> Result<(String, bool)> {
     // Without a byte order mark, the zero bytes of the first ASCII character reveal the encoding, as in YAML.
     let text = match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
-        [0, 0, ..] => utf32(bytes, u32::from_be_bytes),
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(bytes, u16::from_be_bytes),
+        [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => decode_utf32(bytes, u32::from_le_bytes),
+        [0, 0, ..] => decode_utf32(bytes, u32::from_be_bytes),
+        [0xff, 0xfe, ..] | [_, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, ..] => decode_utf16(bytes, u16::from_be_bytes),
         _ => match std::str::from_utf8(bytes) {
             Ok(text) => Some(text.to_owned()),
-            Err(error) => return Ok((windows_1252(bytes, error.valid_up_to())?, true)),
+            Err(error) => return Ok((decode_windows_1252(bytes, error.valid_up_to())?, true)),
         },
     };
     let text = text.context("the file is damaged UTF-16 or UTF-32, or is not text; save it as UTF-8")?;
     Ok((text.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}').to_owned(), false))
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     let (units, []) = bytes.as_chunks() else { return None };
     char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
-fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
+fn decode_utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
     let (units, []) = bytes.as_chunks() else { return None };
     units.iter().copied().map(unit).map(char::from_u32).collect()
 }
@@ -57,7 +57,7 @@ fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
 /// Decodes Windows-1252 if that is a safe guess. Western text has few consecutive accented letters, so longer
 /// runs indicate another script. A file that is partly UTF-8 was edited in two encodings. Both are rejected,
 /// because guessing would garble names.
-fn windows_1252(bytes: &[u8], first_invalid: usize) -> Result<String> {
+fn decode_windows_1252(bytes: &[u8], first_invalid: usize) -> Result<String> {
     let has_long_run = bytes.windows(4).any(|run| run.iter().all(|byte| !byte.is_ascii()));
     if has_long_run || bytes.utf8_chunks().any(|chunk| !chunk.valid().is_ascii()) {
         let line = bytes[..first_invalid].split(|byte| *byte == b'\n').count();
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_read_however_it_was_saved() {
+    fn decodes_all_supported_encodings() {
         let text = "name: Größe €\r\n";
         for marked in [text.to_owned(), format!("\u{feff}{text}")] {
             let encodings: [Vec<u8>; 5] = [
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unclear_encoding_is_refused() {
+    fn rejects_ambiguous_encodings() {
         for (bytes, reason) in [
             (&b"a: 1\nname: \xf1\xe5\xf0\xe2\xe5\xf0\n"[..], "line 2 is not UTF-8"),
             (b"a: caf\xc3\xa9\nb: caf\xe9\n", "line 2 is not UTF-8"),

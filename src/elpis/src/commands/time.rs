@@ -1,8 +1,8 @@
 //! Durations and times on the command line and in tables.
 
-use super::monitor::encoded;
-use crate::cli::Scope;
-use crate::locate::Cluster;
+use super::monitor::percent_encode;
+use crate::cli::GlobalOptions;
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
 use elpis_monitor::time::{Unit, parse_duration_in};
@@ -27,16 +27,16 @@ pub(crate) fn seconds_in(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<
 /// rather than the user's. The result is printed to standard error, so scripts that parse the table on
 /// standard output are unaffected.
 pub(super) async fn resolve_range(
-    cluster: &Cluster,
-    scope: &Scope,
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
     from: Option<String>,
     to: Option<String>,
 ) -> Result<(Option<i64>, Option<i64>)> {
     if from.is_none() && to.is_none() {
         return Ok((None, None));
     }
-    let [from, to] = [from, to].map(|text| encoded(&text.unwrap_or_default()));
-    let range = cluster.api(Method::GET, &format!("/api/v1/time?from={from}&to={to}"), None).await?;
+    let [from, to] = [from, to].map(|text| percent_encode(&text.unwrap_or_default()));
+    let range = cluster.call_api(Method::GET, &format!("/api/v1/time?from={from}&to={to}"), None).await?;
     if !scope.json {
         eprintln!("time range: {}", output::cell(&range, "summary"));
     }
@@ -45,7 +45,7 @@ pub(super) async fn resolve_range(
 
 /// Formats Unix seconds in UTC, or as "never" if they are not positive. The text includes the zone, so it
 /// keeps its meaning when pasted into an option.
-pub(crate) fn show(seconds: i64) -> String {
+pub(crate) fn format_utc(seconds: i64) -> String {
     match Timestamp::from_second(seconds) {
         Ok(time) if seconds > 0 => time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string(),
         _ => "never".to_owned(),
@@ -53,8 +53,8 @@ pub(crate) fn show(seconds: i64) -> String {
 }
 
 /// Formats Unix milliseconds in UTC.
-pub(crate) fn show_ms(ms: i64) -> String {
-    show(ms.div_euclid(1_000))
+pub(crate) fn format_utc_ms(ms: i64) -> String {
+    format_utc(ms.div_euclid(1_000))
 }
 
 #[cfg(test)]
@@ -64,8 +64,14 @@ mod tests {
     use jiff::tz::{TimeZone, offset};
 
     #[test]
-    fn a_printed_time_means_the_same_in_every_zone() {
-        assert_eq!((show(0), show(86_400)), ("never".to_owned(), "1970-01-02 00:00:00 UTC".to_owned()));
-        assert_eq!(parse_time(&show(86_400), 0, &TimeZone::fixed(offset(9)), Direction::Past), Ok(86_400));
+    fn formatted_time_parses_identically_in_any_zone() {
+        assert_eq!(
+            (format_utc(0), format_utc(86_400)),
+            ("never".to_owned(), "1970-01-02 00:00:00 UTC".to_owned())
+        );
+        assert_eq!(
+            parse_time(&format_utc(86_400), 0, &TimeZone::fixed(offset(9)), Direction::Past),
+            Ok(86_400)
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! `elpis update …`: rolling updates of all nodes, through `node.sock`.
 
-use super::cluster::said;
-use crate::cli::{Scope, Update};
-use crate::locate::Cluster;
+use super::cluster::print_result;
+use crate::cli::{GlobalOptions, Update};
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail};
 use elpis_node_api::Method;
@@ -11,39 +11,43 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// Timeout for transferring a whole image.
-const UPLOAD: Duration = Duration::from_secs(3600);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
-const NO_PLACE: &str =
+const NO_IMAGE_ERROR: &str =
     "specify an image file or URL; this machine has no default (elpis.updates=https://HOST/elpis.iso)";
 
-pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Update>) -> Result<()> {
-    match order {
+pub(super) async fn run(
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
+    command: Option<Update>,
+) -> Result<()> {
+    match command {
         None => status(cluster, scope).await,
-        Some(Update::Take { image }) => {
-            let image = image.or_else(crate::appliance::updates);
-            take(cluster, scope, &image.context(NO_PLACE)?).await
+        Some(Update::Upload { image }) => {
+            let image = image.or_else(crate::appliance::update_url);
+            upload(cluster, scope, &image.context(NO_IMAGE_ERROR)?).await
         }
         Some(Update::Plan { with_pause }) => {
             let body = json!({ "dry": true, "with_pause": with_pause });
-            let plan = cluster.node(Method::POST, "/v1/update/start", Some(&body)).await?;
-            said(scope, &plan, &plan_text(&plan));
+            let plan = cluster.call_node(Method::POST, "/v1/update/start", Some(&body)).await?;
+            print_result(scope, &plan, &format_plan(&plan));
             Ok(())
         }
         Some(Update::Start { with_pause, watch }) => {
             let body = json!({ "with_pause": with_pause, "watch_s": watch });
-            let plan = cluster.node(Method::POST, "/v1/update/start", Some(&body)).await?;
-            said(
+            let plan = cluster.call_node(Method::POST, "/v1/update/start", Some(&body)).await?;
+            print_result(
                 scope,
                 &plan,
-                &format!("{}\nupdate started; `elpis update` shows the progress", plan_text(&plan)),
+                &format!("{}\nupdate started; `elpis update` shows the progress", format_plan(&plan)),
             );
             Ok(())
         }
         Some(Update::Stop) => {
-            let done = cluster.node(Method::POST, "/v1/update/stop", Some(&json!({}))).await?;
-            said(
+            let result = cluster.call_node(Method::POST, "/v1/update/stop", Some(&json!({}))).await?;
+            print_result(
                 scope,
-                &done,
+                &result,
                 "update stopped: updated nodes keep the new version, and the others keep the old one; \
                  a node that has already installed the new version will try it at its next restart",
             );
@@ -52,46 +56,47 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Update
     }
 }
 
-async fn status(cluster: &Cluster, scope: &Scope) -> Result<()> {
-    let seen = cluster.node(Method::GET, "/v1/status", None).await?;
-    let nodes = seen["nodes"].as_array().cloned().unwrap_or_default();
+async fn status(cluster: &ClusterClient, scope: &GlobalOptions) -> Result<()> {
+    let cluster_status = cluster.call_node(Method::GET, "/v1/status", None).await?;
+    let nodes = cluster_status["nodes"].as_array().cloned().unwrap_or_default();
     if scope.json {
         let version = |node: &Value| json!({ "name": node["name"], "program": node["program"], "image": node["image"] });
-        output::json(
-            &json!({ "update": seen["update"], "nodes": nodes.iter().map(version).collect::<Vec<_>>() }),
+        output::print_json(
+            &json!({ "update": cluster_status["update"], "nodes": nodes.iter().map(version).collect::<Vec<_>>() }),
         );
         return Ok(());
     }
-    output::print(&text(&seen));
+    output::print(&format_progress(&cluster_status));
     Ok(())
 }
 
 /// Formats each node's version and the progress of the update.
-fn text(seen: &Value) -> String {
-    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+fn format_progress(cluster_status: &Value) -> String {
+    let as_string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut text = String::new();
-    for node in seen["nodes"].as_array().into_iter().flatten() {
-        let image = word(&node["image"]);
+    for node in cluster_status["nodes"].as_array().into_iter().flatten() {
+        let image = as_string(&node["image"]);
         let image = if image.is_empty() { image } else { format!(", image {image} uploaded") };
-        text.push_str(&format!("{:<16} {}{image}\n", word(&node["name"]), word(&node["program"])));
+        text.push_str(&format!("{:<16} {}{image}\n", as_string(&node["name"]), as_string(&node["program"])));
     }
-    let update = &seen["update"];
+    let update = &cluster_status["update"];
     if update.is_null() {
         return text + "no update has been run yet\n";
     }
-    text.push_str(&format!("update to {}: {}\n", word(&update["version"]), word(&update["state"])));
+    text.push_str(&format!("update to {}: {}\n", as_string(&update["version"]), as_string(&update["state"])));
     if let Some(why) = update["why"].as_str() {
         text.push_str(&format!("  {why}\n"));
     }
     for node in update["nodes"].as_array().into_iter().flatten() {
-        let (name, from, now) = (word(&node["name"]), word(&node["from"]), word(&node["text"]));
-        text.push_str(&format!("  {name:<16} from {from}: {now}\n"));
+        let (name, from, progress) =
+            (as_string(&node["name"]), as_string(&node["from"]), as_string(&node["text"]));
+        text.push_str(&format!("  {name:<16} from {from}: {progress}\n"));
     }
     text
 }
 
 /// Formats an update plan, with any reasons why it cannot start.
-fn plan_text(plan: &Value) -> String {
+fn format_plan(plan: &Value) -> String {
     let list = |name: &str| -> Vec<String> {
         let all = plan[name].as_array().into_iter().flatten();
         all.filter_map(Value::as_str).map(str::to_owned).collect()
@@ -107,8 +112,8 @@ fn plan_text(plan: &Value) -> String {
 
 /// Returns whether a proxy or a private CA is configured. Errors count as no, because an update must also
 /// work without the console and the database.
-async fn has_outbound_settings(cluster: &Cluster) -> bool {
-    let delivery = cluster.api(Method::GET, "/api/v1/alerts/delivery", None).await;
+async fn has_outbound_settings(cluster: &ClusterClient) -> bool {
+    let delivery = cluster.call_api(Method::GET, "/api/v1/alerts/delivery", None).await;
     delivery.is_ok_and(|delivery| {
         ["proxy", "ca_certificates"]
             .iter()
@@ -116,47 +121,48 @@ async fn has_outbound_settings(cluster: &Cluster) -> bool {
     })
 }
 
-async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
+async fn upload(cluster: &ClusterClient, scope: &GlobalOptions, image: &str) -> Result<()> {
     let mut why = None;
-    let far = ["http://", "https://"].iter().any(|scheme| image.starts_with(scheme));
+    let is_url = ["http://", "https://"].iter().any(|scheme| image.starts_with(scheme));
     // Only the console can read the proxy's password, so it downloads when the cluster has outbound settings.
-    let by_console = far && has_outbound_settings(cluster).await;
-    for place in cluster.places()? {
-        let (socket, path) = (&place.node_socket, "/v1/update/image");
-        let done = if by_console {
+    let via_console = is_url && has_outbound_settings(cluster).await;
+    for node in cluster.local_nodes()? {
+        let (socket, path) = (&node.node_socket, "/v1/update/image");
+        let result = if via_console {
             elpis_node_api::long_post(
-                &place.api_socket,
+                &node.api_socket,
                 "/api/v1/update/fetch",
                 &json!({ "url": image }),
-                UPLOAD,
+                UPLOAD_TIMEOUT,
             )
             .await
-        } else if far {
-            let fetched = elpis_console::fetch(image, &OutboundSettings::from_environment()).await;
+        } else if is_url {
+            let fetched = elpis_console::download(image, &OutboundSettings::from_environment()).await;
             let fetched = fetched.map_err(anyhow::Error::msg)?;
-            let ending = fetched.ending();
-            let done = elpis_node_api::upload::<Value, _>(socket, path, fetched.body, UPLOAD).await;
-            if let (Err(_), Some(why)) = (&done, ending.broke()) {
+            let ending = fetched.outcome();
+            let result = elpis_node_api::upload::<Value, _>(socket, path, fetched.body, UPLOAD_TIMEOUT).await;
+            if let (Err(_), Some(why)) = (&result, ending.interruption()) {
                 bail!(why);
             }
-            done
+            result
         } else {
             let file = tokio::fs::File::open(image).await;
             let file = file.with_context(|| format!("cannot read {image}"))?;
-            elpis_node_api::upload::<Value, _>(socket, path, elpis_node_api::file_body(file), UPLOAD).await
+            elpis_node_api::upload::<Value, _>(socket, path, elpis_node_api::file_body(file), UPLOAD_TIMEOUT)
+                .await
         };
-        match done {
-            Ok(taken) => {
-                let version = taken["version"].as_str().unwrap_or("?");
-                said(
+        match result {
+            Ok(uploaded) => {
+                let version = uploaded["version"].as_str().unwrap_or("?");
+                print_result(
                     scope,
-                    &taken,
+                    &uploaded,
                     &format!("version {version} uploaded to this node; next: elpis update start"),
                 );
                 return Ok(());
             }
             // The next node may be reachable.
-            Err(error @ elpis_node_api::LinkError::Connect { .. }) => why = Some(error),
+            Err(error @ elpis_node_api::NodeApiError::Connect { .. }) => why = Some(error),
             Err(error) => return Err(error.into()),
         }
     }
@@ -171,23 +177,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_how_far_it_is_and_what_would_be_done() {
-        let seen = json!({
+    fn formats_update_progress_and_plan() {
+        let cluster_status = json!({
             "nodes": [{ "name": "n1", "program": "1", "image": "2" }, { "name": "n2", "program": "2" }],
             "update": { "version": "2", "state": "stopped", "why": "no space",
                 "nodes": [{ "name": "n1", "from": "1", "text": "waits" }] },
         });
-        let shown = text(&seen);
+        let formatted = format_progress(&cluster_status);
         for part in [
             "n1               1, image 2 uploaded\n",
             "n2               2\n",
             "update to 2: stopped\n  no space\n",
         ] {
-            assert!(shown.contains(part), "{shown}");
+            assert!(formatted.contains(part), "{formatted}");
         }
-        assert!(text(&json!({})).contains("no update has been run yet"));
+        assert!(format_progress(&json!({})).contains("no update has been run yet"));
         let plan =
             json!({ "version": "2", "nodes": ["n2", "n1"], "seconds": 360, "against": ["n2 is down"] });
-        assert_eq!(plan_text(&plan), "version 2: n2, n1, about 6 minutes\ncannot start: n2 is down");
+        assert_eq!(format_plan(&plan), "version 2: n2, n1, about 6 minutes\ncannot start: n2 is down");
     }
 }

@@ -2,7 +2,7 @@
 //! keeps its name. Names are written first and lists last.
 
 use anyhow::{Context, Result, bail};
-use elpis_monitor::setting::flag;
+use elpis_monitor::setting::parse_bool;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Map, Value, json};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// Keys that are written first in each object, in this order.
-const FIRST: [&str; 5] = ["version", "name", "type", "check", "group"];
+const LEADING_KEYS: [&str; 5] = ["version", "name", "type", "check", "group"];
 
 /// Maximum number of YAML nodes and parser events in a file. The largest export has about half a million.
 const MAX_NODES: usize = 4_000_000;
@@ -39,7 +39,7 @@ fn items<T>(list: Option<Vec<Option<T>>>) -> impl Iterator<Item = T> {
 struct Agent(Map<String, Value>);
 
 impl<'de> Deserialize<'de> for Agent {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Agent, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Agent, D::Error> {
         struct Read;
         impl<'de> Visitor<'de> for Read {
             type Value = Agent;
@@ -64,7 +64,7 @@ impl<'de> Deserialize<'de> for Agent {
                 Ok(Agent(agent))
             }
         }
-        from.deserialize_map(Read)
+        deserializer.deserialize_map(Read)
     }
 }
 
@@ -72,7 +72,7 @@ impl<'de> Deserialize<'de> for Agent {
 struct Module(Value);
 
 impl<'de> Deserialize<'de> for Module {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Module, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Module, D::Error> {
         struct Read;
         impl<'de> Visitor<'de> for Read {
             type Value = Module;
@@ -91,7 +91,7 @@ impl<'de> Deserialize<'de> for Module {
                     let text = text.unwrap_or_default();
                     // `check` may be a boolean that marks the module as a check, which its other settings
                     // then define.
-                    let is_check = flag(&text).ok().filter(|_| name == "check" && !text.is_empty());
+                    let is_check = parse_bool(&text).ok().filter(|_| name == "check" && !text.is_empty());
                     let value = is_check.map_or_else(|| Value::from(text), Value::from);
                     if module.insert(name.clone(), value).is_some() {
                         return Err(de::Error::custom(format!("duplicate key {name}")));
@@ -100,13 +100,13 @@ impl<'de> Deserialize<'de> for Module {
                 Ok(Module(module.into()))
             }
         }
-        from.deserialize_any(Read)
+        deserializer.deserialize_any(Read)
     }
 }
 
 /// Parses a configuration file into the JSON that the API accepts.
 pub(super) fn read(text: &str) -> Result<Value> {
-    refuse_tags(text)?;
+    reject_tags(text)?;
     let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: MAX_NODES } };
     let document: Document =
         serde_saphyr::from_str_with_options(text, options).context("invalid configuration")?;
@@ -121,7 +121,7 @@ pub(super) fn read(text: &str) -> Result<Value> {
 
 /// Rejects custom tags. YAML reads an unquoted `!10..20` as a tag without a value, which would silently clear
 /// a threshold.
-fn refuse_tags(text: &str) -> Result<()> {
+fn reject_tags(text: &str) -> Result<()> {
     // Syntax errors are reported, with their context, when the text is deserialized.
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         if event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()) {
@@ -140,17 +140,18 @@ fn refuse_tags(text: &str) -> Result<()> {
 struct Ordered<'a>(&'a Value);
 
 impl Serialize for Ordered<'_> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
-            Value::Array(list) => to.collect_seq(list.iter().map(Ordered)),
+            Value::Array(list) => serializer.collect_seq(list.iter().map(Ordered)),
             Value::Object(object) => {
-                let place = |name: &str, value: &Value| match FIRST.iter().position(|first| *first == name) {
-                    Some(at) => at,
-                    None => FIRST.len() + usize::from(value.is_array()),
-                };
+                let rank =
+                    |name: &str, value: &Value| match LEADING_KEYS.iter().position(|first| *first == name) {
+                        Some(at) => at,
+                        None => LEADING_KEYS.len() + usize::from(value.is_array()),
+                    };
                 let mut fields: Vec<(&String, &Value)> = object.iter().collect();
-                fields.sort_by_key(|(name, value)| place(name, value));
-                let mut map = to.serialize_map(Some(fields.len()))?;
+                fields.sort_by_key(|(name, value)| rank(name, value));
+                let mut map = serializer.serialize_map(Some(fields.len()))?;
                 for (name, value) in fields {
                     map.serialize_entry(name, &Ordered(value))?;
                 }
@@ -159,9 +160,9 @@ impl Serialize for Ordered<'_> {
             // Control characters are escaped on output, and only a double-quoted string restores them when it
             // is read.
             Value::String(text) if text.contains(|c| c != '\n' && crate::escape::is_unsafe(c)) => {
-                serde_saphyr::DoubleQuoted(text).serialize(to)
+                serde_saphyr::DoubleQuoted(text).serialize(serializer)
             }
-            plain => plain.serialize(to),
+            plain => plain.serialize(serializer),
         }
     }
 }
@@ -174,7 +175,7 @@ pub(super) fn write(document: &Value) -> Result<String> {
     let mut text =
         serde_saphyr::to_string(&Ordered(&document)).context("cannot format the response as YAML")?;
     for line in omitted.as_array().into_iter().flatten().filter_map(Value::as_str) {
-        text.push_str(&format!("# not exported: {}\n", crate::output::safe(line)));
+        text.push_str(&format!("# not exported: {}\n", crate::output::sanitize(line)));
     }
     Ok(text)
 }
@@ -184,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_stay_as_they_are_typed() {
+    fn scalars_are_read_as_literal_strings() {
         let text = "version: 1\ngroups:\n  - name: 007\nagents:\n  - name: 0042\n    description: yes\n    interval: 60\n    \
                     checks:\n      - ping 10.0.0.1\n      - check: tcp 10.0.0.1:25\n        critical: '!10..20'\n    modules:\n      \
                     - name: 1.10\n        check: true\n";
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn every_text_survives_an_export() {
+    fn any_string_round_trips() {
         let long = "a word  and two spaces ".repeat(20);
         let texts = [
             "null",
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_yaml_would_change_is_refused() {
+    fn rejects_invalid_or_lossy_yaml() {
         for (text, part) in [
             (
                 "version: 1\nagents:\n  - name: a\n    modules:\n      - name: m\n        critical: !10..20\n",
@@ -266,8 +267,8 @@ mod tests {
             ("agents: []\n", "version"),
             ("version: 1\nagents:\n  - name:\n      - x\n", ""),
         ] {
-            let why = format!("{:#}", read(text).unwrap_err());
-            assert!(why.contains(part), "{why}");
+            let error = format!("{:#}", read(text).unwrap_err());
+            assert!(error.contains(part), "{error}");
         }
     }
 }

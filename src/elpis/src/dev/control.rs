@@ -2,7 +2,7 @@
 //! all nodes.
 
 use super::layout::Layout;
-use super::process::{self, Condition};
+use super::process::{self, ProcessState};
 use super::{mariadb, supervisor};
 use crate::output;
 use anyhow::{Context, Result, bail, ensure};
@@ -12,95 +12,104 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Time allowed for the supervisor to stop everything: three stages of at most six seconds each.
-const DOWN: Duration = Duration::from_secs(25);
-const STOP: Duration = Duration::from_secs(6);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
+const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Sends SIGKILL to all processes of a node at once and returns their number.
-pub(crate) fn kill_now(layout: &Layout, node: &str) -> Result<usize> {
-    let files = files_of(layout, node)?;
+pub(crate) fn kill_node(layout: &Layout, node: &str) -> Result<usize> {
+    let files = pid_files(layout, node)?;
     mark_down(layout, node)?;
     let killed = signal_all(&files, Signal::SIGKILL)?;
-    ensure!(process::wait_gone(&files, STOP), "some processes of {node} are still running after SIGKILL");
+    ensure!(
+        process::wait_for_exit(&files, STOP_TIMEOUT),
+        "some processes of {node} are still running after SIGKILL"
+    );
     Ok(killed)
 }
 
 /// Runs `elpis dev kill`.
 pub(crate) fn kill(layout: &Layout, node: &str) -> Result<()> {
-    let killed = kill_now(layout, node)?;
-    output::line(&format!("{node} killed ({killed} processes); restart it with: elpis dev start {node}"));
+    let killed = kill_node(layout, node)?;
+    output::print_line(&format!(
+        "{node} killed ({killed} processes); restart it with: elpis dev start {node}"
+    ));
     Ok(())
 }
 
 /// Stops a node with SIGTERM: first the services, then the node daemon. Its database servers are killed last.
 pub(crate) fn stop(layout: &Layout, node: &str) -> Result<()> {
-    let begin = Instant::now();
-    let files = files_of(layout, node)?;
+    let started = Instant::now();
+    let files = pid_files(layout, node)?;
     mark_down(layout, node)?;
-    let is = |file: &Path, name: &str| file.file_stem().is_some_and(|stem| stem == name);
-    let (database, files): (Vec<_>, Vec<_>) =
-        files.into_iter().partition(|(file, _)| supervisor::COPIES.iter().any(|name| is(file, name)));
-    let (agent, servers): (Vec<_>, Vec<_>) = files.into_iter().partition(|(file, _)| is(file, "node"));
-    for stage in [servers, agent, database] {
+    let is_named = |file: &Path, name: &str| file.file_stem().is_some_and(|stem| stem == name);
+    let (database, files): (Vec<_>, Vec<_>) = files
+        .into_iter()
+        .partition(|(file, _)| supervisor::DATABASE_SERVERS.iter().any(|name| is_named(file, name)));
+    let (daemon, services): (Vec<_>, Vec<_>) =
+        files.into_iter().partition(|(file, _)| is_named(file, "node"));
+    for stage in [services, daemon, database] {
         // A clean shutdown of a primary would commit transactions that no replica has acknowledged.
-        let database = stage.iter().any(|(file, _)| is(file, supervisor::MARIADBD));
+        let database = stage.iter().any(|(file, _)| is_named(file, supervisor::MARIADBD));
         signal_all(&stage, if database { Signal::SIGKILL } else { Signal::SIGTERM })?;
         signal_all(&stage, Signal::SIGCONT)?;
-        if !process::wait_gone(&stage, STOP) {
+        if !process::wait_for_exit(&stage, STOP_TIMEOUT) {
             signal_all(&stage, Signal::SIGKILL)?;
             ensure!(
-                process::wait_gone(&stage, STOP),
+                process::wait_for_exit(&stage, STOP_TIMEOUT),
                 "some processes of {node} are still running after SIGKILL"
             );
-            output::line(&format!(
+            output::print_line(&format!(
                 "{node}: some processes did not stop within {} s and were killed",
-                STOP.as_secs()
+                STOP_TIMEOUT.as_secs()
             ));
         }
     }
-    let seconds = begin.elapsed().as_secs_f32();
-    output::line(&format!("{node} stopped in {seconds:.1} s; restart it with: elpis dev start {node}"));
+    let seconds = started.elapsed().as_secs_f32();
+    output::print_line(&format!("{node} stopped in {seconds:.1} s; restart it with: elpis dev start {node}"));
     Ok(())
 }
 
 /// Sends SIGSTOP to all processes of a node.
 pub(crate) fn pause(layout: &Layout, node: &str) -> Result<()> {
-    let paused = signal_all(&files_of(layout, node)?, Signal::SIGSTOP)?;
+    let paused = signal_all(&pid_files(layout, node)?, Signal::SIGSTOP)?;
     ensure!(paused > 0, "{node} is not running; start it with: elpis dev start {node}");
-    output::line(&format!("{node} paused ({paused} processes); resume it with: elpis dev resume {node}"));
+    output::print_line(&format!(
+        "{node} paused ({paused} processes); resume it with: elpis dev resume {node}"
+    ));
     Ok(())
 }
 
 /// Sends SIGCONT to all processes of a node.
 pub(crate) fn resume(layout: &Layout, node: &str) -> Result<()> {
-    let files = files_of(layout, node)?;
-    let paused = files.iter().filter_map(|(file, folder)| process::find(file, folder));
-    let paused = paused.filter(|p| p.condition == Condition::Paused).count();
+    let files = pid_files(layout, node)?;
+    let paused = files.iter().filter_map(|(file, dir)| process::find(file, dir));
+    let paused = paused.filter(|p| p.state == ProcessState::Paused).count();
     signal_all(&files, Signal::SIGCONT)?;
-    output::line(&format!("{node} resumed ({paused} processes)"));
+    output::print_line(&format!("{node} resumed ({paused} processes)"));
     Ok(())
 }
 
 /// Runs `elpis dev start`.
 pub(crate) fn start(layout: &Layout, node: &str) -> Result<()> {
-    start_now(layout, node)?;
-    output::line(&format!("{node} is starting"));
+    start_node(layout, node)?;
+    output::print_line(&format!("{node} is starting"));
     Ok(())
 }
 
 /// Lets the supervisor start a node again, and waits until its node daemon is running.
-pub(crate) fn start_now(layout: &Layout, node: &str) -> Result<()> {
-    let files = files_of(layout, node)?;
+pub(crate) fn start_node(layout: &Layout, node: &str) -> Result<()> {
+    let files = pid_files(layout, node)?;
     ensure!(is_up(layout)?, "the cluster is not running; start it with: elpis dev up");
-    match fs::remove_file(layout.down_mark(node)) {
+    match fs::remove_file(layout.down_marker(node)) {
         Ok(()) => {}
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
         Err(e) => return Err(e).context("cannot remove the marker file that keeps the node down"),
     }
-    let begin = Instant::now();
-    let agent = files.first().context("the node has no processes")?;
-    while process::find(&agent.0, &agent.1).is_none() {
+    let started = Instant::now();
+    let daemon = files.first().context("the node has no processes")?;
+    while process::find(&daemon.0, &daemon.1).is_none() {
         ensure!(
-            begin.elapsed() < STOP,
+            started.elapsed() < STOP_TIMEOUT,
             "the node daemon of {node} did not start; see {}",
             supervisor_log(layout).display()
         );
@@ -111,37 +120,37 @@ pub(crate) fn start_now(layout: &Layout, node: &str) -> Result<()> {
 
 /// Stops the whole cluster. If this succeeds, none of its processes is left.
 pub(crate) fn down(layout: &Layout) -> Result<()> {
-    let begin = Instant::now();
+    let started = Instant::now();
     if let Some(running) = process::find(&supervisor::pid_file(layout), &layout.path("")) {
         process::signal(running.pid, Signal::SIGTERM)?;
         process::signal(running.pid, Signal::SIGCONT)?;
-        let own = [(supervisor::pid_file(layout), layout.path(""))];
-        if !process::wait_gone(&own, DOWN) {
+        let supervisor_files = [(supervisor::pid_file(layout), layout.path(""))];
+        if !process::wait_for_exit(&supervisor_files, SHUTDOWN_TIMEOUT) {
             process::signal(running.pid, Signal::SIGKILL)?;
         }
     }
-    end_orphans(layout)?;
-    layout.forget_link();
-    output::line(&format!("stopped in {:.1} s", begin.elapsed().as_secs_f32()));
+    stop_orphans(layout)?;
+    layout.remove_link();
+    output::print_line(&format!("stopped in {:.1} s", started.elapsed().as_secs_f32()));
     Ok(())
 }
 
 /// Terminates the processes that a killed supervisor left behind.
-pub(crate) fn end_orphans(layout: &Layout) -> Result<()> {
+pub(crate) fn stop_orphans(layout: &Layout) -> Result<()> {
     let mut files = Vec::new();
     for node in layout.ports()?.nodes {
-        files.extend(files_of(layout, &node.name)?);
+        files.extend(pid_files(layout, &node.name)?);
     }
     files.push((supervisor::feed_pid_file(layout), layout.path("")));
     signal_all(&files, Signal::SIGKILL)?;
-    let database = vec![(mariadb::pid_file(layout), mariadb::folder(layout))];
+    let database = vec![(mariadb::pid_file(layout), mariadb::server_dir(layout))];
     signal_all(&database, Signal::SIGTERM)?;
-    if !process::wait_gone(&database, STOP) {
+    if !process::wait_for_exit(&database, STOP_TIMEOUT) {
         signal_all(&database, Signal::SIGKILL)?;
     }
     files.extend(database);
     ensure!(
-        process::wait_gone(&files, STOP),
+        process::wait_for_exit(&files, STOP_TIMEOUT),
         "some processes are still running after SIGKILL; see `elpis dev status`"
     );
     for (file, _) in files {
@@ -151,7 +160,7 @@ pub(crate) fn end_orphans(layout: &Layout) -> Result<()> {
 }
 
 pub(crate) fn is_up(layout: &Layout) -> Result<bool> {
-    Ok(supervisor::lock(layout)?.is_none())
+    Ok(supervisor::try_lock(layout)?.is_none())
 }
 
 pub(crate) fn supervisor_log(layout: &Layout) -> PathBuf {
@@ -159,12 +168,12 @@ pub(crate) fn supervisor_log(layout: &Layout) -> PathBuf {
 }
 
 fn mark_down(layout: &Layout, node: &str) -> Result<()> {
-    fs::write(layout.down_mark(node), "").context("cannot mark the node as down")
+    fs::write(layout.down_marker(node), "").context("cannot mark the node as down")
 }
 
 /// Returns the PID files of a node's processes, starting with the node daemon. Each is paired with the
 /// directory that the process's command line must contain.
-pub(crate) fn files_of(layout: &Layout, node: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
+pub(crate) fn pid_files(layout: &Layout, node: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
     let nodes = layout.ports()?.nodes;
     if !nodes.iter().any(|n| n.name == node) {
         let names: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
@@ -174,13 +183,13 @@ pub(crate) fn files_of(layout: &Layout, node: &str) -> Result<Vec<(PathBuf, Path
             names.join(", ")
         );
     }
-    let names = supervisor::processes().chain(supervisor::COPIES);
-    Ok(names.map(|name| (layout.pid_file(node, name), layout.node(node))).collect())
+    let names = supervisor::process_names().chain(supervisor::DATABASE_SERVERS);
+    Ok(names.map(|name| (layout.pid_file(node, name), layout.node_dir(node))).collect())
 }
 
 /// Signals each of the processes that is running, and returns their number.
 fn signal_all(files: &[(PathBuf, PathBuf)], signal: Signal) -> Result<usize> {
-    let found: Vec<_> = files.iter().filter_map(|(file, folder)| process::find(file, folder)).collect();
+    let found: Vec<_> = files.iter().filter_map(|(file, dir)| process::find(file, dir)).collect();
     for process in &found {
         process::signal(process.pid, signal)?;
     }

@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 const VERSION: u32 = 1;
 /// Maximum length of the directory path that keeps every socket path below the kernel's limit of 108 bytes.
-const LONGEST: usize = 80;
+const MAX_DIR_PATH_LEN: usize = 80;
 /// Ports to choose from. They are below the kernel's ephemeral range, so the ports of a stopped node stay
 /// free.
-const PORTS: std::ops::Range<u16> = 20_000..32_000;
+const PORT_RANGE: std::ops::Range<u16> = 20_000..32_000;
 
 /// Node names and ports of the cluster, as stored in `ports.json`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub(crate) struct NodePorts {
 }
 
 /// Returns the address `127.0.0.1:port`.
-pub(crate) fn local(port: u16) -> SocketAddr {
+pub(crate) fn localhost(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
@@ -63,29 +63,29 @@ pub(crate) struct Layout {
 impl Layout {
     /// Opens the directory of an existing development cluster.
     pub(crate) fn open(dir: &Path) -> Result<Layout> {
-        let fix = "start one with `elpis dev up`, or specify its directory with --dir";
+        let hint = "start one with `elpis dev up`, or specify its directory with --dir";
         let absolute = fs::canonicalize(dir)
-            .with_context(|| format!("there is no development cluster in {}; {fix}", dir.display()))?;
-        let layout = Layout::at(absolute)?;
-        ensure!(layout.is_made(), "there is no development cluster in {}; {fix}", dir.display());
+            .with_context(|| format!("there is no development cluster in {}; {hint}", dir.display()))?;
+        let layout = Layout::new(absolute)?;
+        ensure!(layout.is_initialized(), "there is no development cluster in {}; {hint}", dir.display());
         Ok(layout)
     }
 
     /// Opens the directory of a development cluster, creating it if necessary.
     pub(crate) fn create(dir: &Path) -> Result<Layout> {
         fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
-        let layout = Layout::at(fs::canonicalize(dir)?)?;
+        let layout = Layout::new(fs::canonicalize(dir)?)?;
         let empty = fs::read_dir(&layout.dir)?.next().is_none();
         ensure!(
-            empty || layout.is_made() || layout.dir.join("mariadb").is_dir(),
+            empty || layout.is_initialized() || layout.dir.join("mariadb").is_dir(),
             "{} is neither empty nor a development cluster; choose another directory with --dir",
             dir.display()
         );
         Ok(layout)
     }
 
-    fn at(dir: PathBuf) -> Result<Layout> {
-        if dir.as_os_str().len() <= LONGEST {
+    fn new(dir: PathBuf) -> Result<Layout> {
+        if dir.as_os_str().len() <= MAX_DIR_PATH_LEN {
             return Ok(Layout { root: dir.clone(), dir });
         }
         let mut hash = DefaultHasher::new();
@@ -95,9 +95,9 @@ impl Layout {
             Ok(()) => {}
             Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => {
                 let link = fs::symlink_metadata(&root)?;
-                let ours = link.uid() == nix::unistd::getuid().as_raw() && link.is_symlink();
+                let is_own_link = link.uid() == nix::unistd::getuid().as_raw() && link.is_symlink();
                 ensure!(
-                    ours && fs::read_link(&root)? == dir,
+                    is_own_link && fs::read_link(&root)? == dir,
                     "{} exists but is not this user's symbolic link to {}; remove it",
                     root.display(),
                     dir.display()
@@ -111,13 +111,13 @@ impl Layout {
     }
 
     /// Removes the symbolic link that shortens a long path. Nothing else is stored outside the directory.
-    pub(crate) fn forget_link(&self) {
+    pub(crate) fn remove_link(&self) {
         if self.root != self.dir {
             let _ = fs::remove_file(&self.root);
         }
     }
 
-    pub(crate) fn is_made(&self) -> bool {
+    pub(crate) fn is_initialized(&self) -> bool {
         self.path("ports.json").is_file()
     }
 
@@ -132,39 +132,39 @@ impl Layout {
     }
 
     /// Returns the data directory of a node.
-    pub(crate) fn node(&self, name: &str) -> PathBuf {
+    pub(crate) fn node_dir(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
 
     pub(crate) fn pid_file(&self, node: &str, process: &str) -> PathBuf {
-        self.node(node).join("run").join(format!("{process}.pid"))
+        self.node_dir(node).join("run").join(format!("{process}.pid"))
     }
 
     pub(crate) fn node_socket(&self, node: &str) -> PathBuf {
-        self.node(node).join("run/node.sock")
+        self.node_dir(node).join("run/node.sock")
     }
 
     pub(crate) fn api_socket(&self, node: &str) -> PathBuf {
-        self.node(node).join("run/api.sock")
+        self.node_dir(node).join("run/api.sock")
     }
 
     /// Returns the console's read-only socket, which serves viewers.
-    pub(crate) fn readers_socket(&self, node: &str) -> PathBuf {
-        self.node(node).join("run/read.sock")
+    pub(crate) fn read_only_socket(&self, node: &str) -> PathBuf {
+        self.node_dir(node).join("run/read.sock")
     }
 
     /// Returns the marker file that keeps a node from running.
-    pub(crate) fn down_mark(&self, node: &str) -> PathBuf {
-        self.node(node).join("down")
+    pub(crate) fn down_marker(&self, node: &str) -> PathBuf {
+        self.node_dir(node).join("down")
     }
 
     /// Returns the marker file that shows a node has joined the cluster, which allows its services to start.
-    pub(crate) fn member_mark(&self, node: &str) -> PathBuf {
-        self.node(node).join("member")
+    pub(crate) fn member_marker(&self, node: &str) -> PathBuf {
+        self.node_dir(node).join("member")
     }
 
     /// Returns the marker file that enables sending this machine's metrics to the cluster.
-    pub(crate) fn feed_mark(&self) -> PathBuf {
+    pub(crate) fn feed_marker(&self) -> PathBuf {
         self.path("feed")
     }
 
@@ -184,42 +184,42 @@ impl Layout {
     }
 
     /// Records whether the nodes of a new cluster run the database themselves.
-    pub(crate) fn choose_database(&self, managed: bool) -> Result<()> {
+    pub(crate) fn set_database_mode(&self, managed: bool) -> Result<()> {
         let ports = Ports { version: VERSION, managed, ..Ports::default() };
-        write_whole(&self.path("ports.json"), &serde_json::to_vec_pretty(&ports)?)
+        write_atomically(&self.path("ports.json"), &serde_json::to_vec_pretty(&ports)?)
     }
 
     /// Allocates ports for at least `count` nodes, keeping existing assignments, and creates the nodes'
     /// directories.
-    pub(crate) fn provide_ports(&self, count: usize) -> Result<Ports> {
-        let mut ports = if self.is_made() { self.ports()? } else { Ports::default() };
+    pub(crate) fn allocate_ports(&self, count: usize) -> Result<Ports> {
+        let mut ports = if self.is_initialized() { self.ports()? } else { Ports::default() };
         let before = ports.clone();
         ports.version = VERSION;
-        let mut picker = Picker::new(&ports);
+        let mut allocator = PortAllocator::new(&ports);
         for node in ports.nodes.iter_mut().filter(|node| node.gate == 0) {
-            node.gate = picker.pick()?;
+            node.gate = allocator.allocate()?;
         }
         if ports.sink == 0 {
-            ports.sink = picker.pick()?;
+            ports.sink = allocator.allocate()?;
         }
         for number in ports.nodes.len() + 1..=count {
             ports.nodes.push(NodePorts {
                 name: format!("n{number}"),
-                cluster: picker.pick()?,
-                spool: picker.pick()?,
-                tentacle: picker.pick()?,
-                console: picker.pick()?,
-                gate: picker.pick()?,
+                cluster: allocator.allocate()?,
+                spool: allocator.allocate()?,
+                tentacle: allocator.allocate()?,
+                console: allocator.allocate()?,
+                gate: allocator.allocate()?,
             });
         }
         for node in &ports.nodes {
-            for folder in ["run", "log"] {
-                let path = self.node(&node.name).join(folder);
+            for subdir in ["run", "log"] {
+                let path = self.node_dir(&node.name).join(subdir);
                 fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
             }
         }
         if ports != before {
-            write_whole(&self.path("ports.json"), &serde_json::to_vec_pretty(&ports)?)?;
+            write_atomically(&self.path("ports.json"), &serde_json::to_vec_pretty(&ports)?)?;
         }
         Ok(ports)
     }
@@ -238,10 +238,10 @@ impl Layout {
 }
 
 /// Replaces a file atomically, so that readers see either the old or the new content.
-pub(crate) fn write_whole(path: &Path, content: &[u8]) -> Result<()> {
-    let new = path.with_extension("new");
-    fs::write(&new, content).with_context(|| format!("cannot write {}", new.display()))?;
-    fs::rename(&new, path).with_context(|| format!("cannot write {}", path.display()))
+pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
+    let temp_path = path.with_extension("new");
+    fs::write(&temp_path, content).with_context(|| format!("cannot write {}", temp_path.display()))?;
+    fs::rename(&temp_path, path).with_context(|| format!("cannot write {}", path.display()))
 }
 
 fn random_hex() -> Result<String> {
@@ -251,13 +251,13 @@ fn random_hex() -> Result<String> {
 }
 
 /// Allocator that returns each free port at most once.
-struct Picker {
+struct PortAllocator {
     taken: HashSet<u16>,
     next: u16,
 }
 
-impl Picker {
-    fn new(ports: &Ports) -> Picker {
+impl PortAllocator {
+    fn new(ports: &Ports) -> PortAllocator {
         let taken = ports
             .nodes
             .iter()
@@ -266,20 +266,20 @@ impl Picker {
             .collect();
         // Start at a different port in each process, so that two clusters created at the same time do not
         // collide.
-        let spread = std::process::id().wrapping_mul(97) % u32::from(PORTS.end - PORTS.start);
-        Picker { taken, next: PORTS.start + u16::try_from(spread).unwrap_or(0) }
+        let offset = std::process::id().wrapping_mul(97) % u32::from(PORT_RANGE.end - PORT_RANGE.start);
+        PortAllocator { taken, next: PORT_RANGE.start + u16::try_from(offset).unwrap_or(0) }
     }
 
-    fn pick(&mut self) -> Result<u16> {
-        for _ in PORTS {
+    fn allocate(&mut self) -> Result<u16> {
+        for _ in PORT_RANGE {
             let port = self.next;
-            self.next = if port + 1 == PORTS.end { PORTS.start } else { port + 1 };
-            if !self.taken.contains(&port) && TcpListener::bind(local(port)).is_ok() {
+            self.next = if port + 1 == PORT_RANGE.end { PORT_RANGE.start } else { port + 1 };
+            if !self.taken.contains(&port) && TcpListener::bind(localhost(port)).is_ok() {
                 self.taken.insert(port);
                 return Ok(port);
             }
         }
-        bail!("no free TCP port between {} and {} on 127.0.0.1", PORTS.start, PORTS.end)
+        bail!("no free TCP port between {} and {} on 127.0.0.1", PORT_RANGE.start, PORT_RANGE.end)
     }
 }
 
@@ -288,32 +288,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_stay_and_grow() {
+    fn keeps_existing_ports_when_nodes_are_added() {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::create(dir.path()).unwrap();
-        let three = layout.provide_ports(3).unwrap();
-        assert_eq!(layout.provide_ports(0).unwrap(), three);
-        let four = Layout::open(dir.path()).unwrap().provide_ports(4).unwrap();
+        let three = layout.allocate_ports(3).unwrap();
+        assert_eq!(layout.allocate_ports(0).unwrap(), three);
+        let four = Layout::open(dir.path()).unwrap().allocate_ports(4).unwrap();
         assert_eq!(four.nodes[..3], three.nodes[..]);
         assert_eq!(four.nodes[3].name, "n4");
         assert_eq!(layout.database_password().unwrap(), layout.database_password().unwrap());
     }
 
     #[test]
-    fn a_long_folder_gets_a_short_name() {
+    fn long_directory_path_gets_a_short_symlink() {
         let dir = tempfile::tempdir().unwrap();
         let long = dir.path().join("x".repeat(100));
         let layout = Layout::create(&long).unwrap();
         assert!(layout.node_socket("n15").as_os_str().len() < 60);
-        layout.provide_ports(1).unwrap();
+        layout.allocate_ports(1).unwrap();
         assert!(long.join("ports.json").is_file());
         assert_eq!(Layout::open(&long).unwrap().root, layout.root);
-        layout.forget_link();
+        layout.remove_link();
         assert!(!layout.root.exists());
     }
 
     #[test]
-    fn foreign_folders_are_left_alone() {
+    fn rejects_unrelated_directories() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("letter.txt"), "dear").unwrap();
         assert!(Layout::create(dir.path()).is_err());

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 /// Run state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
-    Runs,
+pub(crate) enum ProcessState {
+    Running,
     /// Stopped by a signal (SIGSTOP).
     Paused,
 }
@@ -21,25 +21,25 @@ pub(crate) enum Condition {
 #[derive(Clone, Debug)]
 pub(crate) struct Process {
     pub(crate) pid: i32,
-    pub(crate) condition: Condition,
+    pub(crate) state: ProcessState,
 }
 
 /// Returns the process named by a PID file, if it is alive and one of its arguments is `dir` or a path below
 /// it.
-pub(crate) fn find(pid_file: &Path, folder: &Path) -> Option<Process> {
+pub(crate) fn find(pid_file: &Path, dir: &Path) -> Option<Process> {
     let pid: i32 = fs::read_to_string(pid_file).ok()?.trim().parse().ok().filter(|pid| *pid > 1)?;
     let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let ours = arguments.split(|b| *b == 0).any(|argument| {
+    let is_ours = arguments.split(|b| *b == 0).any(|argument| {
         let argument = String::from_utf8_lossy(argument);
         let value = argument.strip_prefix("--defaults-file=").unwrap_or(&argument);
-        Path::new(value).starts_with(folder)
+        Path::new(value).starts_with(dir)
     });
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let state = stat.rsplit_once(')')?.1.trim_start().chars().next()?;
-    match (ours, state) {
+    match (is_ours, state) {
         (false, _) | (_, 'Z' | 'X') => None,
-        (true, 'T' | 't') => Some(Process { pid, condition: Condition::Paused }),
-        (true, _) => Some(Process { pid, condition: Condition::Runs }),
+        (true, 'T' | 't') => Some(Process { pid, state: ProcessState::Paused }),
+        (true, _) => Some(Process { pid, state: ProcessState::Running }),
     }
 }
 
@@ -52,13 +52,13 @@ pub(crate) fn signal(pid: i32, signal: Signal) -> Result<()> {
 }
 
 /// Waits until all processes named by the PID files have exited. Returns false on timeout.
-pub(crate) fn wait_gone(files: &[(PathBuf, PathBuf)], limit: Duration) -> bool {
-    let begin = Instant::now();
+pub(crate) fn wait_for_exit(files: &[(PathBuf, PathBuf)], timeout: Duration) -> bool {
+    let started = Instant::now();
     loop {
-        if files.iter().all(|(file, folder)| find(file, folder).is_none()) {
+        if files.iter().all(|(file, dir)| find(file, dir).is_none()) {
             return true;
         }
-        if begin.elapsed() > limit {
+        if started.elapsed() > timeout {
             return false;
         }
         std::thread::sleep(Duration::from_millis(10));
@@ -71,18 +71,18 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn only_our_processes_count() {
+    fn finds_only_processes_of_the_given_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let ours = dir.path().join("n1");
+        let node_dir = dir.path().join("n1");
         let mut child =
-            Command::new("sh").args(["-c", "sleep 60 & wait", "sh"]).arg(ours.join("x")).spawn().unwrap();
+            Command::new("sh").args(["-c", "sleep 60 & wait", "sh"]).arg(node_dir.join("x")).spawn().unwrap();
         let file = dir.path().join("p.pid");
         fs::write(&file, child.id().to_string()).unwrap();
-        let begin = Instant::now();
-        while find(&file, &ours).is_none() && begin.elapsed() < Duration::from_secs(5) {
+        let started = Instant::now();
+        while find(&file, &node_dir).is_none() && started.elapsed() < Duration::from_secs(5) {
             std::thread::sleep(Duration::from_millis(5));
         }
-        assert_eq!(find(&file, &ours).unwrap().condition, Condition::Runs);
+        assert_eq!(find(&file, &node_dir).unwrap().state, ProcessState::Running);
         assert!(find(&file, &dir.path().join("n10")).is_none());
         fs::write(&file, "1").unwrap();
         assert!(find(&file, Path::new("/")).is_none());

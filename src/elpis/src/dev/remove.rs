@@ -11,35 +11,35 @@ use std::time::{Duration, Instant};
 
 /// File that identifies a cluster directory. It is deleted last, so an interrupted removal can be repeated.
 const MARKER: &str = "ports.json";
-const LET_GO: Duration = Duration::from_secs(2);
+const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn remove(dir: &Path) -> Result<()> {
     if fs::symlink_metadata(dir).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound) {
-        output::line(&format!("nothing to delete: {} does not exist", dir.display()));
+        output::print_line(&format!("nothing to delete: {} does not exist", dir.display()));
         return Ok(());
     }
-    let refused = || format!("refusing to delete {}; nothing was changed", dir.display());
-    let layout = Layout::open(dir).with_context(refused)?;
+    let refusal_message = || format!("refusing to delete {}; nothing was changed", dir.display());
+    let layout = Layout::open(dir).with_context(refusal_message)?;
     // The file name alone is not enough: the file must contain a valid list of nodes.
-    if layout.ports().with_context(refused)?.nodes.is_empty() {
-        bail!("{}: its {MARKER} lists no nodes", refused());
+    if layout.ports().with_context(refusal_message)?.nodes.is_empty() {
+        bail!("{}: its {MARKER} lists no nodes", refusal_message());
     }
     control::down(&layout)?;
     let layout = Layout::open(dir)?;
-    let begin = Instant::now();
+    let started = Instant::now();
     let lock = loop {
-        match supervisor::lock(&layout)? {
+        match supervisor::try_lock(&layout)? {
             Some(lock) => break lock,
             // The stopped supervisor releases the lock only when its process has exited.
-            None if begin.elapsed() < LET_GO => sleep(Duration::from_millis(20)),
+            None if started.elapsed() < LOCK_RELEASE_TIMEOUT => sleep(Duration::from_millis(20)),
             None => bail!("the cluster in {} was just restarted; try again", dir.display()),
         }
     };
-    let done = delete(&layout.dir);
-    layout.forget_link();
+    let result = delete(&layout.dir);
+    layout.remove_link();
     drop(lock);
-    done?;
-    output::line(&format!("{} deleted", layout.dir.display()));
+    result?;
+    output::print_line(&format!("{} deleted", layout.dir.display()));
     Ok(())
 }
 
@@ -51,8 +51,8 @@ fn delete(dir: &Path) -> Result<()> {
             continue;
         }
         // Delete a symbolic link itself, not its target.
-        let gone = if kind.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-        gone.with_context(|| failed(&path))?;
+        let removed = if kind.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+        removed.with_context(|| failed(&path))?;
     }
     fs::remove_file(dir.join(MARKER)).with_context(|| failed(dir))?;
     fs::remove_dir(dir).with_context(|| failed(dir))
@@ -63,27 +63,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_cluster_of_ours_is_deleted() {
+    fn refuses_to_delete_unrelated_directories() {
         let dir = tempfile::tempdir().unwrap();
-        let letter = dir.path().join("letter.txt");
-        fs::write(&letter, "dear").unwrap();
-        let why = format!("{:#}", remove(dir.path()).unwrap_err());
-        assert!(why.contains("refusing to delete") && why.contains("no development cluster"), "{why}");
+        let unrelated_file = dir.path().join("letter.txt");
+        fs::write(&unrelated_file, "dear").unwrap();
+        let error = format!("{:#}", remove(dir.path()).unwrap_err());
+        assert!(error.contains("refusing to delete") && error.contains("no development cluster"), "{error}");
         for foreign in ["{}", r#"{"version":1,"sink":1,"nodes":[]}"#, "not ours"] {
             fs::write(dir.path().join(MARKER), foreign).unwrap();
-            let why = format!("{:#}", remove(dir.path()).unwrap_err());
-            assert!(why.contains("refusing to delete"), "{why}");
+            let error = format!("{:#}", remove(dir.path()).unwrap_err());
+            assert!(error.contains("refusing to delete"), "{error}");
         }
-        assert!(letter.is_file());
+        assert!(unrelated_file.is_file());
         remove(&dir.path().join("nowhere")).unwrap();
     }
 
     #[test]
-    fn all_of_it_goes_and_links_are_not_followed() {
+    fn deletes_everything_without_following_symlinks() {
         let dir = tempfile::tempdir().unwrap();
         let (ours, other) = (dir.path().join("x".repeat(100)), dir.path().join("other"));
         let layout = Layout::create(&ours).unwrap();
-        layout.provide_ports(2).unwrap();
+        layout.allocate_ports(2).unwrap();
         fs::create_dir(&other).unwrap();
         fs::write(other.join("letter.txt"), "dear").unwrap();
         std::os::unix::fs::symlink(&other, ours.join("link")).unwrap();

@@ -1,40 +1,40 @@
 //! `elpis dev status` and `elpis dev env`: the state of a development cluster as a table or as shell
 //! variables.
 
-use super::layout::{Layout, local};
-use super::process::{self, Condition};
+use super::layout::{Layout, localhost};
+use super::process::{self, ProcessState};
 use super::{control, mariadb, supervisor};
 use crate::output;
 use anyhow::Result;
 use serde_json::{Value, json};
 
 /// Prints each process with its state: `up`, `paused` or `down`.
-pub(crate) fn status(layout: &Layout, as_json: bool) -> Result<()> {
+pub(crate) fn print_status(layout: &Layout, as_json: bool) -> Result<()> {
     let mut nodes = Vec::new();
     let mut rows =
         vec![row("", "supervisor", process::find(&supervisor::pid_file(layout), &layout.path("")))];
     let managed = layout.is_managed();
-    rows.push(row("", "mariadbd", process::find(&mariadb::pid_file(layout), &mariadb::folder(layout))));
-    let outside = rows[1][2].clone();
+    rows.push(row("", "mariadbd", process::find(&mariadb::pid_file(layout), &mariadb::server_dir(layout))));
+    let external_db_state = rows[1][2].clone();
     if managed {
         rows.pop();
     }
     for node in layout.ports()?.nodes {
         let mut processes = serde_json::Map::new();
-        for (file, folder) in control::files_of(layout, &node.name)? {
+        for (file, dir) in control::pid_files(layout, &node.name)? {
             let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            let cells = row(&node.name, &name, process::find(&file, &folder));
+            let cells = row(&node.name, &name, process::find(&file, &dir));
             processes.insert(name, json!({ "state": cells[2], "pid": cells[3].parse::<i32>().ok() }));
             rows.push(cells);
         }
-        let down = layout.down_mark(&node.name).exists();
+        let down = layout.down_marker(&node.name).exists();
         nodes.push(json!({ "name": node.name, "down": down, "processes": processes }));
     }
     if as_json {
-        output::json(&json!({
+        output::print_json(&json!({
             "dir": layout.dir,
             "supervisor": rows[0][2],
-            "mariadbd": if managed { Value::Null } else { json!(outside) },
+            "mariadbd": if managed { Value::Null } else { json!(external_db_state) },
             "nodes": Value::Array(nodes),
         }));
     } else {
@@ -45,7 +45,7 @@ pub(crate) fn status(layout: &Layout, as_json: bool) -> Result<()> {
 
 fn row(node: &str, name: &str, found: Option<process::Process>) -> Vec<String> {
     let (state, pid) = match found {
-        Some(p) if p.condition == Condition::Paused => ("paused", p.pid.to_string()),
+        Some(p) if p.state == ProcessState::Paused => ("paused", p.pid.to_string()),
         Some(p) => ("up", p.pid.to_string()),
         None => ("down", "-".to_owned()),
     };
@@ -53,15 +53,15 @@ fn row(node: &str, name: &str, found: Option<process::Process>) -> Vec<String> {
 }
 
 /// Prints shell variable assignments, for use with `eval "$(elpis dev env)"`.
-pub(crate) fn env(layout: &Layout) -> Result<()> {
+pub(crate) fn print_env(layout: &Layout) -> Result<()> {
     let mut lines = vec![("ELPIS_DEV_DIR".to_owned(), layout.dir.display().to_string())];
     let ports = layout.ports()?;
     lines.push(("ELPIS_NODES".into(), ports.nodes.len().to_string()));
-    lines.push(("ELPIS_SINK".into(), local(ports.sink).to_string()));
+    lines.push(("ELPIS_SINK".into(), localhost(ports.sink).to_string()));
     lines.push(("ELPIS_ADMIN_PASSWORD_FILE".into(), layout.dir.join("admin.password").display().to_string()));
     let (socket, user) = match layout.is_managed() {
         // The first node's database proxy forwards to the primary, wherever it runs.
-        true => (layout.node("n1").join("run/gate/db.sock"), elpis_cluster::daemon::database::ADMIN),
+        true => (layout.node_dir("n1").join("run/gate/db.sock"), elpis_cluster::daemon::database::ADMIN_USER),
         false => (mariadb::socket(layout), mariadb::USER),
     };
     lines.push(("ELPIS_DATABASE_URL".into(), elpis_cluster::daemon::accounts::socket_url(&socket)));
@@ -70,12 +70,12 @@ pub(crate) fn env(layout: &Layout) -> Result<()> {
     lines.push(("ELPIS_DATABASE_SOCKET".into(), socket.display().to_string()));
     for (number, node) in (1..).zip(&ports.nodes) {
         let mut line = |name: &str, value: String| lines.push((format!("ELPIS_{name}_{number}"), value));
-        line("CONSOLE", local(node.console).to_string());
-        line("TENTACLE", local(node.tentacle).to_string());
-        line("CLUSTER", local(node.cluster).to_string());
-        line("DATA", layout.node(&node.name).display().to_string());
-        for (file, folder) in control::files_of(layout, &node.name)? {
-            if let Some(process) = process::find(&file, &folder) {
+        line("CONSOLE", localhost(node.console).to_string());
+        line("TENTACLE", localhost(node.tentacle).to_string());
+        line("CLUSTER", localhost(node.cluster).to_string());
+        line("DATA", layout.node_dir(&node.name).display().to_string());
+        for (file, dir) in control::pid_files(layout, &node.name)? {
+            if let Some(process) = process::find(&file, &dir) {
                 let name =
                     file.file_stem().unwrap_or_default().to_string_lossy().replace('-', "_").to_uppercase();
                 line(&format!("PID_{name}"), process.pid.to_string());
@@ -83,13 +83,13 @@ pub(crate) fn env(layout: &Layout) -> Result<()> {
         }
     }
     for (name, value) in lines {
-        output::line(&format!("{name}={}", quoted(&value)));
+        output::print_line(&format!("{name}={}", shell_quote(&value)));
     }
     Ok(())
 }
 
 /// Quotes a value as a single shell word.
-fn quoted(value: &str) -> String {
+fn shell_quote(value: &str) -> String {
     if value.bytes().all(|b| b.is_ascii_alphanumeric() || b"/.:_-".contains(&b)) {
         return value.to_owned();
     }
@@ -98,11 +98,11 @@ fn quoted(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::quoted;
+    use super::shell_quote;
 
     #[test]
-    fn the_shell_reads_back_what_was_meant() {
-        assert_eq!(quoted("/tmp/a-b"), "/tmp/a-b");
-        assert_eq!(quoted("it's $HOME"), r"'it'\''s $HOME'");
+    fn quotes_values_for_the_shell() {
+        assert_eq!(shell_quote("/tmp/a-b"), "/tmp/a-b");
+        assert_eq!(shell_quote("it's $HOME"), r"'it'\''s $HOME'");
     }
 }

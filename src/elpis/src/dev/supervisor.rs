@@ -4,7 +4,7 @@
 //! It makes no cluster decisions. A node that is marked down stays down, and a node's services start only
 //! after it has joined.
 
-use super::layout::{Layout, NodePorts, local};
+use super::layout::{Layout, NodePorts, localhost};
 use super::{mariadb, process};
 use anyhow::{Context, Result, bail};
 use elpis_node_api::{DatabaseKind, Role};
@@ -24,33 +24,33 @@ use tokio_util::task::TaskTracker;
 
 /// Returns the names of a node's processes in start order. The VIP manager is omitted, because a development
 /// machine has no spare IP addresses.
-pub(crate) fn processes() -> impl Iterator<Item = &'static str> {
-    let servers = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
-    std::iter::once("node").chain(servers.map(Role::as_str))
+pub(crate) fn process_names() -> impl Iterator<Item = &'static str> {
+    let services = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
+    std::iter::once("node").chain(services.map(Role::as_str))
 }
 /// Process name of a node's database server, which the node daemon starts.
 pub(crate) const MARIADBD: &str = "mariadbd";
 /// Process names of a node's database servers: the main database and the history database.
-pub(crate) const COPIES: [&str; 2] = [MARIADBD, DatabaseKind::History.server()];
+pub(crate) const DATABASE_SERVERS: [&str; 2] = [MARIADBD, DatabaseKind::History.server_name()];
 /// Buffer pool size of each node's database in MiB. It is small because several nodes share one machine.
-const DATABASE_MIB: u32 = 256;
+const BUFFER_POOL_MIB: u32 = 256;
 /// Reserved disk space of each node's database in MiB. It is small because the nodes share one disk.
-const RESERVE_MIB: u32 = 32;
+const DISK_RESERVE_MIB: u32 = 32;
 /// Interval at which the marker files and `ports.json` are polled.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Initial delay before a restart. It doubles while the process keeps exiting immediately.
-const PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(100);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 /// Uptime after which a process counts as stable, which resets the restart delay.
-const LIVED: Duration = Duration::from_secs(5);
+const STABLE_UPTIME: Duration = Duration::from_secs(5);
 /// Time allowed for a graceful shutdown.
-const PATIENCE: Duration = Duration::from_secs(6);
+const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 /// Size above which a log is rotated to `.1`.
-const LARGEST_LOG: u64 = 32 << 20;
+const MAX_LOG_BYTES: u64 = 32 << 20;
 
 /// Acquires the lock that the supervisor holds while it runs. Returns `None` if a supervisor is already
 /// running in this directory.
-pub(crate) fn lock(layout: &Layout) -> Result<Option<File>> {
+pub(crate) fn try_lock(layout: &Layout) -> Result<Option<File>> {
     let path = layout.path("supervisor.lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.with_context(|| format!("cannot open {}", path.display()))?;
@@ -71,7 +71,7 @@ pub(crate) fn feed_pid_file(layout: &Layout) -> PathBuf {
 
 /// Runs the supervisor until it receives SIGTERM.
 pub(crate) async fn run(layout: Layout) -> Result<()> {
-    let Some(_lock) = lock(&layout)? else {
+    let Some(_lock) = try_lock(&layout)? else {
         bail!("another supervisor is already running in {}", layout.dir.display())
     };
     // Detach from the terminal, so that Ctrl-C reaches only the parent process.
@@ -84,8 +84,8 @@ pub(crate) async fn run(layout: Layout) -> Result<()> {
         false => stages.start_database(&layout)?,
     };
     drop(
-        stages.servers.start(Keeper {
-            program: own_program()?,
+        stages.services.start(SupervisedProcess {
+            program: current_executable()?,
             arguments: ["dev", "feed", "--dir"]
                 .map(str::to_owned)
                 .into_iter()
@@ -93,8 +93,8 @@ pub(crate) async fn run(layout: Layout) -> Result<()> {
                 .collect(),
             pid_file: feed_pid_file(&layout),
             log: layout.path("feed.log"),
-            needs: Some(layout.feed_mark()),
-            refuses: None,
+            required_marker: Some(layout.feed_marker()),
+            blocking_marker: None,
         }),
     );
     let sink = tokio::spawn(sink(listen(layout.ports()?.sink)));
@@ -108,15 +108,15 @@ pub(crate) async fn run(layout: Layout) -> Result<()> {
         tokio::select! {
             _ = terminate.recv() => break None,
             ended = &mut database_task => break Some(ended),
-            () = sleep(LOOK) => {}
+            () = sleep(POLL_INTERVAL) => {}
         }
     };
     sink.abort();
-    stages.servers.end().await;
-    stages.nodes.end().await;
-    stages.database.end().await;
+    stages.services.shut_down().await;
+    stages.nodes.shut_down().await;
+    stages.database.shut_down().await;
     database_task.abort();
-    end_copies(&layout).await;
+    stop_database_servers(&layout).await;
     let _ = fs::remove_file(pid_file(&layout));
     match ended {
         Some(Err(e)) => Err(e).context("the task that supervises MariaDB failed"),
@@ -125,21 +125,22 @@ pub(crate) async fn run(layout: Layout) -> Result<()> {
 }
 
 /// Stops the nodes' database servers. The node daemons must have exited, or they would restart them.
-async fn end_copies(layout: &Layout) {
+async fn stop_database_servers(layout: &Layout) {
     let nodes = layout.ports().map(|ports| ports.nodes).unwrap_or_default();
-    let of =
-        |node: &NodePorts| COPIES.map(|name| (layout.pid_file(&node.name, name), layout.node(&node.name)));
-    let files: Vec<_> = nodes.iter().flat_map(of).collect();
-    for order in [Signal::SIGTERM, Signal::SIGCONT, Signal::SIGKILL] {
-        for found in files.iter().filter_map(|(file, folder)| process::find(file, folder)) {
-            if let Err(error) = process::signal(found.pid, order) {
+    let pid_files_of = |node: &NodePorts| {
+        DATABASE_SERVERS.map(|name| (layout.pid_file(&node.name, name), layout.node_dir(&node.name)))
+    };
+    let files: Vec<_> = nodes.iter().flat_map(pid_files_of).collect();
+    for stop_signal in [Signal::SIGTERM, Signal::SIGCONT, Signal::SIGKILL] {
+        for found in files.iter().filter_map(|(file, dir)| process::find(file, dir)) {
+            if let Err(error) = process::signal(found.pid, stop_signal) {
                 tracing::warn!(%error, "cannot stop a database server");
             }
         }
-        let begin = Instant::now();
-        let runs = || files.iter().any(|(file, folder)| process::find(file, folder).is_some());
-        while order != Signal::SIGTERM && runs() && begin.elapsed() < PATIENCE {
-            sleep(LOOK).await;
+        let started = Instant::now();
+        let any_running = || files.iter().any(|(file, dir)| process::find(file, dir).is_some());
+        while stop_signal != Signal::SIGTERM && any_running() && started.elapsed() < STOP_TIMEOUT {
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -150,7 +151,7 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     let address = match nix::sys::socket::setsockopt(&socket, BindToDevice, &"lo".into()) {
         Ok(()) => (std::net::Ipv4Addr::UNSPECIFIED, port).into(),
-        Err(_) => local(port),
+        Err(_) => localhost(port),
     };
     socket.bind(address)?;
     socket.listen(1024)
@@ -161,7 +162,7 @@ async fn sink(listener: std::io::Result<TcpListener>) {
     match listener {
         Ok(listener) => loop {
             if listener.accept().await.is_err() {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         },
         Err(error) => tracing::warn!(%error, "cannot start the target for checks: its port is in use"),
@@ -171,7 +172,7 @@ async fn sink(listener: std::io::Result<TcpListener>) {
 /// Groups of processes in shutdown order: services, then node daemons, then the database.
 #[derive(Default)]
 struct Stages {
-    servers: Stage,
+    services: Stage,
     nodes: Stage,
     database: Stage,
 }
@@ -183,12 +184,12 @@ struct Stage {
 }
 
 impl Stage {
-    fn start(&self, keeper: Keeper) -> tokio::task::JoinHandle<()> {
+    fn start(&self, supervised: SupervisedProcess) -> tokio::task::JoinHandle<()> {
         let stop = self.stop.clone();
-        self.tasks.spawn(async move { keeper.run(&stop).await })
+        self.tasks.spawn(async move { supervised.run(&stop).await })
     }
 
-    async fn end(&self) {
+    async fn shut_down(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
@@ -198,28 +199,28 @@ impl Stage {
 impl Stages {
     fn start_database(&self, layout: &Layout) -> Result<tokio::task::JoinHandle<()>> {
         let (program, arguments) = mariadb::command(layout)?;
-        Ok(self.database.start(Keeper {
+        Ok(self.database.start(SupervisedProcess {
             program,
             arguments,
             pid_file: mariadb::pid_file(layout),
             log: mariadb::log_file(layout),
-            needs: None,
-            refuses: None,
+            required_marker: None,
+            blocking_marker: None,
         }))
     }
 
     fn start_node(&self, layout: &Layout, node: &NodePorts) -> Result<()> {
-        for name in processes() {
-            let keeper = Keeper {
-                program: own_program()?,
+        for name in process_names() {
+            let supervised = SupervisedProcess {
+                program: current_executable()?,
                 arguments: arguments(layout, node, name),
                 pid_file: layout.pid_file(&node.name, name),
-                log: layout.node(&node.name).join("log").join(format!("{name}.log")),
-                needs: (name != "node").then(|| layout.member_mark(&node.name)),
-                refuses: Some(layout.down_mark(&node.name)),
+                log: layout.node_dir(&node.name).join("log").join(format!("{name}.log")),
+                required_marker: (name != "node").then(|| layout.member_marker(&node.name)),
+                blocking_marker: Some(layout.down_marker(&node.name)),
             };
-            let stage = if name == "node" { &self.nodes } else { &self.servers };
-            drop(stage.start(keeper));
+            let stage = if name == "node" { &self.nodes } else { &self.services };
+            drop(stage.start(supervised));
         }
         Ok(())
     }
@@ -227,17 +228,17 @@ impl Stages {
 
 /// Returns the path of this executable. If a newer build has replaced the file, the path refers to that
 /// build.
-pub(crate) fn own_program() -> Result<PathBuf> {
+pub(crate) fn current_executable() -> Result<PathBuf> {
     let path = std::env::current_exe().context("cannot determine the path of this executable")?;
     let text = path.to_string_lossy();
     Ok(text.strip_suffix(" (deleted)").map_or_else(|| path.clone(), PathBuf::from))
 }
 
 fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Vec<String> {
-    let data = layout.node(&node.name).display().to_string();
+    let data = layout.node_dir(&node.name).display().to_string();
     let socket = layout.node_socket(&node.name).display().to_string();
-    let text = |port: u16| local(port).to_string();
-    let given: Vec<(&str, String)> = match name {
+    let text = |port: u16| localhost(port).to_string();
+    let option_values: Vec<(&str, String)> = match name {
         "node" => vec![
             ("--data", data),
             ("--name", node.name.clone()),
@@ -245,8 +246,8 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Vec<String> {
             ("--spool-address", text(node.spool)),
             ("--console-address", text(node.console)),
             ("--gate-address", text(node.gate)),
-            ("--database-memory", DATABASE_MIB.to_string()),
-            ("--database-reserve", RESERVE_MIB.to_string()),
+            ("--database-memory", BUFFER_POOL_MIB.to_string()),
+            ("--database-reserve", DISK_RESERVE_MIB.to_string()),
         ],
         "db-gate" => vec![("--socket", socket), ("--data", data), ("--listen", text(node.gate))],
         "tentacle-server" => vec![
@@ -262,44 +263,44 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Vec<String> {
             ("--listen", text(node.console)),
             ("--admin-password", layout.path("admin.password").display().to_string()),
             ("--commands", layout.path("commands").display().to_string()),
-            ("--readers", layout.readers_socket(&node.name).display().to_string()),
+            ("--readers", layout.read_only_socket(&node.name).display().to_string()),
         ],
         "worker" => {
             vec![("--socket", socket), ("--commands", layout.path("commands").display().to_string())]
         }
         _ => vec![("--socket", socket)],
     };
-    let options = given.into_iter().flat_map(|(option, value)| [option.to_owned(), value]);
+    let options = option_values.into_iter().flat_map(|(option, value)| [option.to_owned(), value]);
     std::iter::once(name.to_owned()).chain(options).collect()
 }
 
 /// A process that is restarted whenever it exits.
-struct Keeper {
+struct SupervisedProcess {
     program: PathBuf,
     arguments: Vec<String>,
     pid_file: PathBuf,
     log: PathBuf,
     /// Marker file that must exist for the process to start.
-    needs: Option<PathBuf>,
+    required_marker: Option<PathBuf>,
     /// Marker file that prevents the process from starting.
-    refuses: Option<PathBuf>,
+    blocking_marker: Option<PathBuf>,
 }
 
-impl Keeper {
+impl SupervisedProcess {
     async fn run(&self, stop: &CancellationToken) {
-        let mut pause = PAUSE;
+        let mut delay = MIN_RESTART_DELAY;
         loop {
-            while !self.allowed() {
-                if stop.run_until_cancelled(sleep(LOOK)).await.is_none() {
+            while !self.may_start() {
+                if stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_none() {
                     return;
                 }
             }
-            let begin = Instant::now();
+            let started = Instant::now();
             match self.spawn() {
                 Ok(mut child) => {
                     // A kill command that arrived between the marker check and the spawn has missed this
                     // process.
-                    if self.refused() {
+                    if self.is_blocked() {
                         let _ = child.start_kill();
                     }
                     tokio::select! {
@@ -308,7 +309,7 @@ impl Keeper {
                             tracing::info!(process = %self.pid_file.display(), %ended, "process exited");
                         }
                         () = stop.cancelled() => {
-                            end(&mut child).await;
+                            stop_child(&mut child).await;
                             let _ = fs::remove_file(&self.pid_file);
                             return;
                         }
@@ -319,29 +320,29 @@ impl Keeper {
                     tracing::warn!(program = %self.program.display(), %error, "cannot start a process")
                 }
             }
-            if begin.elapsed() > LIVED || self.refused() {
-                pause = PAUSE;
+            if started.elapsed() > STABLE_UPTIME || self.is_blocked() {
+                delay = MIN_RESTART_DELAY;
             }
             let waiting = Instant::now();
-            while waiting.elapsed() < pause {
-                if stop.run_until_cancelled(sleep(LOOK)).await.is_none() {
+            while waiting.elapsed() < delay {
+                if stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_none() {
                     return;
                 }
             }
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            delay = (delay * 2).min(MAX_RESTART_DELAY);
         }
     }
 
-    fn allowed(&self) -> bool {
-        !self.refused() && self.needs.as_ref().is_none_or(|mark| mark.exists())
+    fn may_start(&self) -> bool {
+        !self.is_blocked() && self.required_marker.as_ref().is_none_or(|marker| marker.exists())
     }
 
-    fn refused(&self) -> bool {
-        self.refuses.as_ref().is_some_and(|mark| mark.exists())
+    fn is_blocked(&self) -> bool {
+        self.blocking_marker.as_ref().is_some_and(|marker| marker.exists())
     }
 
     fn spawn(&self) -> std::io::Result<Child> {
-        turn_log(&self.log);
+        rotate_log(&self.log);
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
         let child = Command::new(&self.program)
             .args(&self.arguments)
@@ -354,23 +355,23 @@ impl Keeper {
     }
 }
 
-fn turn_log(log: &Path) {
-    if fs::metadata(log).is_ok_and(|file| file.len() > LARGEST_LOG) {
+fn rotate_log(log: &Path) {
+    if fs::metadata(log).is_ok_and(|file| file.len() > MAX_LOG_BYTES) {
         let _ = fs::rename(log, log.with_extension("log.1"));
     }
 }
 
 /// Stops a child with SIGTERM, followed by SIGKILL after a timeout. A paused process is resumed so that it
 /// can handle the signal.
-async fn end(child: &mut Child) {
+async fn stop_child(child: &mut Child) {
     if let Some(pid) = child.id().and_then(|pid| i32::try_from(pid).ok()) {
-        for order in [Signal::SIGTERM, Signal::SIGCONT] {
-            if let Err(error) = process::signal(pid, order) {
+        for stop_signal in [Signal::SIGTERM, Signal::SIGCONT] {
+            if let Err(error) = process::signal(pid, stop_signal) {
                 tracing::warn!(%error, "cannot stop a process");
             }
         }
     }
-    if timeout(PATIENCE, child.wait()).await.is_err() {
+    if timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
         let _ = child.kill().await;
     }
 }
@@ -379,61 +380,61 @@ async fn end(child: &mut Child) {
 mod tests {
     use super::*;
 
-    fn keeper(dir: &Path, script: &str) -> Keeper {
-        Keeper {
+    fn supervised(dir: &Path, script: &str) -> SupervisedProcess {
+        SupervisedProcess {
             program: "sh".into(),
             arguments: vec!["-c".into(), script.into()],
             pid_file: dir.join("p.pid"),
             log: dir.join("p.log"),
-            needs: Some(dir.join("member")),
-            refuses: Some(dir.join("down")),
+            required_marker: Some(dir.join("member")),
+            blocking_marker: Some(dir.join("down")),
         }
     }
 
-    async fn pid(dir: &Path, not: i32) -> i32 {
-        let begin = Instant::now();
+    async fn pid(dir: &Path, previous: i32) -> i32 {
+        let started = Instant::now();
         loop {
             let text = fs::read_to_string(dir.join("p.pid")).unwrap_or_default();
             match text.parse() {
-                Ok(pid) if pid != not => return pid,
-                _ => assert!(begin.elapsed() < Duration::from_secs(10), "the process did not start"),
+                Ok(pid) if pid != previous => return pid,
+                _ => assert!(started.elapsed() < Duration::from_secs(10), "the process did not start"),
             }
             sleep(Duration::from_millis(5)).await;
         }
     }
 
     #[tokio::test]
-    async fn a_killed_process_is_back_in_time_unless_marked_down() {
+    async fn restarts_killed_process_unless_marked_down() {
         let dir = tempfile::tempdir().unwrap();
         let stage = Stage::default();
-        drop(stage.start(keeper(dir.path(), "exec sleep 60")));
-        sleep(LOOK * 2).await;
+        drop(stage.start(supervised(dir.path(), "exec sleep 60")));
+        sleep(POLL_INTERVAL * 2).await;
         assert!(!dir.path().join("p.pid").exists());
         fs::write(dir.path().join("member"), "").unwrap();
         let first = pid(dir.path(), 0).await;
         process::signal(first, Signal::SIGKILL).unwrap();
-        let begin = Instant::now();
+        let started = Instant::now();
         let second = pid(dir.path(), first).await;
-        assert!(begin.elapsed() < Duration::from_secs(2), "{:?}", begin.elapsed());
+        assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
         fs::write(dir.path().join("down"), "").unwrap();
         process::signal(second, Signal::SIGKILL).unwrap();
-        sleep(PAUSE * 6).await;
+        sleep(MIN_RESTART_DELAY * 6).await;
         assert!(!dir.path().join("p.pid").exists());
         fs::remove_file(dir.path().join("down")).unwrap();
         pid(dir.path(), second).await;
-        stage.end().await;
+        stage.shut_down().await;
         assert!(!dir.path().join("p.pid").exists());
     }
 
     #[tokio::test]
-    async fn a_paused_process_ends_too() {
+    async fn stops_paused_process_without_waiting_for_timeout() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("member"), "").unwrap();
         let stage = Stage::default();
-        drop(stage.start(keeper(dir.path(), "exec sleep 60")));
+        drop(stage.start(supervised(dir.path(), "exec sleep 60")));
         process::signal(pid(dir.path(), 0).await, Signal::SIGSTOP).unwrap();
-        let begin = Instant::now();
-        stage.end().await;
-        assert!(begin.elapsed() < PATIENCE);
+        let started = Instant::now();
+        stage.shut_down().await;
+        assert!(started.elapsed() < STOP_TIMEOUT);
     }
 }

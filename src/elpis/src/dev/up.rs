@@ -1,10 +1,10 @@
 //! `elpis dev up`: creates a development cluster in an empty directory, or restarts a stopped one.
 
-use super::layout::{Layout, NodePorts, Ports, local};
+use super::layout::{Layout, NodePorts, Ports, localhost};
 use super::{control, mariadb, process, supervisor, tail};
 use crate::cli::Up;
 use crate::commands::cluster as orders;
-use crate::locate::Cluster;
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail};
 use elpis_node_api::Method;
@@ -15,42 +15,42 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-const FIRST_NODES: usize = 3;
-const LOOK: Duration = Duration::from_millis(50);
+const DEFAULT_NODE_COUNT: usize = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Startup timeouts for MariaDB and for a node daemon.
-const DATABASE: Duration = Duration::from_secs(30);
-const AGENT: Duration = Duration::from_secs(20);
+const DATABASE_START_TIMEOUT: Duration = Duration::from_secs(30);
+const DAEMON_START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Prints progress messages, prefixed with the elapsed seconds.
-pub(crate) struct Steps {
-    begin: Instant,
+pub(crate) struct Progress {
+    started: Instant,
 }
 
-impl Steps {
-    pub(crate) fn begin() -> Steps {
-        Steps { begin: Instant::now() }
+impl Progress {
+    pub(crate) fn start() -> Progress {
+        Progress { started: Instant::now() }
     }
 
-    pub(crate) fn say(&self, text: &str) {
-        output::line(&format!("{:6.1} s  {text}", self.begin.elapsed().as_secs_f32()));
+    pub(crate) fn report(&self, text: &str) {
+        output::print_line(&format!("{:6.1} s  {text}", self.started.elapsed().as_secs_f32()));
     }
 }
 
 pub(crate) fn up(layout: &Layout, options: &Up) -> Result<()> {
-    let runtime = crate::run::small_runtime()?;
-    let running = layout.is_made() && control::is_up(layout)?;
-    let ports = match bring_up(layout, options, &Steps::begin(), &runtime) {
-        Err(e) if !running && layout.is_made() => {
+    let runtime = crate::run::single_thread_runtime()?;
+    let running = layout.is_initialized() && control::is_up(layout)?;
+    let ports = match bring_up(layout, options, &Progress::start(), &runtime) {
+        Err(e) if !running && layout.is_initialized() => {
             control::down(layout)?;
             return Err(e);
         }
-        done => done?,
+        result => result?,
     };
-    goodbye(layout, &ports, options.detach);
+    print_next_steps(layout, &ports, options.detach);
     if options.detach {
         return Ok(());
     }
-    runtime.block_on(stay(layout))?;
+    runtime.block_on(wait_for_shutdown(layout))?;
     control::down(layout)
 }
 
@@ -58,58 +58,62 @@ pub(crate) fn up(layout: &Layout, options: &Up) -> Result<()> {
 pub(crate) fn bring_up(
     layout: &Layout,
     options: &Up,
-    steps: &Steps,
+    progress: &Progress,
     runtime: &tokio::runtime::Runtime,
 ) -> Result<Ports> {
-    let fresh = !layout.is_made();
-    let asked = options.nodes.map_or(if fresh { FIRST_NODES } else { 0 }, usize::from);
+    let fresh = !layout.is_initialized();
+    let node_count = options.nodes.map_or(if fresh { DEFAULT_NODE_COUNT } else { 0 }, usize::from);
     let running = !fresh && control::is_up(layout)?;
     if !fresh && !running {
-        control::end_orphans(layout)?;
+        control::stop_orphans(layout)?;
     }
     if !running {
-        steps.say(if fresh { "creating the cluster directory" } else { "starting the existing cluster" });
+        progress.report(if fresh {
+            "creating the cluster directory"
+        } else {
+            "starting the existing cluster"
+        });
         if fresh {
-            layout.choose_database(!options.one_database)?;
+            layout.set_database_mode(!options.one_database)?;
         }
         if !layout.is_managed() {
             mariadb::prepare(layout)?;
         }
     }
-    let ports = layout.provide_ports(asked)?;
+    let ports = layout.allocate_ports(node_count)?;
     if options.feed {
-        fs::write(layout.feed_mark(), "").context("cannot enable the metrics feed")?;
+        fs::write(layout.feed_marker(), "").context("cannot enable the metrics feed")?;
     } else if !running {
-        let _ = fs::remove_file(layout.feed_mark());
+        let _ = fs::remove_file(layout.feed_marker());
     }
     if !running {
         check_ports(&ports)?;
         start_supervisor(layout)?;
     }
     if !ports.managed {
-        mariadb::wait_ready(layout, DATABASE)?;
-        steps.say("MariaDB is up (a single external server, so the database is not highly available)");
+        mariadb::wait_ready(layout, DATABASE_START_TIMEOUT)?;
+        progress.report("MariaDB is up (a single external server, so the database is not highly available)");
     }
-    runtime.block_on(form(layout, &ports, steps, Duration::from_secs(options.within.into())))?;
+    runtime.block_on(form_cluster(layout, &ports, progress, Duration::from_secs(options.within.into())))?;
     Ok(ports)
 }
 
 /// Fails before anything starts if another program took one of the ports while the cluster was down.
 fn check_ports(ports: &Ports) -> Result<()> {
     for node in &ports.nodes {
-        for (what, port) in [
+        for (purpose, port) in [
             ("cluster", node.cluster),
             ("spool", node.spool),
             ("Tentacle", node.tentacle),
             ("console", node.console),
             ("database proxy", node.gate),
         ] {
-            if let Err(e) = std::net::TcpListener::bind(local(port)) {
+            if let Err(e) = std::net::TcpListener::bind(localhost(port)) {
                 bail!(
-                    "cannot use the {what} port of {} ({}): {e}; find the process that uses it with \
+                    "cannot use the {purpose} port of {} ({}): {e}; find the process that uses it with \
                      `ss -ltnp` and stop it, or create a new cluster with another --dir",
                     node.name,
-                    local(port)
+                    localhost(port)
                 );
             }
         }
@@ -121,7 +125,7 @@ fn start_supervisor(layout: &Layout) -> Result<()> {
     let path = control::supervisor_log(layout);
     let log = OpenOptions::new().create(true).append(true).open(&path);
     let log = log.with_context(|| format!("cannot open {}", path.display()))?;
-    let mut child = std::process::Command::new(supervisor::own_program()?)
+    let mut child = std::process::Command::new(supervisor::current_executable()?)
         .args(["dev", "supervise", "--dir"])
         .arg(layout.path(""))
         .stdin(Stdio::null())
@@ -129,56 +133,58 @@ fn start_supervisor(layout: &Layout) -> Result<()> {
         .stderr(log)
         .spawn()
         .context("cannot start the supervisor")?;
-    let begin = Instant::now();
+    let started = Instant::now();
     while process::find(&supervisor::pid_file(layout), &layout.path("")).is_none() {
         if let Some(status) = child.try_wait()? {
             bail!("the supervisor exited ({status}):\n{}", tail(&path, 5));
         }
-        if begin.elapsed() > AGENT {
+        if started.elapsed() > DAEMON_START_TIMEOUT {
             bail!("the supervisor did not start; see {}", path.display());
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 /// Creates the database schema, initializes the cluster on the first node, joins the other nodes and waits
 /// for the services.
-async fn form(layout: &Layout, ports: &Ports, steps: &Steps, within: Duration) -> Result<()> {
-    let wanted: Vec<&NodePorts> =
-        ports.nodes.iter().filter(|node| !layout.down_mark(&node.name).exists()).collect();
+async fn form_cluster(layout: &Layout, ports: &Ports, progress: &Progress, timeout: Duration) -> Result<()> {
+    let enabled_nodes: Vec<&NodePorts> =
+        ports.nodes.iter().filter(|node| !layout.down_marker(&node.name).exists()).collect();
     if !ports.managed {
         let password = layout.database_password()?;
         crate::commands::database::migrate(&mariadb::url(layout), mariadb::USER, password).await?;
-        steps.say("the database schema is up to date");
+        progress.report("the database schema is up to date");
     }
-    for (index, node) in wanted.iter().enumerate() {
-        let state = wait_agent(layout, node).await?;
+    for (index, node) in enabled_nodes.iter().enumerate() {
+        let state = wait_for_daemon(layout, node).await?;
         if state == "no-cluster" {
-            if index == 0 && !ports.nodes.iter().any(|n| layout.member_mark(&n.name).exists()) {
+            if index == 0 && !ports.nodes.iter().any(|n| layout.member_marker(&n.name).exists()) {
                 init(layout, node).await?;
-                steps.say(&format!("{} formed the cluster", node.name));
+                progress.report(&format!("{} formed the cluster", node.name));
             } else {
                 join(layout, ports, node).await?;
-                steps.say(&format!("{} joined", node.name));
+                progress.report(&format!("{} joined", node.name));
             }
         }
-        fs::write(layout.member_mark(&node.name), "")?;
+        fs::write(layout.member_marker(&node.name), "")?;
     }
-    wait_ready(layout, &wanted, steps, within).await
+    wait_ready(layout, &enabled_nodes, progress, timeout).await
 }
 
-async fn wait_agent(layout: &Layout, node: &NodePorts) -> Result<String> {
-    let asked = Cluster::of(layout.clone(), Some(node.name.clone()));
-    let begin = Instant::now();
+async fn wait_for_daemon(layout: &Layout, node: &NodePorts) -> Result<String> {
+    let client = ClusterClient::for_dev_cluster(layout.clone(), Some(node.name.clone()));
+    let started = Instant::now();
     loop {
-        match asked.node(Method::GET, "/v1/status", None).await {
+        match client.call_node(Method::GET, "/v1/status", None).await {
             Ok(status) if status["state"] != "joining" => {
                 return Ok(status["state"].as_str().unwrap_or("member").to_owned());
             }
-            Ok(_) if begin.elapsed() > AGENT => bail!("{} did not finish joining", node.name),
-            Err(e) if begin.elapsed() > AGENT => {
-                let log = layout.node(&node.name).join("log/node.log");
+            Ok(_) if started.elapsed() > DAEMON_START_TIMEOUT => {
+                bail!("{} did not finish joining", node.name)
+            }
+            Err(e) if started.elapsed() > DAEMON_START_TIMEOUT => {
+                let log = layout.node_dir(&node.name).join("log/node.log");
                 bail!(
                     "the node daemon of {} is not responding: {e:#}; last lines of {}:\n{}",
                     node.name,
@@ -186,7 +192,7 @@ async fn wait_agent(layout: &Layout, node: &NodePorts) -> Result<String> {
                     tail(&log, 5)
                 );
             }
-            _ => sleep(LOOK).await,
+            _ => sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -199,8 +205,8 @@ async fn init(layout: &Layout, node: &NodePorts) -> Result<()> {
         let database = json!({ "url": mariadb::url(layout), "user": mariadb::USER, "password": password });
         json!({ "name": "dev", "database": database })
     };
-    let first = Cluster::of(layout.clone(), Some(node.name.clone()));
-    first.node(Method::POST, "/v1/cluster/init", Some(&body)).await?;
+    let first = ClusterClient::for_dev_cluster(layout.clone(), Some(node.name.clone()));
+    first.call_node(Method::POST, "/v1/cluster/init", Some(&body)).await?;
     Ok(())
 }
 
@@ -208,66 +214,76 @@ async fn join(layout: &Layout, ports: &Ports, node: &NodePorts) -> Result<()> {
     let member = ports
         .nodes
         .iter()
-        .find(|n| layout.member_mark(&n.name).exists())
+        .find(|n| layout.member_marker(&n.name).exists())
         .context("there is no cluster member to join through")?;
-    let member = Cluster::of(layout.clone(), Some(member.name.clone()));
-    let offer = patient(&member, Method::POST, "/v1/cluster/add-node", &json!({})).await?;
-    let joiner = Cluster::of(layout.clone(), Some(node.name.clone()));
+    let member = ClusterClient::for_dev_cluster(layout.clone(), Some(member.name.clone()));
+    let offer = request_with_retries(&member, Method::POST, "/v1/cluster/add-node", &json!({})).await?;
+    let joiner = ClusterClient::for_dev_cluster(layout.clone(), Some(node.name.clone()));
     let body = json!({ "address": offer["address"], "words": offer["words"] });
-    joiner.node(Method::POST, "/v1/cluster/join", Some(&body)).await?;
-    orders::follow_join(&joiner, |_, _| {}).await.with_context(|| format!("{} could not join", node.name))
+    joiner.call_node(Method::POST, "/v1/cluster/join", Some(&body)).await?;
+    orders::wait_for_join(&joiner, |_, _| {}).await.with_context(|| format!("{} could not join", node.name))
 }
 
 /// Sends a request, and retries on errors because the cluster rejects it while there is no master.
-async fn patient(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Result<Value> {
-    let begin = Instant::now();
+async fn request_with_retries(
+    cluster: &ClusterClient,
+    method: Method,
+    path: &str,
+    body: &Value,
+) -> Result<Value> {
+    let started = Instant::now();
     loop {
-        match cluster.node(method.clone(), path, Some(body)).await {
-            Err(e) if begin.elapsed() > AGENT => return Err(e),
-            Err(_) => sleep(LOOK * 4).await,
-            done => return done,
+        match cluster.call_node(method.clone(), path, Some(body)).await {
+            Err(e) if started.elapsed() > DAEMON_START_TIMEOUT => return Err(e),
+            Err(_) => sleep(POLL_INTERVAL * 4).await,
+            result => return result,
         }
     }
 }
 
 /// Waits until all shards are owned and every service of every node is up.
-async fn wait_ready(layout: &Layout, wanted: &[&NodePorts], steps: &Steps, within: Duration) -> Result<()> {
-    let cluster = Cluster::of(layout.clone(), None);
-    let begin = Instant::now();
+async fn wait_ready(
+    layout: &Layout,
+    enabled_nodes: &[&NodePorts],
+    progress: &Progress,
+    timeout: Duration,
+) -> Result<()> {
+    let cluster = ClusterClient::for_dev_cluster(layout.clone(), None);
+    let started = Instant::now();
     let mut last = String::new();
     loop {
-        let missing = match cluster.node(Method::GET, "/v1/status", None).await {
-            Ok(status) => missing(&status, wanted),
+        let reason = match cluster.call_node(Method::GET, "/v1/status", None).await {
+            Ok(status) => not_ready_reason(&status, enabled_nodes),
             Err(e) => Some(format!("{e:#}")),
         };
-        let missing = match missing {
-            None => silent(layout, wanted).await,
-            missing => missing,
+        let reason = match reason {
+            None => first_api_error(layout, enabled_nodes).await,
+            reason => reason,
         };
-        let Some(missing) = missing else { break };
-        if begin.elapsed() > within {
+        let Some(reason) = reason else { break };
+        if started.elapsed() > timeout {
             bail!(
-                "the cluster is not ready after {} s: {missing}; logs: {}/n*/log",
-                within.as_secs(),
+                "the cluster is not ready after {} s: {reason}; logs: {}/n*/log",
+                timeout.as_secs(),
                 layout.dir.display()
             );
         }
-        if missing != last && begin.elapsed() > Duration::from_secs(2) {
-            steps.say(&format!("waiting: {missing}"));
-            last = missing;
+        if reason != last && started.elapsed() > Duration::from_secs(2) {
+            progress.report(&format!("waiting: {reason}"));
+            last = reason;
         }
-        sleep(LOOK * 2).await;
+        sleep(POLL_INTERVAL * 2).await;
     }
-    steps.say("all shards have an owner, all services are up, and all APIs respond");
+    progress.report("all shards have an owner, all services are up, and all APIs respond");
     Ok(())
 }
 
 /// Returns the error of the first node whose API cannot query the database yet. Reporting the cluster as
 /// ready before then would let the user's first request fail.
-async fn silent(layout: &Layout, wanted: &[&NodePorts]) -> Option<String> {
-    for node in wanted {
-        let asked = Cluster::of(layout.clone(), Some(node.name.clone()));
-        if let Err(e) = asked.api(Method::GET, "/api/v1/agents", None).await {
+async fn first_api_error(layout: &Layout, enabled_nodes: &[&NodePorts]) -> Option<String> {
+    for node in enabled_nodes {
+        let client = ClusterClient::for_dev_cluster(layout.clone(), Some(node.name.clone()));
+        if let Err(e) = client.call_api(Method::GET, "/api/v1/agents", None).await {
             return Some(format!("API of {}: {e:#}", node.name));
         }
     }
@@ -275,7 +291,7 @@ async fn silent(layout: &Layout, wanted: &[&NodePorts]) -> Option<String> {
 }
 
 /// Returns the first reason why the cluster is not ready, or `None` if it is.
-fn missing(status: &Value, wanted: &[&NodePorts]) -> Option<String> {
+fn not_ready_reason(status: &Value, enabled_nodes: &[&NodePorts]) -> Option<String> {
     let (owned, total) = (status["shards"]["owned"].as_u64(), status["shards"]["total"].as_u64());
     if status["master"].is_null() {
         return Some("no master yet".into());
@@ -288,20 +304,21 @@ fn missing(status: &Value, wanted: &[&NodePorts]) -> Option<String> {
         return Some("the database has no schema yet".into());
     }
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
-    if !database["primary"].is_null() && wanted.len() > 1 && database["mode"] != "sync" {
+    if !database["primary"].is_null() && enabled_nodes.len() > 1 && database["mode"] != "sync" {
         return Some("the database has no replica yet".into());
     }
-    for node in wanted {
-        let Some(seen) = nodes.iter().find(|n| n["name"] == node.name.as_str()) else {
+    for node in enabled_nodes {
+        let Some(node_status) = nodes.iter().find(|n| n["name"] == node.name.as_str()) else {
             return Some(format!("{} is not in the cluster yet", node.name));
         };
         // A primary and two semi-synchronous replicas are enough. Further replicas may catch up later.
-        let copies = seen["database"]["in_s"] == true || seen["database"]["main"] == "primary";
-        let enough = database["ack_set"].as_array().is_some_and(|set| set.len() >= 2);
-        if seen["database"].is_object() && !copies && !enough {
+        let has_data =
+            node_status["database"]["in_s"] == true || node_status["database"]["main"] == "primary";
+        let has_enough_replicas = database["ack_set"].as_array().is_some_and(|set| set.len() >= 2);
+        if node_status["database"].is_object() && !has_data && !has_enough_replicas {
             return Some(format!("{} has no complete database replica yet", node.name));
         }
-        for (service, state) in seen["services"].as_object().into_iter().flatten() {
+        for (service, state) in node_status["services"].as_object().into_iter().flatten() {
             if state != "up" {
                 return Some(format!(
                     "{service} on {} is {}",
@@ -314,11 +331,11 @@ fn missing(status: &Value, wanted: &[&NodePorts]) -> Option<String> {
     None
 }
 
-fn goodbye(layout: &Layout, ports: &Ports, detach: bool) {
+fn print_next_steps(layout: &Layout, ports: &Ports, detach: bool) {
     let dir = layout.dir.display();
     let mut text = String::from("\n");
     for node in &ports.nodes {
-        text.push_str(&format!("  console on {}  https://{}/\n", node.name, local(node.console)));
+        text.push_str(&format!("  console on {}  https://{}/\n", node.name, localhost(node.console)));
     }
     if layout.path("admin.password").is_file() {
         text.push_str(&format!("  sign in as admin; the password is in {dir}/admin.password\n"));
@@ -326,27 +343,27 @@ fn goodbye(layout: &Layout, ports: &Ports, detach: bool) {
     text.push_str(&format!(
         "\n  next:  elpis --dir {dir} cluster status --watch\n         elpis --dir {dir} check add \"tcp {}\"\n         \
          elpis --dir {dir} dev kill n1\n  stop:  ",
-        local(ports.sink)
+        localhost(ports.sink)
     ));
     text.push_str(&if detach { format!("elpis --dir {dir} dev down\n") } else { "Ctrl-C\n".to_owned() });
     output::print(&text);
 }
 
 /// Waits for Ctrl-C, SIGTERM or the exit of the supervisor.
-async fn stay(layout: &Layout) -> Result<()> {
+async fn wait_for_shutdown(layout: &Layout) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     loop {
         tokio::select! {
             _ = interrupt.recv() => break,
             _ = terminate.recv() => break,
-            () = sleep(LOOK * 10) => {}
+            () = sleep(POLL_INTERVAL * 10) => {}
         }
         if process::find(&supervisor::pid_file(layout), &layout.path("")).is_none() {
-            output::line("the cluster was stopped by another process");
+            output::print_line("the cluster was stopped by another process");
             return Ok(());
         }
     }
-    output::line(&format!("{}: stopping", Signal::SIGINT));
+    output::print_line(&format!("{}: stopping", Signal::SIGINT));
     Ok(())
 }

@@ -21,7 +21,7 @@ pub enum Aggregate {
 /// The start of a period that ends now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Since {
+pub enum PeriodStart {
     /// This many seconds ago.
     Last(u32),
     /// Midnight.
@@ -32,15 +32,15 @@ pub enum Since {
     ThisMonth,
 }
 
-impl Since {
+impl PeriodStart {
     /// Returns the start of the period in Unix seconds.
     pub fn start(self, now: i64, zone: &TimeZone) -> i64 {
         let today = Timestamp::from_second(now).unwrap_or_default().to_zoned(zone.clone()).date();
         let day = match self {
-            Since::Last(seconds) => return now - i64::from(seconds),
-            Since::Today => today,
-            Since::ThisWeek => today.saturating_sub(today.weekday().to_monday_zero_offset().days()),
-            Since::ThisMonth => today.first_of_month(),
+            PeriodStart::Last(seconds) => return now - i64::from(seconds),
+            PeriodStart::Today => today,
+            PeriodStart::ThisWeek => today.saturating_sub(today.weekday().to_monday_zero_offset().days()),
+            PeriodStart::ThisMonth => today.first_of_month(),
         };
         day.to_zoned(zone.clone()).map_or(now, |midnight| midnight.timestamp().as_second())
     }
@@ -94,17 +94,20 @@ mod tests {
         let second = |text: &str| text.parse::<Timestamp>().unwrap().as_second();
         // A Sunday on which the clocks went back.
         let now = second("2026-10-25T12:00:00+01:00");
-        assert_eq!(Since::Today.start(now, &zone), second("2026-10-25T00:00:00+02:00"));
-        assert_eq!(Since::ThisWeek.start(now, &zone), second("2026-10-19T00:00:00+02:00"));
-        assert_eq!(Since::ThisMonth.start(now, &zone), second("2026-10-01T00:00:00+02:00"));
-        assert_eq!(Since::Last(900).start(now, &zone), now - 900);
+        assert_eq!(PeriodStart::Today.start(now, &zone), second("2026-10-25T00:00:00+02:00"));
+        assert_eq!(PeriodStart::ThisWeek.start(now, &zone), second("2026-10-19T00:00:00+02:00"));
+        assert_eq!(PeriodStart::ThisMonth.start(now, &zone), second("2026-10-01T00:00:00+02:00"));
+        assert_eq!(PeriodStart::Last(900).start(now, &zone), now - 900);
     }
 
     #[test]
-    fn a_value_that_was_stored_before_the_period_counts_until_the_first_sample() {
+    fn earlier_value_carries_over_until_first_sample() {
         let unchanged = SampleSummary { carried: Some(95.0), ..SampleSummary::default() };
         let all = [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg];
-        assert_eq!(all.map(|one| one.compute(unchanged, (0, 100))), [0.0, 95.0, 95.0, 95.0].map(Some));
+        assert_eq!(
+            all.map(|aggregate| aggregate.compute(unchanged, (0, 100))),
+            [0.0, 95.0, 95.0, 95.0].map(Some)
+        );
         // 10 for 90 seconds, then 100 for 10 seconds.
         let rose = SampleSummary { carried: Some(10.0), first_at: Some(90), total: 1000.0, last: 100.0 };
         assert_eq!(Aggregate::Avg.compute(rose, (0, 100)), Some(19.0));

@@ -8,7 +8,7 @@ const MAX_LEVELS: usize = 1_024;
 
 /// An agent's node in the dependency tree.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Above {
+pub struct CascadeNode {
     /// The agent's display name, if it has fired alerts.
     pub name: String,
     /// The agent's parent, if cascade protection is enabled.
@@ -21,19 +21,19 @@ pub struct Above {
 }
 
 /// Returns the ancestor whose fired critical alert suppresses this agent's alerts.
-pub fn held_back_by(agent: AgentId, cascade: &HashMap<AgentId, Above>) -> Option<AgentId> {
+pub fn find_suppressing_ancestor(agent: AgentId, cascade: &HashMap<AgentId, CascadeNode>) -> Option<AgentId> {
     let mut child = cascade.get(&agent)?;
     for _ in 0..MAX_LEVELS {
         // In a cycle of parents, an agent must not suppress itself.
         let parent = child.parent.filter(|parent| *parent != agent)?;
-        let above = cascade.get(&parent)?;
-        let counts = |(module, priority): &(ModuleId, Severity)| {
+        let parent_node = cascade.get(&parent)?;
+        let suppresses = |(module, priority): &(ModuleId, Severity)| {
             *priority == Severity::Critical && child.module.is_none_or(|only| only == *module)
         };
-        if above.fired.iter().any(counts) {
+        if parent_node.fired.iter().any(suppresses) {
             return Some(parent);
         }
-        child = above;
+        child = parent_node;
     }
     None
 }

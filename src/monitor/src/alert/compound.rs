@@ -1,18 +1,18 @@
 //! Compound alerts: logical combinations of other alerts.
 
-use crate::setting::line;
+use crate::setting::parse_line;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 
 /// Maximum number of elements in a compound alert.
-const MOST: usize = 50;
+const MAX_ELEMENTS: usize = 50;
 
 /// The operator that combines an element with the preceding ones. In `Nand`, `Nor` and `Nxor`, the N negates
 /// the element, not the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 #[allow(missing_docs)] // self-explanatory
-pub enum Operation {
+pub enum CompoundOperator {
     /// Discards the result of the preceding elements.
     Nop,
     And,
@@ -25,29 +25,29 @@ pub enum Operation {
 
 /// One operand of a compound alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Element {
+pub struct CompoundElement {
     /// The operator that combines this element with the preceding ones.
-    pub operation: Operation,
+    pub operation: CompoundOperator,
     /// Whether the element's alert has fired.
     pub fired: bool,
 }
 
 /// Evaluates the elements from left to right, without operator precedence.
-pub fn is_fired(elements: &[Element]) -> bool {
-    elements.iter().fold(false, |so_far, Element { operation, fired }| match operation {
-        Operation::Nop => *fired,
-        Operation::And => so_far & fired,
-        Operation::Or => so_far | fired,
-        Operation::Xor => so_far ^ fired,
-        Operation::Nand => so_far & !fired,
-        Operation::Nor => so_far | !fired,
-        Operation::Nxor => so_far ^ !fired,
+pub fn is_fired(elements: &[CompoundElement]) -> bool {
+    elements.iter().fold(false, |result, CompoundElement { operation, fired }| match operation {
+        CompoundOperator::Nop => *fired,
+        CompoundOperator::And => result & fired,
+        CompoundOperator::Or => result | fired,
+        CompoundOperator::Xor => result ^ fired,
+        CompoundOperator::Nand => result & !fired,
+        CompoundOperator::Nor => result | !fired,
+        CompoundOperator::Nxor => result ^ !fired,
     })
 }
 
 /// A reference to a module by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Named {
+pub struct NamedModule {
     /// The module's name.
     pub module: String,
     /// The agent's name; empty = the agent that owns the compound alert.
@@ -55,10 +55,10 @@ pub struct Named {
 }
 
 /// Operator keywords, each with its plain operator and the negated one that a following `not` selects.
-const WORDS: [(&str, Operation, Operation); 3] = [
-    ("and", Operation::And, Operation::Nand),
-    ("or", Operation::Or, Operation::Nor),
-    ("xor", Operation::Xor, Operation::Nxor),
+const OPERATOR_KEYWORDS: [(&str, CompoundOperator, CompoundOperator); 3] = [
+    ("and", CompoundOperator::And, CompoundOperator::Nand),
+    ("or", CompoundOperator::Or, CompoundOperator::Nor),
+    ("xor", CompoundOperator::Xor, CompoundOperator::Nxor),
 ];
 
 /// Parses an expression such as `ping on web-1 and ping on web-2 or not "day and night"`. Names that contain
@@ -66,75 +66,80 @@ const WORDS: [(&str, Operation, Operation); 3] = [
 ///
 /// # Errors
 /// If a name is missing, a quotation mark is not closed, or the expression is too long or not a single line.
-pub fn elements_typed(typed: &str) -> Result<Vec<(Operation, Named)>, String> {
-    let (mut elements, mut rest) = (Vec::new(), words(&line(typed, 4_000)?)?.into_iter().peekable());
+pub fn parse_elements(input: &str) -> Result<Vec<(CompoundOperator, NamedModule)>, String> {
+    let (mut elements, mut rest) = (Vec::new(), tokens(&parse_line(input, 4_000)?)?.into_iter().peekable());
     loop {
-        let joins = if elements.is_empty() { None } else { rest.next().and_then(|word| word.operation()) };
-        let is_not = rest.next_if(|word| word.is("not")).is_some();
-        let operation = match joins {
+        let keyword = if elements.is_empty() { None } else { rest.next().and_then(|word| word.operation()) };
+        let is_negated = rest.next_if(|word| word.is_keyword("not")).is_some();
+        let operation = match keyword {
             // Evaluation starts from false, so a leading `not x` is `false or not x`.
-            None if is_not => Operation::Nor,
-            None => Operation::Nop,
-            Some((_, plain, negated)) => *(if is_not { negated } else { plain }),
+            None if is_negated => CompoundOperator::Nor,
+            None => CompoundOperator::Nop,
+            Some((_, plain, negated)) => *(if is_negated { negated } else { plain }),
         };
         let mut names = [Vec::new(), Vec::new()];
         let mut at = 0;
         while let Some(word) = rest.next_if(|word| word.operation().is_none()) {
-            match word.is("on") && at == 0 {
+            match word.is_keyword("on") && at == 0 {
                 true => at = 1,
                 false => names[at].push(word.text),
             }
         }
-        let [module, agent] = names.map(|words| words.join(" "));
+        let [module, agent] = names.map(|tokens| tokens.join(" "));
         if module.is_empty() || (at == 1 && agent.is_empty()) {
-            return Err(format!("a name is missing in {typed:?}; use MODULE on AGENT and MODULE on AGENT"));
+            return Err(format!("a name is missing in {input:?}; use MODULE on AGENT and MODULE on AGENT"));
         }
-        elements.push((operation, Named { module, agent }));
+        elements.push((operation, NamedModule { module, agent }));
         if rest.peek().is_none() {
             break;
         }
     }
     match elements.len() {
-        ..=MOST => Ok(elements),
-        many => Err(format!(
-            "too many modules ({many}); the maximum is {MOST}. Move some into a separate compound alert"
+        ..=MAX_ELEMENTS => Ok(elements),
+        count => Err(format!(
+            "too many modules ({count}); the maximum is {MAX_ELEMENTS}. Move some into a separate compound alert"
         )),
     }
 }
 
 /// Formats elements in the syntax that [`parse_elements`] accepts.
-pub fn elements_shown(elements: &[(Operation, Named)]) -> String {
-    let mut shown = String::new();
-    for (operation, Named { module, agent }) in elements {
-        let word = WORDS.iter().find(|(_, plain, negated)| [plain, negated].contains(&operation));
-        let word = word.filter(|_| !shown.is_empty()).map_or(String::new(), |(word, ..)| format!(" {word} "));
+pub fn format_elements(elements: &[(CompoundOperator, NamedModule)]) -> String {
+    let mut formatted = String::new();
+    for (operation, NamedModule { module, agent }) in elements {
+        let word = OPERATOR_KEYWORDS.iter().find(|(_, plain, negated)| [plain, negated].contains(&operation));
+        let word =
+            word.filter(|_| !formatted.is_empty()).map_or(String::new(), |(word, ..)| format!(" {word} "));
         let not =
-            if matches!(operation, Operation::Nand | Operation::Nor | Operation::Nxor) { "not " } else { "" };
-        let _ = write!(shown, "{word}{not}{}", quoted(module));
+            if matches!(operation, CompoundOperator::Nand | CompoundOperator::Nor | CompoundOperator::Nxor) {
+                "not "
+            } else {
+                ""
+            };
+        let _ = write!(formatted, "{word}{not}{}", quote_if_needed(module));
         if !agent.is_empty() {
-            let _ = write!(shown, " on {}", quoted(agent));
+            let _ = write!(formatted, " on {}", quote_if_needed(agent));
         }
     }
-    shown
+    formatted
 }
 
-struct Word {
+struct Token {
     text: String,
     is_quoted: bool,
 }
 
-impl Word {
-    fn is(&self, word: &str) -> bool {
+impl Token {
+    fn is_keyword(&self, word: &str) -> bool {
         !self.is_quoted && self.text.eq_ignore_ascii_case(word)
     }
 
-    fn operation(&self) -> Option<&'static (&'static str, Operation, Operation)> {
-        WORDS.iter().find(|(word, ..)| self.is(word))
+    fn operation(&self) -> Option<&'static (&'static str, CompoundOperator, CompoundOperator)> {
+        OPERATOR_KEYWORDS.iter().find(|(word, ..)| self.is_keyword(word))
     }
 }
 
-fn words(text: &str) -> Result<Vec<Word>, String> {
-    let (mut words, mut rest) = (Vec::new(), text.trim_start());
+fn tokens(text: &str) -> Result<Vec<Token>, String> {
+    let (mut tokens, mut rest) = (Vec::new(), text.trim_start());
     while !rest.is_empty() {
         let (word, is_quoted, after) = match rest.strip_prefix('"') {
             Some(quoted) => {
@@ -146,17 +151,18 @@ fn words(text: &str) -> Result<Vec<Word>, String> {
                 (word, false, after)
             }
         };
-        words.push(Word { text: word.to_owned(), is_quoted });
+        tokens.push(Token { text: word.to_owned(), is_quoted });
         rest = after.trim_start();
     }
-    Ok(words)
+    Ok(tokens)
 }
 
-fn quoted(name: &str) -> String {
-    let is_plain = words(name).is_ok_and(|words| {
-        let is_special =
-            |word: &Word| word.is_quoted || word.operation().is_some() || word.is("not") || word.is("on");
-        !words.iter().any(is_special) && words.iter().map(|word| word.text.as_str()).eq(name.split(' '))
+fn quote_if_needed(name: &str) -> String {
+    let is_plain = tokens(name).is_ok_and(|tokens| {
+        let is_special = |word: &Token| {
+            word.is_quoted || word.operation().is_some() || word.is_keyword("not") || word.is_keyword("on")
+        };
+        !tokens.iter().any(is_special) && tokens.iter().map(|word| word.text.as_str()).eq(name.split(' '))
     });
     if is_plain { name.to_owned() } else { format!("\"{name}\"") }
 }
@@ -166,35 +172,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_typed_is_read_and_shown_again() {
-        for (typed, operations, shown) in [
-            ("ping", vec![Operation::Nop], "ping"),
+    fn parses_and_formats_expressions() {
+        for (input, operations, formatted) in [
+            ("ping", vec![CompoundOperator::Nop], "ping"),
             (
                 "ping on web-1 AND disk / on db 2",
-                vec![Operation::Nop, Operation::And],
+                vec![CompoundOperator::Nop, CompoundOperator::And],
                 "ping on web-1 and disk / on db 2",
             ),
             (
                 "not a xor b or not c",
-                vec![Operation::Nor, Operation::Xor, Operation::Nor],
+                vec![CompoundOperator::Nor, CompoundOperator::Xor, CompoundOperator::Nor],
                 "not a xor b or not c",
             ),
             (
                 "\"day and night\" on \"on\" and not  x",
-                vec![Operation::Nop, Operation::Nand],
+                vec![CompoundOperator::Nop, CompoundOperator::Nand],
                 "\"day and night\" on \"on\" and not x",
             ),
         ] {
-            let elements = elements_typed(typed).unwrap();
-            let read: Vec<Operation> = elements.iter().map(|(operation, _)| *operation).collect();
-            assert_eq!((read, elements_shown(&elements).as_str()), (operations, shown), "{typed}");
-            assert_eq!(elements_typed(shown).unwrap(), elements);
+            let elements = parse_elements(input).unwrap();
+            let read: Vec<CompoundOperator> = elements.iter().map(|(operation, _)| *operation).collect();
+            assert_eq!((read, format_elements(&elements).as_str()), (operations, formatted), "{input}");
+            assert_eq!(parse_elements(formatted).unwrap(), elements);
         }
-        let named = elements_typed("\"day and night\" on \"on\"").unwrap().remove(0).1;
+        let named = parse_elements("\"day and night\" on \"on\"").unwrap().remove(0).1;
         assert_eq!((named.module.as_str(), named.agent.as_str()), ("day and night", "on"));
-        let many = vec!["a"; MOST + 1].join(" and ");
-        for odd in ["", "and", "a and", "a or and b", "a on", "on b", "\"a", "not", many.as_str()] {
-            assert!(elements_typed(odd).is_err(), "{odd}");
+        let too_long = vec!["a"; MAX_ELEMENTS + 1].join(" and ");
+        for invalid in ["", "and", "a and", "a or and b", "a on", "on b", "\"a", "not", too_long.as_str()] {
+            assert!(parse_elements(invalid).is_err(), "{invalid}");
         }
     }
 }

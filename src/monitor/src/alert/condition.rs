@@ -2,7 +2,7 @@
 
 mod parse;
 
-use super::{Aggregate, Since};
+use super::{Aggregate, PeriodStart};
 use crate::{Pattern, Status, parse_number};
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ pub enum Condition {
     Always,
     /// Compares an aggregate of the stored samples with `value` or, if `value` is `None`, the current value
     /// with the aggregate.
-    Complex { of: Aggregate, since: Since, is: Comparison, value: Option<f64> },
+    Complex { of: Aggregate, since: PeriodStart, is: Comparison, value: Option<f64> },
     /// A stored condition that this version cannot parse. It never matches, and the console reports it.
     Invalid { text: String, reason: String },
 }
@@ -65,7 +65,7 @@ pub struct Sample<'a> {
     /// The normalised value.
     pub value: &'a str,
     /// The previous value; `None` for the first sample.
-    pub before: Option<&'a str>,
+    pub previous: Option<&'a str>,
     /// The module's accepted status.
     pub status: Status,
     /// The aggregate that a [`Condition::Complex`] requests; `None` if no sample is stored.
@@ -87,16 +87,16 @@ impl Condition {
             Condition::MaxMin { min, max, inside: false } => {
                 number().is_some_and(|value| value < *min || *max < value)
             }
-            Condition::Equal { value } => is_same(sample.value, value),
-            Condition::NotEqual { value } => !is_same(sample.value, value),
+            Condition::Equal { value } => values_equal(sample.value, value),
+            Condition::NotEqual { value } => !values_equal(sample.value, value),
             Condition::Regex { pattern, matches } => match pattern.find(sample.value) {
                 Ok(found) => found == Some(*matches),
                 // An invalid pattern never fires. A search that exceeds its step limit fires, so that an
                 // operator notices.
-                Err(_) => pattern.problem().is_none(),
+                Err(_) => pattern.compile_error().is_none(),
             },
             Condition::Onchange { changes } => {
-                sample.before.is_none_or(|before| !is_same(sample.value, before)) == *changes
+                sample.previous.is_none_or(|before| !values_equal(sample.value, before)) == *changes
             }
             Condition::Warning => sample.status == Status::Warning,
             Condition::Critical => sample.status == Status::Critical,
@@ -108,7 +108,7 @@ impl Condition {
                     Some(limit) => sample.aggregate.map(|aggregate| (aggregate, *limit)),
                     None => number().zip(sample.aggregate),
                 };
-                pair.is_some_and(|(one, other)| is.holds(one, other))
+                pair.is_some_and(|(left, right)| is.compare(left, right))
             }
             Condition::Invalid { .. } => false,
         }
@@ -130,7 +130,7 @@ impl Condition {
     }
 
     /// Returns whether the condition can only be evaluated when a sample arrives.
-    pub(super) fn is_about_each_sample(&self) -> bool {
+    pub(super) fn is_per_sample(&self) -> bool {
         matches!(self, Condition::Onchange { .. } | Condition::Always)
     }
 
@@ -140,22 +140,22 @@ impl Condition {
 }
 
 impl Comparison {
-    fn holds(self, one: f64, other: f64) -> bool {
+    fn compare(self, left: f64, right: f64) -> bool {
         match self {
-            Comparison::Lower => one < other,
-            Comparison::LessOrEqual => one <= other,
-            Comparison::Equal => (one - other).abs() < f64::EPSILON,
-            Comparison::GreaterOrEqual => one >= other,
-            Comparison::Greater => one > other,
+            Comparison::Lower => left < right,
+            Comparison::LessOrEqual => left <= right,
+            Comparison::Equal => (left - right).abs() < f64::EPSILON,
+            Comparison::GreaterOrEqual => left >= right,
+            Comparison::Greater => left > right,
         }
     }
 }
 
 /// Compares two values numerically if both are numbers, and as text otherwise.
-fn is_same(one: &str, other: &str) -> bool {
-    match (parse_number(one), parse_number(other)) {
-        (Some(one), Some(other)) => (one - other).abs() < f64::EPSILON,
-        _ => one == other,
+fn values_equal(left: &str, right: &str) -> bool {
+    match (parse_number(left), parse_number(right)) {
+        (Some(left), Some(right)) => (left - right).abs() < f64::EPSILON,
+        _ => left == right,
     }
 }
 
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_hold_as_they_are_written() {
+    fn evaluates_parsed_conditions() {
         for (condition, value, aggregate, is_met) in [
             ("above 90", "90", None, false),
             (">= 90", "90", None, true),
@@ -177,8 +177,8 @@ mod tests {
             ("below avg of last 7 d", "3", Some(4.0), true),
             ("max of this week below 10", "3", None, false),
         ] {
-            let sample = Sample { value, before: None, status: Status::Normal, aggregate };
-            assert_eq!(Condition::typed(condition).unwrap().is_met(&sample), is_met, "{condition} {value}");
+            let sample = Sample { value, previous: None, status: Status::Normal, aggregate };
+            assert_eq!(Condition::parse(condition).unwrap().is_met(&sample), is_met, "{condition} {value}");
         }
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The limits on how often an alert fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limits {
+pub struct FiringLimits {
     /// Repeat interval in seconds, measured from the first match (`time_threshold`).
     pub period_s: i64,
     /// Number of matches that are counted without firing (`min_alerts`).
@@ -12,14 +12,21 @@ pub struct Limits {
     /// Maximum number of firings per repeat interval (`max_alerts`).
     pub max_alerts: u32,
     /// Whether a sample that does not match resets the match count (`min_alerts_reset_counter`).
-    pub starts_over: bool,
+    #[serde(rename = "starts_over")]
+    pub resets_on_mismatch: bool,
     /// Whether the alert recovers as soon as its condition is no longer met (`recovery_notify`).
     pub recovers: bool,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits { period_s: 86_400, min_alerts: 0, max_alerts: 1, starts_over: false, recovers: false }
+impl Default for FiringLimits {
+    fn default() -> FiringLimits {
+        FiringLimits {
+            period_s: 86_400,
+            min_alerts: 0,
+            max_alerts: 1,
+            resets_on_mismatch: false,
+            recovers: false,
+        }
     }
 }
 
@@ -38,9 +45,9 @@ pub struct Counters {
 
 /// The result of an evaluation in which the alert's condition is not met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum RecoveryStep {
     /// The alert had not fired, or stays fired until its repeat interval ends.
-    Nothing,
+    Unchanged,
     /// The alert has ended with its repeat interval, without a recovery.
     Ceased,
     /// The alert has recovered.
@@ -52,18 +59,18 @@ pub(super) enum Step {
 
 impl Counters {
     /// Returns the counters after an evaluation at `time` (Unix seconds) in which the condition is not met.
-    pub(super) fn recover(self, limits: &Limits, time: i64) -> (Counters, Step) {
-        let is_over = time > self.since + limits.period_s;
+    pub(super) fn recover(self, limits: &FiringLimits, time: i64) -> (Counters, RecoveryStep) {
+        let has_interval_ended = time > self.since + limits.period_s;
         let cleared = Counters { matches: 0, fired: 0, ..self };
         match self.fired {
-            0 if is_over || limits.starts_over => (cleared, Step::Nothing),
-            0 => (self, Step::Nothing),
+            0 if has_interval_ended || limits.resets_on_mismatch => (cleared, RecoveryStep::Unchanged),
+            0 => (self, RecoveryStep::Unchanged),
             fired if limits.recovers => {
-                (cleared, Step::Recovered { times_fired: if is_over { 0 } else { fired } })
+                (cleared, RecoveryStep::Recovered { times_fired: if has_interval_ended { 0 } else { fired } })
             }
-            _ if is_over => (cleared, Step::Ceased),
-            _ if limits.starts_over => (Counters { matches: 0, ..self }, Step::Nothing),
-            _ => (self, Step::Nothing),
+            _ if has_interval_ended => (cleared, RecoveryStep::Ceased),
+            _ if limits.resets_on_mismatch => (Counters { matches: 0, ..self }, RecoveryStep::Unchanged),
+            _ => (self, RecoveryStep::Unchanged),
         }
     }
 }

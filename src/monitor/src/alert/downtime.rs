@@ -29,9 +29,9 @@ impl Downtime {
     /// Returns the end of the downtime if it is active at the Unix time `now`. Durations are elapsed time and
     /// ignore clock changes.
     pub fn active_until(&self, now: i64, zone: &TimeZone) -> Option<i64> {
-        let is_planned = self.from <= now && (self.to == 0 || now < self.to);
-        if !is_planned || self.cron.is_empty() {
-            return is_planned.then_some(self.to);
+        let is_in_range = self.from <= now && (self.to == 0 || now < self.to);
+        if !is_in_range || self.cron.is_empty() {
+            return is_in_range.then_some(self.to);
         }
         let start = Crontab::from_stored(&self.cron)?.last_start(now - self.length_s + 1..=now, zone)?;
         Some(start + self.length_s)
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_downtime_states_its_schedule() {
+    fn describes_schedule() {
         // Wednesday, 23 December 2026.
         let (now, zone) = (1_798_027_200, TimeZone::get("Europe/Madrid").unwrap());
         let once = Downtime { from: 1_798_318_800, to: 1_798_326_000, length_s: 7200, ..Downtime::default() };
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_downtime_is_on_once_or_again_and_again() {
+    fn one_time_and_recurring_downtimes_are_active_on_schedule() {
         let once = Downtime { from: 100, to: 200, ..Downtime::default() };
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         assert_eq!(

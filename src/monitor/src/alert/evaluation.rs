@@ -22,8 +22,8 @@ mod suppression;
 mod transition;
 
 pub use agent::{AgentAlerts, AlertKey, StoredAlerts};
-pub use evaluator::{AggregateRequest, Alerting, Evaluator, Output};
+pub use evaluator::{AggregateRequest, AlertingConfig, Evaluator, Output};
 pub use notification::{Notification, force};
 pub use observation::{Cause, Subject};
-pub use state::{Acknowledged, AlertDetail, AlertState, Recipient, SilenceRole};
+pub use state::{Acknowledgement, AlertDetail, AlertState, NoDataRole, Recipient};
 pub use suppression::Suppression;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The text fields of an action or a template: `field1` to `field20`, and their recovery counterparts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fields {
+pub struct AlertFields {
     /// Texts used when the alert fires.
     pub fired: Vec<String>,
     /// Texts used when the alert recovers.
@@ -12,23 +12,26 @@ pub struct Fields {
 }
 
 /// Number of text fields.
-const FIELDS: usize = 20;
+const FIELD_COUNT: usize = 20;
 
 /// Returns all field texts, with macros not yet expanded. The action's fields take precedence over the
 /// template's.
-pub fn texts(action: &Fields, template: &Fields, recovers: bool) -> Vec<String> {
-    let of = |list: &[String], at: usize| list.get(at).filter(|text| !text.is_empty()).cloned();
-    let text = |at: usize| {
-        let fired = || of(&action.fired, at).or_else(|| of(&template.fired, at)).unwrap_or_default();
-        if !recovers {
+pub fn resolve_fields(action: &AlertFields, template: &AlertFields, is_recovery: bool) -> Vec<String> {
+    let non_empty = |list: &[String], index: usize| list.get(index).filter(|text| !text.is_empty()).cloned();
+    let text = |index: usize| {
+        let fired = || {
+            non_empty(&action.fired, index).or_else(|| non_empty(&template.fired, index)).unwrap_or_default()
+        };
+        if !is_recovery {
             return fired();
         }
-        let own = of(&action.recovered, at).or_else(|| of(&template.recovered, at));
-        own.unwrap_or_else(|| match fired() {
+        let recovery_text =
+            non_empty(&action.recovered, index).or_else(|| non_empty(&template.recovered, index));
+        recovery_text.unwrap_or_else(|| match fired() {
             // The first field is often an address, so it gets no prefix.
-            text if at == 0 || text.is_empty() => text,
+            text if index == 0 || text.is_empty() => text,
             text => format!("[RECOVER]{text}"),
         })
     };
-    (0..FIELDS).map(text).collect()
+    (0..FIELD_COUNT).map(text).collect()
 }

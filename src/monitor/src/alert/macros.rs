@@ -9,20 +9,24 @@ pub fn expand(text: &str, macros: &BTreeMap<String, String>) -> String {
     let quote = ['"', '\'']
         .into_iter()
         .find(|quote| text.len() > 1 && text.starts_with(*quote) && text.ends_with(*quote));
-    replaced(text, macros, quote)
+    expand_with_quote(text, macros, quote)
 }
 
 /// Expands macros like [`expand`]. `quote` is the enclosing quote character for which each value is escaped.
-pub(super) fn replaced(text: &str, macros: &BTreeMap<String, String>, quote: Option<char>) -> String {
+pub(super) fn expand_with_quote(
+    text: &str,
+    macros: &BTreeMap<String, String>,
+    quote: Option<char>,
+) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find('_') {
         let (before, from) = rest.split_at(at);
         out.push_str(before);
-        let is_here = |name: &&String| {
+        let starts_here = |name: &&String| {
             from.get(..name.len()).is_some_and(|here| here.eq_ignore_ascii_case(name)) && !name.is_empty()
         };
-        let Some(name) = macros.keys().filter(is_here).max_by_key(|name| name.len()) else {
+        let Some(name) = macros.keys().filter(starts_here).max_by_key(|name| name.len()) else {
             out.push('_');
             rest = from.get(1..).unwrap_or_default();
             continue;

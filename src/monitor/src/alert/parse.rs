@@ -1,6 +1,6 @@
 //! Parses and formats rule settings: `mon-fri`, `22:00-06:00`, `Kim, Robin after 15 min`.
 
-use super::{Tell, Window};
+use super::{RuleChannel, Window};
 use crate::time::{
     format_duration, format_time_of_day, format_weekdays, parse_duration, parse_hours, parse_weekdays,
     zone_name,
@@ -15,13 +15,13 @@ impl Window {
     ///
     /// # Errors
     /// If the input is not a list of weekdays.
-    pub fn set_days(&mut self, typed: &str) -> Result<(), String> {
-        self.days = parse_weekdays(typed)?;
+    pub fn set_days(&mut self, input: &str) -> Result<(), String> {
+        self.days = parse_weekdays(input)?;
         Ok(())
     }
 
     /// Formats the weekdays in the syntax that [`Window::set_days`] accepts; empty = every day.
-    pub fn shown_days(&self) -> String {
+    pub fn format_days(&self) -> String {
         if self.days == [true; 7] {
             return String::new();
         }
@@ -33,13 +33,13 @@ impl Window {
     ///
     /// # Errors
     /// If the input is not a single range of hours.
-    pub fn set_hours(&mut self, typed: &str) -> Result<(), String> {
-        (self.from, self.to) = parse_hours(typed)?;
+    pub fn set_hours(&mut self, input: &str) -> Result<(), String> {
+        (self.from, self.to) = parse_hours(input)?;
         Ok(())
     }
 
     /// Formats the hours in the syntax that [`Window::set_hours`] accepts.
-    pub fn shown_hours(&self) -> String {
+    pub fn format_hours(&self) -> String {
         if self.from == self.to {
             return String::new();
         }
@@ -64,43 +64,43 @@ impl Window {
 ///
 /// # Errors
 /// If a delay or a notification number is invalid.
-pub fn tells_typed(typed: &str) -> Result<Vec<(String, Tell)>, String> {
-    let one = |text: &str| {
+pub fn parse_rule_channels(input: &str) -> Result<Vec<(String, RuleChannel)>, String> {
+    let parse_entry = |text: &str| {
         let number = |text: &str| {
             let number = text.trim().parse::<u32>();
             number
                 .map_err(|_| format!("{text:?} is not a notification number; use the format Kim from 2 to 5"))
         };
-        let mut tell = Tell::default();
+        let mut channel = RuleChannel::default();
         let mut name = text.trim();
         if let Some((before, firings)) = name.rsplit_once(" from ") {
             let (from, to) = firings.split_once(" to ").unwrap_or((firings, "0"));
-            (name, tell.from, tell.to) = (before, number(from)?, number(to)?);
+            (name, channel.from, channel.to) = (before, number(from)?, number(to)?);
         }
-        if let Some((before, length)) = name.rsplit_once(" after ") {
-            (name, tell.after_s) = (before, parse_duration(length)?);
+        if let Some((before, delay)) = name.rsplit_once(" after ") {
+            (name, channel.after_s) = (before, parse_duration(delay)?);
         }
-        Ok((name.trim().to_owned(), tell))
+        Ok((name.trim().to_owned(), channel))
     };
-    typed.split(',').filter(|part| !part.trim().is_empty()).map(one).collect()
+    input.split(',').filter(|part| !part.trim().is_empty()).map(parse_entry).collect()
 }
 
 /// Formats a channel list in the syntax that [`parse_rule_channels`] accepts.
-pub fn tells_shown(tells: &[(String, Tell)]) -> String {
-    let one = |(name, tell): &(String, Tell)| {
-        let after = if tell.after_s > 0 {
-            format!(" after {}", format_duration(tell.after_s))
+pub fn format_rule_channels(channels: &[(String, RuleChannel)]) -> String {
+    let format_entry = |(name, channel): &(String, RuleChannel)| {
+        let after = if channel.after_s > 0 {
+            format!(" after {}", format_duration(channel.after_s))
         } else {
             String::new()
         };
-        let firings = match (tell.from, tell.to) {
+        let firings = match (channel.from, channel.to) {
             (0, 0) => String::new(),
             (from, to) if to < from => format!(" from {from}"),
             (from, to) => format!(" from {from} to {to}"),
         };
         format!("{name}{after}{firings}")
     };
-    tells.iter().map(one).collect::<Vec<_>>().join(", ")
+    channels.iter().map(format_entry).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -108,30 +108,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_told_reads_what_it_shows() {
+    fn channel_list_round_trips() {
         let text = "Kim, Robin after 15 min, On call after 1 h from 2, Boss from 3 to 5";
-        let tells = tells_typed(text).unwrap();
-        assert_eq!(tells_shown(&tells), text);
-        assert_eq!(tells[2], ("On call".into(), Tell { after_s: 3600, from: 2, ..Tell::default() }));
-        assert_eq!(tells_typed(" , ").unwrap(), []);
-        assert!(tells_typed("Kim after lunch").is_err() && tells_typed("Kim from two").is_err());
+        let channels = parse_rule_channels(text).unwrap();
+        assert_eq!(format_rule_channels(&channels), text);
+        assert_eq!(
+            channels[2],
+            ("On call".into(), RuleChannel { after_s: 3600, from: 2, ..RuleChannel::default() })
+        );
+        assert_eq!(parse_rule_channels(" , ").unwrap(), []);
+        assert!(
+            parse_rule_channels("Kim after lunch").is_err() && parse_rule_channels("Kim from two").is_err()
+        );
     }
 
     #[test]
-    fn days_and_hours_read_what_they_show() {
+    fn parses_and_formats_days_and_hours() {
         let mut window = Window::default();
-        for (typed, shown) in [
+        for (input, formatted) in [
             ("mon-fri", "mon tue wed thu fri"),
             ("sat, Sunday", "sat sun"),
             ("sat-mon", "mon sat sun"),
             ("", ""),
         ] {
-            window.set_days(typed).unwrap();
-            assert_eq!(window.shown_days(), shown);
+            window.set_days(input).unwrap();
+            assert_eq!(window.format_days(), formatted);
         }
-        for (typed, shown) in [("08:00-18:30", "08:00-18:30"), ("22-6", "22:00-06:00"), (" ", "")] {
-            window.set_hours(typed).unwrap();
-            assert_eq!(window.shown_hours(), shown);
+        for (input, formatted) in [("08:00-18:30", "08:00-18:30"), ("22-6", "22:00-06:00"), (" ", "")] {
+            window.set_hours(input).unwrap();
+            assert_eq!(window.format_hours(), formatted);
         }
         assert!(window.set_days("someday").is_err());
         assert!(window.set_hours("08:00").is_err() && window.set_hours("25:00-26:00").is_err());

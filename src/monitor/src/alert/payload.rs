@@ -1,14 +1,14 @@
 //! The payload of a notification: a snapshot taken when the alert fired.
 
-use super::{Fields, Rule, Subject, expand, texts};
-use crate::{Status, shown_value};
+use super::{AlertFields, Rule, Subject, expand, resolve_fields};
+use crate::{Status, format_with_precision};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The content of a notification. Stored as JSON (`tmessage.news`): fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct News {
+pub struct AlertPayload {
     /// The agent's display name.
     pub agent: String,
     /// The module's name.
@@ -20,7 +20,8 @@ pub struct News {
     /// The unformatted value.
     pub data: String,
     /// The threshold that caused the status, such as `critical at ≥ 90 %`; empty = none.
-    pub limit: String,
+    #[serde(rename = "limit")]
+    pub threshold: String,
     /// Time of the last status change, in Unix seconds.
     pub since: i64,
     /// The rule's name.
@@ -57,70 +58,80 @@ pub struct News {
     pub agent_silent: bool,
     /// Macro values that are not stored in another field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub more: BTreeMap<String, String>,
+    #[serde(rename = "more")]
+    pub extra_macros: BTreeMap<String, String>,
 }
 
 /// Maximum characters of the value, the reason and each custom text.
-const LONGEST: usize = 2_000;
+const MAX_TEXT_CHARS: usize = 2_000;
 /// Maximum characters of each other macro value.
-const SHORT: usize = 200;
+const MAX_MACRO_CHARS: usize = 200;
 /// Decimal places of a value in a macro.
 const DECIMALS: usize = 3;
 
-impl News {
+impl AlertPayload {
     /// Builds the payload of a rule's notification about a module. `previous` is the previous value, if
     /// known.
-    pub(super) fn of(
+    pub(super) fn new(
         rule: &Rule,
         subject: &Subject<'_>,
         previous: Option<&str>,
         fired: u32,
         is_resolve: bool,
-    ) -> News {
+    ) -> AlertPayload {
         let Subject { agent, module, state, .. } = subject;
         let condition = &rule.template.condition;
-        let cut = |text: &str, max: usize| text.chars().take(max).collect::<String>();
+        let truncate_to = |text: &str, max: usize| text.chars().take(max).collect::<String>();
         let mut macros = macros(rule, subject, previous, fired);
-        macros.values_mut().filter(|value| value.len() > SHORT).for_each(|value| *value = cut(value, SHORT));
+        macros
+            .values_mut()
+            .filter(|value| value.len() > MAX_MACRO_CHARS)
+            .for_each(|value| *value = truncate_to(value, MAX_MACRO_CHARS));
         macros.insert("_alert_description_".to_owned(), rule.description.clone());
-        let fields = texts(&Fields::default(), &rule.template.fields, is_resolve).into_iter().zip(1..=3);
-        let fields = fields.map(|(text, n)| (format!("_field{n}_"), cut(&expand(&text, &macros), LONGEST)));
+        let fields =
+            resolve_fields(&AlertFields::default(), &rule.template.fields, is_resolve).into_iter().zip(1..=3);
+        let fields = fields
+            .map(|(text, n)| (format!("_field{n}_"), truncate_to(&expand(&text, &macros), MAX_TEXT_CHARS)));
         let fields: Vec<(String, String)> = fields.collect();
         macros.extend(fields);
         let reason = condition.error_for(&state.data).unwrap_or_else(|| state.last_error.clone());
-        let mut news = News {
+        let mut payload = AlertPayload {
             agent: agent.alias.clone(),
             module: module.name.clone(),
             status: state.status,
-            value: module.value_in_words(&state.data),
-            data: cut(&state.data, LONGEST),
-            limit: module.limit_in_words(state.status),
+            value: module.format_value(&state.data),
+            data: truncate_to(&state.data, MAX_TEXT_CHARS),
+            threshold: module.describe_threshold(state.status),
             since: state.last_status_change,
             rule: rule.template.name.clone(),
             fired,
-            text: cut(&expand(if is_resolve { &rule.recovery_text } else { &rule.text }, &macros), LONGEST),
-            reason: cut(&reason, LONGEST),
-            condition: if condition.tests_status() { String::new() } else { condition.shown() },
+            text: truncate_to(
+                &expand(if is_resolve { &rule.recovery_text } else { &rule.text }, &macros),
+                MAX_TEXT_CHARS,
+            ),
+            reason: truncate_to(&reason, MAX_TEXT_CHARS),
+            condition: if condition.tests_status() { String::new() } else { condition.format() },
             priority: rule.priority_name().to_owned(),
             description: rule.description.clone(),
-            ..News::default()
+            ..AlertPayload::default()
         };
-        for (name, _) in news.own() {
+        for (name, _) in payload.field_macros() {
             macros.remove(name);
         }
-        news.more = macros;
-        news
+        payload.extra_macros = macros;
+        payload
     }
 
     /// Returns the bounds of the threshold, for drawing it. Empty for percentage-change and text thresholds.
-    pub fn bounds(&self) -> Vec<f64> {
-        let state = self.status.word();
-        let end =
-            |end: &str| -> Option<f64> { self.more.get(&format!("_{state}_threshold_{end}_"))?.parse().ok() };
+    pub fn threshold_bounds(&self) -> Vec<f64> {
+        let state = self.status.as_str();
+        let end = |end: &str| -> Option<f64> {
+            self.extra_macros.get(&format!("_{state}_threshold_{end}_"))?.parse().ok()
+        };
         match (end("min"), end("max")) {
-            _ if self.limit.is_empty()
-                || self.limit.contains("at once")
-                || self.limit.contains("contains") =>
+            _ if self.threshold.is_empty()
+                || self.threshold.contains("at once")
+                || self.threshold.contains("contains") =>
             {
                 Vec::new()
             }
@@ -132,13 +143,13 @@ impl News {
         }
     }
 
-    fn own(&self) -> [(&'static str, String); 8] {
+    fn field_macros(&self) -> [(&'static str, String); 8] {
         [
             ("_agent_", self.agent.clone()),
             ("_agentalias_", self.agent.clone()),
             ("_module_", self.module.clone()),
-            ("_modulestatus_", self.status.word().to_owned()),
-            ("_data_", shown_value(&self.data, DECIMALS)),
+            ("_modulestatus_", self.status.as_str().to_owned()),
+            ("_data_", format_with_precision(&self.data, DECIMALS)),
             ("_alert_name_", self.rule.clone()),
             ("_alert_description_", self.description.clone()),
             ("_alert_times_fired_", self.fired.to_string()),
@@ -147,13 +158,18 @@ impl News {
 
     /// Returns all macro values, for expansion when the notification is sent.
     pub fn macros(&self) -> BTreeMap<String, String> {
-        let own = self.own().into_iter().map(|(name, value)| (name.to_owned(), value));
-        self.more.clone().into_iter().chain(own).collect()
+        let from_fields = self.field_macros().into_iter().map(|(name, value)| (name.to_owned(), value));
+        self.extra_macros.clone().into_iter().chain(from_fields).collect()
     }
 }
 
 /// Returns the macros of the agent, the module and the rule.
-fn macros(rule: &Rule, subject: &Subject<'_>, before: Option<&str>, fired: u32) -> BTreeMap<String, String> {
+fn macros(
+    rule: &Rule,
+    subject: &Subject<'_>,
+    previous: Option<&str>,
+    fired: u32,
+) -> BTreeMap<String, String> {
     let Subject { agent, id, module, state } = subject;
     let check = module.check.as_ref();
     let priority = rule.template.priority;
@@ -169,13 +185,13 @@ fn macros(rule: &Rule, subject: &Subject<'_>, before: Option<&str>, fired: u32) 
         ("_module_", module.name.clone()),
         ("_modulecustomid_", module.custom_id.clone()),
         ("_moduledescription_", module.description.clone()),
-        ("_modulestatus_", state.status.word().to_owned()),
+        ("_modulestatus_", state.status.as_str().to_owned()),
         ("_id_module_", id.to_string()),
-        ("_data_", shown_value(&state.data, DECIMALS)),
+        ("_data_", format_with_precision(&state.data, DECIMALS)),
         ("_dataunit_", module.unit.clone()),
-        ("_prevdata_", before.map_or_else(String::new, |data| shown_value(data, DECIMALS))),
+        ("_prevdata_", previous.map_or_else(String::new, |data| format_with_precision(data, DECIMALS))),
         ("_timestamp_", state.timestamp.to_string()),
-        ("_interval_", crate::interval_of(agent, module).to_string()),
+        ("_interval_", crate::effective_interval(agent, module).to_string()),
         ("_target_ip_", check.map_or_else(String::new, |check| check.target.clone())),
         ("_target_port_", check.map_or_else(String::new, |check| check.port.to_string())),
         ("_alert_name_", rule.template.name.clone()),
@@ -206,12 +222,12 @@ mod tests {
             Rule { description: "Free some space".into(), text: "_field2_!".into(), ..Rule::default() };
         rule.template.fields.fired = vec!["storage".into(), "_module_ is at _data_".into()];
 
-        let stored = serde_json::to_string(&News::of(&rule, &subject, None, 2, false)).unwrap();
-        let news: News = serde_json::from_str(&stored).unwrap();
-        assert_eq!((news.text.as_str(), news.priority.as_str()), ("disk / is at 95.5!", "critical"));
-        let later = news.macros();
-        assert!(macros(&rule, &subject, None, 2).iter().all(|(name, value)| later[name] == *value));
-        let expanded = expand("_field1_, _field3_, _id_module_, _alert_description_", &later);
+        let stored = serde_json::to_string(&AlertPayload::new(&rule, &subject, None, 2, false)).unwrap();
+        let payload: AlertPayload = serde_json::from_str(&stored).unwrap();
+        assert_eq!((payload.text.as_str(), payload.priority.as_str()), ("disk / is at 95.5!", "critical"));
+        let restored = payload.macros();
+        assert!(macros(&rule, &subject, None, 2).iter().all(|(name, value)| restored[name] == *value));
+        let expanded = expand("_field1_, _field3_, _id_module_, _alert_description_", &restored);
         assert_eq!(expanded, "storage, , 7, Free some space");
     }
 }

@@ -1,11 +1,11 @@
 //! An alert rule: which modules it applies to, when it fires, and which channels it notifies.
 
-use super::{Condition, Fields, Limits, Scope, Window};
+use super::{AlertFields, Condition, FiringLimits, Scope, Window};
 use crate::Severity;
 use serde::{Deserialize, Serialize};
 
 /// The default group wait, in seconds.
-const GROUP_WAIT_S: u32 = 30;
+const DEFAULT_GROUP_WAIT_S: u32 = 30;
 /// The priorities of rules, highest first.
 pub const PRIORITIES: [(&str, Severity); 5] = [
     ("critical", Severity::Critical),
@@ -29,11 +29,11 @@ pub struct Rule {
     /// The condition, active hours and firing limits.
     pub template: Template,
     /// The channels to notify.
-    pub tells: Vec<Tell>,
+    pub channels: Vec<RuleChannel>,
     /// Whether the channels are also sent a resolve.
-    pub tells_end: bool,
+    pub notifies_recovery: bool,
     /// Group wait: seconds for which notifications are collected into one; 0 = send each immediately.
-    pub gather_s: u32,
+    pub group_wait_s: u32,
     /// The first line of a trigger, with macros; empty = the default.
     pub text: String,
     /// The first line of a resolve, with macros; empty = the default.
@@ -50,13 +50,13 @@ pub struct Template {
     /// The active days and hours.
     pub window: Window,
     /// The limits on how often the rule fires.
-    pub limits: Limits,
+    pub limits: FiringLimits,
     /// The severity of the rule's events.
     pub priority: Severity,
     /// The channel to notify of a firing for which the rule has no other channel.
     pub default_action: Option<u32>,
     /// The macros `_field1_` to `_field3_`.
-    pub fields: Fields,
+    pub fields: AlertFields,
     /// Whether the rule's events are suppressed.
     pub disable_event: bool,
 }
@@ -64,9 +64,10 @@ pub struct Template {
 /// A channel of a rule, and when it is notified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Tell {
+pub struct RuleChannel {
     /// The channel's id (`talert_actions`).
-    pub way: u32,
+    #[serde(rename = "way")]
+    pub channel: u32,
     /// Escalation delay: the channel is notified only if the problem is still open and unacknowledged after
     /// this many seconds.
     pub after_s: u32,
@@ -79,7 +80,7 @@ pub struct Tell {
 impl Default for Rule {
     fn default() -> Rule {
         // A problem ends with its condition even if no resolve is sent, so that the next one is notified again.
-        let limits = Limits { starts_over: true, recovers: true, ..Limits::default() };
+        let limits = FiringLimits { resets_on_mismatch: true, recovers: true, ..FiringLimits::default() };
         Rule {
             id: 0,
             disabled: false,
@@ -92,12 +93,12 @@ impl Default for Rule {
                 limits,
                 priority: Severity::Critical,
                 default_action: None,
-                fields: Fields::default(),
+                fields: AlertFields::default(),
                 disable_event: false,
             },
-            tells: Vec::new(),
-            tells_end: true,
-            gather_s: GROUP_WAIT_S,
+            channels: Vec::new(),
+            notifies_recovery: true,
+            group_wait_s: DEFAULT_GROUP_WAIT_S,
             text: String::new(),
             recovery_text: String::new(),
         }
@@ -117,25 +118,30 @@ impl Rule {
     }
 
     /// Returns the channels to notify of the nth firing, without duplicates.
-    pub(super) fn channels_for(&self, n: u32) -> Vec<Tell> {
-        self.channels(|tell| tell.from <= n && (n <= tell.to || tell.to == 0 || tell.to < tell.from))
+    pub(super) fn channels_for(&self, n: u32) -> Vec<RuleChannel> {
+        self.select_channels(|rule_channel| {
+            rule_channel.from <= n
+                && (n <= rule_channel.to || rule_channel.to == 0 || rule_channel.to < rule_channel.from)
+        })
     }
 
     /// Returns the channels of all firings, without duplicates.
-    pub(super) fn all_channels(&self) -> Vec<Tell> {
-        self.channels(|_| true)
+    pub(super) fn all_channels(&self) -> Vec<RuleChannel> {
+        self.select_channels(|_| true)
     }
 
-    fn channels(&self, is_chosen: impl Fn(&Tell) -> bool) -> Vec<Tell> {
-        let mut chosen: Vec<Tell> = Vec::new();
-        for tell in self.tells.iter().filter(|tell| is_chosen(tell)) {
-            if chosen.iter().all(|earlier| earlier.way != tell.way) {
-                chosen.push(*tell);
+    fn select_channels(&self, predicate: impl Fn(&RuleChannel) -> bool) -> Vec<RuleChannel> {
+        let mut selected: Vec<RuleChannel> = Vec::new();
+        for rule_channel in self.channels.iter().filter(|rule_channel| predicate(rule_channel)) {
+            if selected.iter().all(|earlier| earlier.channel != rule_channel.channel) {
+                selected.push(*rule_channel);
             }
         }
-        if chosen.is_empty() {
-            chosen.extend(self.template.default_action.map(|way| Tell { way, ..Tell::default() }));
+        if selected.is_empty() {
+            selected.extend(
+                self.template.default_action.map(|channel| RuleChannel { channel, ..RuleChannel::default() }),
+            );
         }
-        chosen
+        selected
     }
 }

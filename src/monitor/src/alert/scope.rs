@@ -19,24 +19,26 @@ impl Scope {
     /// Returns whether the scope includes this module of the agent.
     pub fn covers(&self, agent: &Agent, module: &str) -> bool {
         // A name may itself contain commas, so the list is also tried as a single pattern.
-        let is_listed = |list: &str, name: &str| list.split(',').any(|pattern| fits(pattern.trim(), name));
-        let fits = |list: &str, name: &str| list.is_empty() || fits(list, name) || is_listed(list, name);
+        let is_listed =
+            |list: &str, name: &str| list.split(',').any(|pattern| matches_wildcard(pattern.trim(), name));
+        let matches_list =
+            |list: &str, name: &str| list.is_empty() || matches_wildcard(list, name) || is_listed(list, name);
         (self.groups.is_empty() || self.groups.contains(&agent.group))
-            && fits(&self.modules, module)
-            && (fits(&self.agents, &agent.name) || fits(&self.agents, &agent.alias))
+            && matches_list(&self.modules, module)
+            && (matches_list(&self.agents, &agent.name) || matches_list(&self.agents, &agent.alias))
     }
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_wildcard(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (pattern.to_lowercase(), name.to_lowercase());
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
-    let Some(mut left) = name.strip_prefix(first) else { return false };
+    let Some(mut remaining) = name.strip_prefix(first) else { return false };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
     for part in middle.split('*') {
-        let Some((_, after)) = left.split_once(part) else { return false };
-        left = after;
+        let Some((_, after)) = remaining.split_once(part) else { return false };
+        remaining = after;
     }
-    left.ends_with(last)
+    remaining.ends_with(last)
 }
 
 #[cfg(test)]
@@ -44,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_met_by_patterns_and_groups() {
+    fn matches_by_name_pattern_and_group() {
         let agent =
             Agent { name: "db-2".into(), alias: "Orders".into(), group: GroupId(4), ..Agent::default() };
         for (modules, agents, groups, covers) in [

@@ -2,7 +2,7 @@
 
 /// An outgoing SMTP server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Relay {
+pub struct SmtpRelay {
     /// Host name or IP address.
     pub host: String,
     /// Port number.
@@ -17,62 +17,62 @@ pub struct Relay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encryption {
     /// `smtp://`: STARTTLS if the server offers it.
-    Offered,
+    Opportunistic,
     /// `smtp+starttls://`: STARTTLS is required; without it, nothing is sent.
-    Required,
+    RequiredStartTls,
     /// `smtps://`: TLS from the start of the connection.
-    Whole,
+    ImplicitTls,
 }
 
-const MOST: usize = 10;
+const MAX_SERVERS: usize = 10;
 
-impl Relay {
+impl SmtpRelay {
     /// Parses a comma-separated list of servers, in the order in which they are tried.
     ///
     /// # Errors
     /// If a URL is invalid or contains credentials, or there are too many servers.
-    pub fn list(typed: &str) -> Result<Vec<Relay>, String> {
+    pub fn parse_list(input: &str) -> Result<Vec<SmtpRelay>, String> {
         // Checked before splitting, because a password may contain a comma. No error repeats the input.
-        if typed.contains('@') {
+        if input.contains('@') {
             return Err("an SMTP server's URL must not contain a user name or password; set relay_user and relay_password".into());
         }
-        let entries = typed.split([',', ';']).map(str::trim).filter(|one| !one.is_empty());
+        let entries = input.split([',', ';']).map(str::trim).filter(|one| !one.is_empty());
         let parse = |(index, entry)| {
-            Relay::parse(entry).ok_or_else(|| {
+            SmtpRelay::parse(entry).ok_or_else(|| {
                 format!("SMTP server {} is invalid; write smtp://HOST:PORT, smtp+starttls://HOST:PORT or smtps://HOST:PORT", index + 1)
             })
         };
         let list = entries.enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
-        if list.len() > MOST {
-            Err(format!("too many SMTP servers; the maximum is {MOST}"))
+        if list.len() > MAX_SERVERS {
+            Err(format!("too many SMTP servers; the maximum is {MAX_SERVERS}"))
         } else {
             Ok(list)
         }
     }
 
-    fn parse(text: &str) -> Option<Relay> {
+    fn parse(text: &str) -> Option<SmtpRelay> {
         let (text, is_anonymous) = text.strip_suffix("?auth=none").map_or((text, false), |url| (url, true));
         let (scheme, authority) = text.split_once("://").unwrap_or(("", text));
         let (encryption, default_port) = match scheme.to_ascii_lowercase().as_str() {
-            "smtp" | "" => (Encryption::Offered, 25),
-            "smtp+starttls" => (Encryption::Required, 587),
-            "smtps" => (Encryption::Whole, 465),
+            "smtp" | "" => (Encryption::Opportunistic, 25),
+            "smtp+starttls" => (Encryption::RequiredStartTls, 587),
+            "smtps" => (Encryption::ImplicitTls, 465),
             _ => return None,
         };
-        let (host, port) = host_and_port(authority, default_port)?;
+        let (host, port) = parse_host_and_port(authority, default_port)?;
         // Port 465 expects implicit TLS (RFC 8314) and never sends a plain-text greeting.
-        let encryption = if scheme.is_empty() && port == 465 { Encryption::Whole } else { encryption };
-        Some(Relay { host, port, encryption, is_anonymous })
+        let encryption = if scheme.is_empty() && port == 465 { Encryption::ImplicitTls } else { encryption };
+        Some(SmtpRelay { host, port, encryption, is_anonymous })
     }
 }
 
 /// Parses `HOST`, `HOST:PORT` or `[2001:db8::1]:PORT`. Returns `None` for anything else.
-pub(super) fn host_and_port(place: &str, usual: u16) -> Option<(String, u16)> {
-    let place = place.trim_end_matches('/');
+pub(super) fn parse_host_and_port(authority: &str, default_port: u16) -> Option<(String, u16)> {
+    let authority = authority.trim_end_matches('/');
     // An IPv6 address contains colons and is enclosed in brackets.
-    let (host, port) = match place.rsplit_once(':').filter(|(_, port)| !port.contains(']')) {
+    let (host, port) = match authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')) {
         Some((host, port)) => (host, port.parse().ok()?),
-        None => (place, usual),
+        None => (authority, default_port),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_ipv6 = host.parse::<std::net::Ipv6Addr>().is_ok();
@@ -87,34 +87,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn relays_are_read_as_typed() {
-        let relay = |host: &str, port, encryption| Relay {
+    fn parses_smtp_server_lists() {
+        let relay = |host: &str, port, encryption| SmtpRelay {
             host: host.to_owned(),
             port,
             encryption,
             is_anonymous: false,
         };
         let list = "smtp://127.0.0.1:2525, smtps://mail.example.org,relay, smtp+starttls://[2001:db8::1]:26/";
-        let read = [
-            relay("127.0.0.1", 2525, Encryption::Offered),
-            relay("mail.example.org", 465, Encryption::Whole),
-            relay("relay", 25, Encryption::Offered),
-            relay("2001:db8::1", 26, Encryption::Required),
+        let expected = [
+            relay("127.0.0.1", 2525, Encryption::Opportunistic),
+            relay("mail.example.org", 465, Encryption::ImplicitTls),
+            relay("relay", 25, Encryption::Opportunistic),
+            relay("2001:db8::1", 26, Encryption::RequiredStartTls),
         ];
-        assert_eq!(Relay::list(list).unwrap(), read);
-        assert_eq!(Relay::list(" ").unwrap(), []);
-        let read = [
-            relay("mail.example.org", 25, Encryption::Offered),
-            relay("xn--mller-kva.example", 465, Encryption::Whole),
+        assert_eq!(SmtpRelay::parse_list(list).unwrap(), expected);
+        assert_eq!(SmtpRelay::parse_list(" ").unwrap(), []);
+        let expected = [
+            relay("mail.example.org", 25, Encryption::Opportunistic),
+            relay("xn--mller-kva.example", 465, Encryption::ImplicitTls),
         ];
-        assert_eq!(Relay::list("SMTP://mail.example.org; müller.example:465").unwrap(), read);
+        assert_eq!(SmtpRelay::parse_list("SMTP://mail.example.org; müller.example:465").unwrap(), expected);
         for invalid in
             ["http://a", "smtp://", "smtp://a:b", "smtp://a b", "smtp://a:0", "smtp://a:", "smtp://a:25:25"]
         {
-            assert!(Relay::list(invalid).is_err(), "{invalid}");
+            assert!(SmtpRelay::parse_list(invalid).is_err(), "{invalid}");
         }
         for with_password in ["smtp://me:p#ss,w0rd@a", "smtp://me:p#ss,w0rd"] {
-            let error = Relay::list(with_password).unwrap_err();
+            let error = SmtpRelay::parse_list(with_password).unwrap_err();
             assert!(!error.contains("p#ss") && !error.contains("w0rd"), "{error}");
         }
     }

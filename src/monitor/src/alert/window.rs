@@ -17,7 +17,7 @@ pub struct Window {
     /// End, in seconds since midnight.
     pub to: u32,
     /// Time ranges for each weekday. If set, they override the other fields.
-    pub schedule: Option<[Vec<Slot>; 7]>,
+    pub schedule: Option<[Vec<TimeRange>; 7]>,
 }
 
 impl Default for Window {
@@ -28,7 +28,7 @@ impl Default for Window {
 
 /// A time range within a day, including both ends; equal ends = all day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Slot {
+pub struct TimeRange {
     /// Start, in seconds since midnight.
     pub from: u32,
     /// End, in seconds since midnight; 0 = the end of the day.
@@ -37,20 +37,20 @@ pub struct Slot {
 
 /// A local time of the week.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Local {
+pub struct WeekTime {
     /// The weekday; 0 = Monday.
     pub weekday: usize,
     /// Seconds since midnight.
     pub second: u32,
 }
 
-impl Local {
+impl WeekTime {
     /// Converts local (wall-clock) Unix seconds to a time of the week.
-    pub fn at(seconds: i64) -> Local {
+    pub fn at(seconds: i64) -> WeekTime {
         // The Unix epoch was a Thursday.
         let weekday = (seconds.div_euclid(i64::from(DAY_S)) + 3).rem_euclid(7);
         let second = seconds.rem_euclid(i64::from(DAY_S));
-        Local {
+        WeekTime {
             weekday: usize::try_from(weekday).unwrap_or_default(),
             second: u32::try_from(second).unwrap_or_default(),
         }
@@ -59,12 +59,12 @@ impl Local {
 
 /// How the holiday calendar treats a day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Day {
+pub enum DayKind {
     /// The day is not in the calendar.
     #[default]
-    Plain,
+    Regular,
     /// The day is treated as this weekday; 0 = Monday.
-    As(usize),
+    AsWeekday(usize),
     /// The day is not treated as any weekday, so the window is closed.
     Holiday,
 }
@@ -82,15 +82,15 @@ pub struct SpecialDay {
 
 /// Returns how the calendar treats a date for the rules of this group. An entry with a year takes precedence
 /// over a yearly one.
-pub fn special_day(calendar: &[SpecialDay], (year, month, day): (i16, i8, i8), group: u32) -> Day {
-    let of = |year: i16| {
-        let here = |entry: &&SpecialDay| entry.group == 0 || entry.group == group;
-        calendar.iter().filter(here).find(|entry| entry.date == (year, month, day))
+pub fn classify_date(calendar: &[SpecialDay], (year, month, day): (i16, i8, i8), group: u32) -> DayKind {
+    let find_entry = |year: i16| {
+        let applies = |entry: &&SpecialDay| entry.group == 0 || entry.group == group;
+        calendar.iter().filter(applies).find(|entry| entry.date == (year, month, day))
     };
-    match of(year).or_else(|| of(1)).map(|entry| usize::from(entry.code)) {
-        None => Day::Plain,
-        Some(code @ 1..=7) => Day::As(code - 1),
-        Some(_) => Day::Holiday,
+    match find_entry(year).or_else(|| find_entry(1)).map(|entry| usize::from(entry.code)) {
+        None => DayKind::Regular,
+        Some(code @ 1..=7) => DayKind::AsWeekday(code - 1),
+        Some(_) => DayKind::Holiday,
     }
 }
 
@@ -103,22 +103,24 @@ impl Window {
     /// Returns whether an alert may fire at `local_s` (local Unix seconds). A night belongs to the day on
     /// which it starts, including for holidays.
     pub fn is_open_at(&self, local_s: i64, calendar: &[SpecialDay]) -> bool {
-        let at = Local::at(local_s);
+        let at = WeekTime::at(local_s);
         let start_day_s = local_s - i64::from(if self.began_yesterday(at.second) { DAY_S } else { 0 });
         self.is_open(at, day_at(calendar, start_day_s))
     }
 
     /// Returns whether an alert may fire at this time. `day` is how the calendar treats the day on which the
     /// window starts.
-    pub fn is_open(&self, at: Local, day: Day) -> bool {
+    pub fn is_open(&self, at: WeekTime, day: DayKind) -> bool {
         let weekday = match day {
-            Day::Plain if self.began_yesterday(at.second) => (at.weekday + 6) % 7,
-            Day::Plain => at.weekday,
-            Day::As(weekday) => weekday,
-            Day::Holiday => return false,
+            DayKind::Regular if self.began_yesterday(at.second) => (at.weekday + 6) % 7,
+            DayKind::Regular => at.weekday,
+            DayKind::AsWeekday(weekday) => weekday,
+            DayKind::Holiday => return false,
         };
         if let Some(schedule) = &self.schedule {
-            return schedule.get(weekday).is_some_and(|slots| slots.iter().any(|slot| slot.holds(at.second)));
+            return schedule
+                .get(weekday)
+                .is_some_and(|slots| slots.iter().any(|slot| slot.contains(at.second)));
         }
         let (from, to, now) = (self.from, self.to, at.second);
         let is_within = match from.cmp(&to) {
@@ -132,10 +134,10 @@ impl Window {
 
 /// Returns the seconds from `local_s` (local Unix seconds) until `hours` next begin, or 0 if the time is
 /// within them. `hours` is in the syntax of [`Window::set_hours`].
-fn closed_for_s(hours: &str, local_s: i64) -> i64 {
+fn local_seconds_until_open(hours: &str, local_s: i64) -> i64 {
     let mut window = Window::default();
-    let at = Local::at(local_s);
-    if window.set_hours(hours).is_err() || window.is_open(at, Day::Plain) {
+    let at = WeekTime::at(local_s);
+    if window.set_hours(hours).is_err() || window.is_open(at, DayKind::Regular) {
         return 0;
     }
     (i64::from(window.from) - i64::from(at.second)).rem_euclid(i64::from(DAY_S))
@@ -144,13 +146,13 @@ fn closed_for_s(hours: &str, local_s: i64) -> i64 {
 /// Returns the seconds from the Unix time `now` until a channel's active hours next begin, or 0 if `now` is
 /// within them. A clock change ends the wait early, so that the caller recomputes it with the new offset.
 pub fn seconds_until_open(hours: &str, now: i64, zone: &TimeZone) -> i64 {
-    let wait_s = closed_for_s(hours, now + offset_at(zone, now));
+    let wait_s = local_seconds_until_open(hours, now + offset_at(zone, now));
     let change = jiff::Timestamp::from_second(now).ok().and_then(|now| zone.following(now).next());
     change.map_or(wait_s, |change| wait_s.min(change.timestamp().as_second() - now))
 }
 
-impl Slot {
-    fn holds(self, second: u32) -> bool {
+impl TimeRange {
+    fn contains(self, second: u32) -> bool {
         let to = if self.to == 0 { DAY_S } else { self.to };
         self.from == self.to || (self.from..=to).contains(&second)
     }
@@ -167,7 +169,7 @@ mod tests {
         assert_eq!(window.describe(&TimeZone::UTC), "Fri, 22:00 to 06:00 the next day, UTC");
         // Friday, 25 December 2026.
         let open = |holidays: &str| {
-            let calendar = crate::alert::calendar(holidays).unwrap();
+            let calendar = crate::alert::parse_calendar(holidays).unwrap();
             [2, 23, 26, 31, 47].map(|hour| window.is_open_at(20_812 * 86_400 + hour * 3600, &calendar))
         };
         assert_eq!(open(""), [false, true, true, false, false]);
@@ -187,9 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_closed_opens_again() {
-        let at = |hours: &str, clock: i64| closed_for_s(hours, 40 * 86_400 + clock * 3600);
-        for (hours, clock, left) in [
+    fn computes_time_until_hours_begin() {
+        let at = |hours: &str, clock: i64| local_seconds_until_open(hours, 40 * 86_400 + clock * 3600);
+        for (hours, clock, hours_left) in [
             ("", 3, 0),
             ("08:00-22:00", 8, 0),
             ("08:00-22:00", 9, 0),
@@ -199,7 +201,7 @@ mod tests {
             ("22:00-06:00", 5, 0),
             ("22:00-06:00", 7, 15),
         ] {
-            assert_eq!(at(hours, clock), left * 3600, "{hours} at {clock}");
+            assert_eq!(at(hours, clock), hours_left * 3600, "{hours} at {clock}");
         }
     }
 }

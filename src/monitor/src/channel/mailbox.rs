@@ -1,6 +1,6 @@
 //! Email addresses as mail clients display them: `kim@example.org`, `Front Desk <desk@example.org>`.
 
-use super::{quoted, strip_prefix};
+use super::{quote_unless_secret, strip_prefix};
 use email_address::EmailAddress;
 use std::net::IpAddr;
 
@@ -41,7 +41,7 @@ impl Mailbox {
     /// # Errors
     /// If the text is not an email address.
     pub fn parse(text: &str) -> Result<Mailbox, String> {
-        let invalid = |why: &str| format!("{} is not an email address: {why}", quoted(text));
+        let invalid = |why: &str| format!("{} is not an email address: {why}", quote_unless_secret(text));
         if text.contains(char::is_control) {
             return Err(invalid("it contains a control character"));
         }

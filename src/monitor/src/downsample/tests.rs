@@ -1,33 +1,33 @@
 use super::*;
-use crate::graph::{Fold, Graph, Window};
+use crate::graph::{Graph, GraphBuilder, Window};
 use proptest::prelude::*;
 
 const HOUR: i64 = 3600;
 
-fn rows(list: &[(i64, f64)]) -> Vec<Stored> {
+fn rows(list: &[(i64, f64)]) -> Vec<NumericRow> {
     list.iter().map(|(at, value)| ((*at, 0), *value)).collect()
 }
 
 /// Returns the table's contents after downsampling.
-fn after(rows: &[Stored], step_s: i64) -> Vec<Stored> {
-    let Thinned { gone, new } = thin(rows, step_s);
-    let mut left: Vec<Stored> = rows.iter().filter(|row| !gone.contains(&row.0)).copied().collect();
+fn downsampled(rows: &[NumericRow], step_s: i64) -> Vec<NumericRow> {
+    let DownsampleChanges { deleted: gone, inserted: new } = downsample_rows(rows, step_s);
+    let mut left: Vec<NumericRow> = rows.iter().filter(|row| !gone.contains(&row.0)).copied().collect();
     assert!(new.iter().all(|new| left.iter().all(|left| left.0 != new.0)), "duplicate key");
     left.extend(new);
     left.sort_by_key(|row| row.0);
     left
 }
 
-fn graph(rows: &[Stored], (from, to): (i64, i64), parts: u32) -> Graph {
+fn graph(rows: &[NumericRow], (from, to): (i64, i64), parts: u32) -> Graph {
     let window = Window::new((from, to), i64::MAX, parts).unwrap();
     let before = rows.iter().rfind(|row| row.0.0 < from).map(|row| (row.0.0, row.1));
-    let mut fold = Fold::new(window, before, None);
-    rows.iter().filter(|row| row.0.0 >= from).for_each(|row| fold.take(row.0.0, row.1));
-    fold.end(None)
+    let mut fold = GraphBuilder::new(window, before, None);
+    rows.iter().filter(|row| row.0.0 >= from).for_each(|row| fold.push(row.0.0, row.1));
+    fold.finish(None)
 }
 
 #[test]
-fn a_few_rows_stand_for_an_hour() {
+fn summarizes_each_hour_in_few_rows() {
     // (description, rows before, rows after as (second, ordinal, value))
     type Case = (&'static str, Vec<(i64, f64)>, Vec<(i64, u16, f64)>);
     let cases: [Case; 7] = [
@@ -63,29 +63,32 @@ fn a_few_rows_stand_for_an_hour() {
             vec![(0, 0, f64::MAX), (40, 0, 0.0)],
         ),
     ];
-    for (what, before, expected) in cases {
-        let left = after(&rows(&before), HOUR);
-        assert_eq!(left.len(), expected.len(), "{what}: {left:?}");
-        for ((key, value), (at, n, wanted)) in left.iter().zip(expected) {
-            assert_eq!(*key, (at, n), "{what}");
-            assert!((value - wanted).abs() <= wanted.abs() * 1e-12, "{what}: {value}, {wanted}");
+    for (description, before, expected) in cases {
+        let left = downsampled(&rows(&before), HOUR);
+        assert_eq!(left.len(), expected.len(), "{description}: {left:?}");
+        for ((key, value), (at, n, expected_value)) in left.iter().zip(expected) {
+            assert_eq!(*key, (at, n), "{description}");
+            assert!(
+                (value - expected_value).abs() <= expected_value.abs() * 1e-12,
+                "{description}: {value}, {expected_value}"
+            );
         }
     }
 }
 
 #[test]
-fn many_samples_of_one_second_are_thinned_out_too() {
-    let many: Vec<Stored> = (0..100).map(|n| ((7, n), f64::from((n * 37) % 50))).collect();
-    let left = after(&many, HOUR);
+fn downsamples_many_samples_within_one_second() {
+    let many: Vec<NumericRow> = (0..100).map(|n| ((7, n), f64::from((n * 37) % 50))).collect();
+    let left = downsampled(&many, HOUR);
     assert_eq!(left.iter().map(|row| row.1).collect::<Vec<_>>(), [0.0, 49.0, 13.0]);
     assert_eq!(left.last(), many.last());
-    let at_the_end: Vec<Stored> = (0..6).map(|n| ((7, u16::MAX - 5 + n), f64::from(n % 3))).collect();
-    assert!(after(&at_the_end, HOUR).len() <= MOST);
+    let at_the_end: Vec<NumericRow> = (0..6).map(|n| ((7, u16::MAX - 5 + n), f64::from(n % 3))).collect();
+    assert!(downsampled(&at_the_end, HOUR).len() <= MAX_ROWS_PER_STEP);
 }
 
 #[test]
-fn what_has_no_mean_stays() {
-    for (name, may) in [
+fn skips_types_without_meaningful_average() {
+    for (name, expected) in [
         ("generic_data", true),
         ("generic_data_inc", true),
         ("remote_icmp", true),
@@ -98,14 +101,14 @@ fn what_has_no_mean_stays() {
         ("generic_data_string", false),
         ("log4x", false),
     ] {
-        assert_eq!(may_thin(ModuleType::from_name(name).unwrap()), may, "{name}");
+        assert_eq!(can_downsample(ModuleType::from_name(name).unwrap()), expected, "{name}");
     }
 }
 
 prop_compose! {
     /// A module's rows, with varying intervals and values of any magnitude.
-    fn course()(steps in proptest::collection::vec((0_i64..900, -1e6_f64..1e6), 0..400), scale in 0_i32..7) -> Vec<Stored> {
-        let mut rows: Vec<Stored> = Vec::new();
+    fn series()(steps in proptest::collection::vec((0_i64..900, -1e6_f64..1e6), 0..400), scale in 0_i32..7) -> Vec<NumericRow> {
+        let mut rows: Vec<NumericRow> = Vec::new();
         let mut at = 1_700_000_000;
         for (pause, value) in steps {
             at += pause;
@@ -119,17 +122,17 @@ prop_compose! {
 proptest! {
     /// A graph shows the same values for each step before and after downsampling.
     #[test]
-    fn a_graph_stays_right(rows in course(), hours in 1_i64..=24) {
+    fn downsampling_preserves_graph(rows in series(), hours in 1_i64..=24) {
         let step_s = hours * HOUR;
-        let thinned = after(&rows, step_s);
-        prop_assert!(thinned.len() <= rows.len());
+        let reduced = downsampled(&rows, step_s);
+        prop_assert!(reduced.len() <= rows.len());
         if let (Some(first), Some(last)) = (rows.first(), rows.last()) {
             let from = first.0.0.div_euclid(step_s) * step_s;
             let steps = (last.0.0 - from) / step_s + 1;
             let span = (from, from + steps * step_s);
-            let (before, after) = (graph(&rows, span, steps as u32), graph(&thinned, span, steps as u32));
-            prop_assert_eq!(before.parts.len(), after.parts.len());
-            for (one, other) in before.parts.iter().zip(&after.parts) {
+            let (before, after) = (graph(&rows, span, steps as u32), graph(&reduced, span, steps as u32));
+            prop_assert_eq!(before.buckets.len(), after.buckets.len());
+            for (one, other) in before.buckets.iter().zip(&after.buckets) {
                 prop_assert_eq!((one.from, one.to, one.min, one.max), (other.from, other.to, other.min, other.max));
                 prop_assert!((one.mean - other.mean).abs() <= 1e-9 * one.min.abs().max(one.max.abs()));
             }
@@ -138,11 +141,11 @@ proptest! {
     }
 
     #[test]
-    fn twice_is_as_once(rows in course(), hours in 1_i64..=24) {
-        let once = after(&rows, hours * HOUR);
-        prop_assert_eq!(thin(&once, hours * HOUR), Thinned::default());
+    fn downsampling_is_idempotent(rows in series(), hours in 1_i64..=24) {
+        let once = downsampled(&rows, hours * HOUR);
+        prop_assert_eq!(downsample_rows(&once, hours * HOUR), DownsampleChanges::default());
         for step in once.chunk_by(|a, b| a.0.0.div_euclid(hours * HOUR) == b.0.0.div_euclid(hours * HOUR)) {
-            prop_assert!(step.len() <= MOST);
+            prop_assert!(step.len() <= MAX_ROWS_PER_STEP);
         }
     }
 }

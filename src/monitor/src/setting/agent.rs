@@ -1,49 +1,50 @@
 //! Agent settings.
 
-use super::{Setting, Typed, flag, line, long, yes_no};
+use super::{FieldType, Setting, check_length, format_bool, parse_bool, parse_line};
 use crate::time::{Unit, parse_duration_in};
 use crate::{Agent, AgentMode, ModuleId};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of additional addresses, and of custom fields, per agent.
-const MOST: usize = 100;
+const MAX_ENTRIES: usize = 100;
 /// Maximum interval in seconds: one month.
-const LONGEST_S: u32 = 31 * 86_400;
+const MAX_INTERVAL_S: u32 = 31 * 86_400;
 
 /// Operator settings of an agent that have no column in its row. Stored as JSON (`tagent_own.own`): fields
 /// may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct AgentOwn {
+pub struct AgentOverrides {
     /// Custom fields, as (name, value). They override those from reports.
     pub fields: Vec<(String, String)>,
     /// Addresses in addition to the main one and those from reports.
     pub addresses: Vec<String>,
     /// Settings that an operator has set and that reports must not overwrite, as (module, setting); module
     /// 0 = the agent.
-    pub kept: Vec<(ModuleId, String)>,
+    #[serde(rename = "kept")]
+    pub pinned: Vec<(ModuleId, String)>,
     /// Name of the safe mode module: while it is critical, the other modules are not evaluated; empty = none.
     pub safe_mode: String,
     /// Name of the only parent module whose alerts suppress this agent's alerts; empty = any module.
     pub cascade_module: String,
 }
 
-impl AgentOwn {
+impl AgentOverrides {
     /// Returns whether this setting is protected from changes by reports.
-    pub fn keeps(&self, module: ModuleId, setting: &str) -> bool {
-        self.kept.iter().any(|(of, name)| *of == module && name == setting)
+    pub fn is_pinned(&self, module: ModuleId, setting: &str) -> bool {
+        self.pinned.iter().any(|(pinned_module, name)| *pinned_module == module && name == setting)
     }
 
     /// Protects this setting from changes by reports.
-    pub fn keep(&mut self, module: ModuleId, setting: &str) {
-        if !self.keeps(module, setting) {
-            self.kept.push((module, setting.to_owned()));
+    pub fn pin(&mut self, module: ModuleId, setting: &str) {
+        if !self.is_pinned(module, setting) {
+            self.pinned.push((module, setting.to_owned()));
         }
     }
 }
 
 /// The agent and module settings that reports can overwrite.
-pub const IN_FILES: [&str; 3] = ["interval", "parent", "description"];
+pub const REPORTED_SETTINGS: [&str; 3] = ["interval", "parent", "description"];
 
 /// An agent's settings as users edit them, with the group and the parent given by name.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -55,7 +56,7 @@ pub struct AgentSettings {
     /// The parent's name; empty = none.
     pub parent: String,
     /// The settings that have no column in the agent's row.
-    pub own: AgentOwn,
+    pub overrides: AgentOverrides,
 }
 
 const MODES: [(&str, AgentMode); 3] = [
@@ -69,16 +70,16 @@ fn always(_: &AgentSettings) -> bool {
 }
 
 /// The agent settings, in the order in which they are applied and displayed.
-pub static AGENT: &[Setting<AgentSettings>] = &[
+pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
     Setting {
         name: "alias",
         label: "Display name",
         help: "Name to display for the agent. The name in its reports is not affected",
-        typed: Typed::Text,
-        has: always,
+        field_type: FieldType::Text,
+        applies_to: always,
         get: |a| a.agent.alias.clone(),
-        set: |a, typed| {
-            let alias = line(typed, 255)?;
+        set: |a, input| {
+            let alias = parse_line(input, 255)?;
             a.agent.alias = if alias.is_empty() { a.agent.name.clone() } else { alias };
             Ok(())
         },
@@ -87,11 +88,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "group",
         label: "Group",
         help: "Name of the agent's group",
-        typed: Typed::Text,
-        has: always,
+        field_type: FieldType::Text,
+        applies_to: always,
         get: |a| a.group.clone(),
-        set: |a, typed| {
-            a.group = line(typed, 100)?;
+        set: |a, input| {
+            a.group = parse_line(input, 100)?;
             Ok(())
         },
     },
@@ -99,11 +100,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "parent",
         label: "Parent",
         help: "The agent that this agent depends on, such as its switch; empty = none",
-        typed: Typed::Text,
-        has: always,
+        field_type: FieldType::Text,
+        applies_to: always,
         get: |a| a.parent.clone(),
-        set: |a, typed| {
-            a.parent = line(typed, 255)?;
+        set: |a, input| {
+            a.parent = parse_line(input, 255)?;
             Ok(())
         },
     },
@@ -111,11 +112,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "description",
         label: "Description",
         help: "Free-text description",
-        typed: Typed::Lines,
-        has: always,
+        field_type: FieldType::Multiline,
+        applies_to: always,
         get: |a| a.agent.comments.clone(),
-        set: |a, typed| {
-            a.agent.comments = long(typed.trim(), 16_000)?;
+        set: |a, input| {
+            a.agent.comments = check_length(input.trim(), 16_000)?;
             Ok(())
         },
     },
@@ -124,11 +125,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         label: "Address",
         help: "Main IP address or host name. Once set, reports no longer change it; empty = use the reported \
          address",
-        typed: Typed::Text,
-        has: always,
+        field_type: FieldType::Text,
+        applies_to: always,
         get: |a| a.agent.address.clone(),
-        set: |a, typed| {
-            let address = line(typed, 255)?;
+        set: |a, input| {
+            let address = parse_line(input, 255)?;
             if address != a.agent.address {
                 a.agent.fixed_ip = !address.is_empty();
                 a.agent.address = address;
@@ -140,23 +141,23 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "other_addresses",
         label: "Other addresses",
         help: "Additional addresses, separated by commas",
-        typed: Typed::Text,
-        has: always,
-        get: |a| a.own.addresses.join(", "),
-        set: |a, typed| {
-            let list: Vec<String> = typed
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |a| a.overrides.addresses.join(", "),
+        set: |a, input| {
+            let list: Vec<String> = input
                 .split([',', '\n'])
                 .map(str::trim)
                 .filter(|one| !one.is_empty())
                 .map(str::to_owned)
                 .collect();
-            if list.len() > MOST {
-                return Err(format!("too many addresses ({}); the maximum is {MOST}", list.len()));
+            if list.len() > MAX_ENTRIES {
+                return Err(format!("too many addresses ({}); the maximum is {MAX_ENTRIES}", list.len()));
             }
             for one in &list {
-                line(one, 255)?;
+                parse_line(one, 255)?;
             }
-            a.own.addresses = list;
+            a.overrides.addresses = list;
             Ok(())
         },
     },
@@ -165,13 +166,13 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         label: "Interval",
         help: "Time between reports and between check runs, in seconds or as a duration such as 5m. Modules \
          become unknown after two intervals without data",
-        typed: Typed::Duration,
-        has: always,
+        field_type: FieldType::Duration,
+        applies_to: always,
         get: |a| a.agent.interval_s.to_string(),
-        set: |a, typed| {
+        set: |a, input| {
             // Accept the current value unchanged: it may be 0, which means the default interval.
-            if typed.trim() != a.agent.interval_s.to_string() {
-                a.agent.interval_s = parse_duration_in(typed, Unit::Seconds, 1..=LONGEST_S)?;
+            if input.trim() != a.agent.interval_s.to_string() {
+                a.agent.interval_s = parse_duration_in(input, Unit::Seconds, 1..=MAX_INTERVAL_S)?;
             }
             Ok(())
         },
@@ -181,8 +182,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         label: "Mode",
         help: "learning = reports can add modules and update the agent; fixed = reports only deliver values; \
          auto-disable = like learning, but the agent is disabled when it stops reporting",
-        typed: Typed::Choice(&["learning", "fixed", "auto-disable"]),
-        has: always,
+        field_type: FieldType::Choice(&["learning", "fixed", "auto-disable"]),
+        applies_to: always,
         get: |a| {
             MODES
                 .iter()
@@ -190,10 +191,10 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
                 .map_or("learning", |(word, _)| word)
                 .to_owned()
         },
-        set: |a, typed| {
-            let found = MODES.iter().find(|(word, _)| *word == typed.trim());
+        set: |a, input| {
+            let found = MODES.iter().find(|(word, _)| *word == input.trim());
             let (_, mode) = found.ok_or_else(|| {
-                format!("{typed:?} is not a valid mode; use learning, fixed or auto-disable")
+                format!("{input:?} is not a valid mode; use learning, fixed or auto-disable")
             })?;
             a.agent.mode = *mode;
             Ok(())
@@ -203,11 +204,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "disabled",
         label: "Disabled",
         help: "A disabled agent accepts no data and runs no checks",
-        typed: Typed::Flag,
-        has: always,
-        get: |a| yes_no(a.agent.disabled),
-        set: |a, typed| {
-            a.agent.disabled = flag(typed)?;
+        field_type: FieldType::Boolean,
+        applies_to: always,
+        get: |a| format_bool(a.agent.disabled),
+        set: |a, input| {
+            a.agent.disabled = parse_bool(input)?;
             Ok(())
         },
     },
@@ -215,11 +216,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "quiet",
         label: "Quiet",
         help: "Mute the agent's events and alerts. Its status is still shown",
-        typed: Typed::Flag,
-        has: always,
-        get: |a| yes_no(a.agent.quiet),
-        set: |a, typed| {
-            a.agent.quiet = flag(typed)?;
+        field_type: FieldType::Boolean,
+        applies_to: always,
+        get: |a| format_bool(a.agent.quiet),
+        set: |a, input| {
+            a.agent.quiet = parse_bool(input)?;
             Ok(())
         },
     },
@@ -227,11 +228,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "ignore_unknown",
         label: "Ignore missing data",
         help: "Modules keep their last status when no data arrives, instead of becoming unknown",
-        typed: Typed::Flag,
-        has: always,
-        get: |a| yes_no(a.agent.ignore_unknown),
-        set: |a, typed| {
-            a.agent.ignore_unknown = flag(typed)?;
+        field_type: FieldType::Boolean,
+        applies_to: always,
+        get: |a| format_bool(a.agent.ignore_unknown),
+        set: |a, input| {
+            a.agent.ignore_unknown = parse_bool(input)?;
             Ok(())
         },
     },
@@ -239,11 +240,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "cascade_protection",
         label: "Suppress when parent is down",
         help: "Suppress this agent's alerts while its parent has a fired critical alert (cascade protection)",
-        typed: Typed::Flag,
-        has: always,
-        get: |a| yes_no(a.agent.cascade_protection),
-        set: |a, typed| {
-            a.agent.cascade_protection = flag(typed)?;
+        field_type: FieldType::Boolean,
+        applies_to: always,
+        get: |a| format_bool(a.agent.cascade_protection),
+        set: |a, input| {
+            a.agent.cascade_protection = parse_bool(input)?;
             Ok(())
         },
     },
@@ -252,17 +253,17 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         label: "Dependency module",
         help: "Name of a module of the parent agent. Only alerts of that module suppress this agent's \
          alerts; empty = any module",
-        typed: Typed::Text,
-        has: always,
-        get: |a| if a.parent.is_empty() { String::new() } else { a.own.cascade_module.clone() },
-        set: |a, typed| {
-            let module = line(typed, 600)?;
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |a| if a.parent.is_empty() { String::new() } else { a.overrides.cascade_module.clone() },
+        set: |a, input| {
+            let module = parse_line(input, 600)?;
             match (a.parent.is_empty(), module.is_empty()) {
                 // Keep the stored name, so that it applies again when a parent is set or the change is
                 // undone.
                 (true, true) => {}
                 (true, false) => return Err("the agent has no parent; set a parent too".to_owned()),
-                (false, _) => a.own.cascade_module = module,
+                (false, _) => a.overrides.cascade_module = module,
             }
             Ok(())
         },
@@ -272,11 +273,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         label: "Safe mode",
         help: "Name of one of the agent's modules. While that module is critical, the other modules are not \
          evaluated; empty = off",
-        typed: Typed::Text,
-        has: always,
-        get: |a| a.own.safe_mode.clone(),
-        set: |a, typed| {
-            a.own.safe_mode = line(typed, 600)?;
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |a| a.overrides.safe_mode.clone(),
+        set: |a, input| {
+            a.overrides.safe_mode = parse_line(input, 600)?;
             Ok(())
         },
     },
@@ -284,11 +285,11 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         name: "custom_id",
         label: "Custom ID",
         help: "An identifier for use by external systems",
-        typed: Typed::Text,
-        has: always,
+        field_type: FieldType::Text,
+        applies_to: always,
         get: |a| a.agent.custom_id.clone(),
-        set: |a, typed| {
-            a.agent.custom_id = line(typed, 255)?;
+        set: |a, input| {
+            a.agent.custom_id = parse_line(input, 255)?;
             Ok(())
         },
     },
@@ -297,28 +298,28 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         label: "Custom fields",
         help: "One field per line, or separated by semicolons: \"Rack: 12; Contact: https://wiki/web\". \
          Replaces the existing list",
-        typed: Typed::Lines,
-        has: always,
+        field_type: FieldType::Multiline,
+        applies_to: always,
         get: |a| {
             let lines: Vec<String> =
-                a.own.fields.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+                a.overrides.fields.iter().map(|(name, value)| format!("{name}: {value}")).collect();
             lines.join("\n")
         },
         set: set_fields,
     },
 ];
 
-fn set_fields(agent: &mut AgentSettings, typed: &str) -> Result<(), String> {
+fn set_fields(agent: &mut AgentSettings, input: &str) -> Result<(), String> {
     let mut fields = Vec::new();
-    for text in typed.split(['\n', ';']).map(str::trim).filter(|text| !text.is_empty()) {
+    for text in input.split(['\n', ';']).map(str::trim).filter(|text| !text.is_empty()) {
         let (name, value) = text
             .split_once(':')
             .ok_or_else(|| format!("{text:?} has no colon; use the format \"Rack: 12\""))?;
-        fields.push((line(name, 100)?, line(value, 1000)?));
+        fields.push((parse_line(name, 100)?, parse_line(value, 1000)?));
     }
-    if fields.len() > MOST {
-        return Err(format!("too many fields ({}); the maximum is {MOST}", fields.len()));
+    if fields.len() > MAX_ENTRIES {
+        return Err(format!("too many fields ({}); the maximum is {MAX_ENTRIES}", fields.len()));
     }
-    agent.own.fields = fields;
+    agent.overrides.fields = fields;
     Ok(())
 }

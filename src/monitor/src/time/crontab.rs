@@ -264,7 +264,7 @@ mod tests {
     const FROM: &str = "2026-12-23T12:00:00Z";
 
     #[test]
-    fn patterns_mean_what_crontab_says() {
+    fn patterns_follow_crontab_semantics() {
         for (pattern, expected) in [
             ("0 0 * * 7", "12-27 00:00, 01-03 00:00, 01-10 00:00"),
             ("0 0 * * 6-7", "12-26 00:00, 12-27 00:00, 01-02 00:00"),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_a_release_stored_keep_their_meaning() {
+    fn legacy_stored_patterns_keep_their_meaning() {
         for (pattern, expected) in [
             ("0 2 1-7 * 6", "01-02 02:00, 02-06 02:00"),
             ("0 23-24 * * 5-1", "12-25 23:00, 12-26 23:00"),
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_patterns_are_refused_with_the_field() {
+    fn rejects_invalid_pattern_and_names_field() {
         for (pattern, reason) in [
             ("60 0 * * *", "not a valid minute"),
             ("0 24 * * *", "not a valid hour"),

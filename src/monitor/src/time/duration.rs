@@ -62,7 +62,7 @@ pub fn parse_duration(text: &str) -> Result<u32, String> {
 /// If it is malformed, ambiguous, out of range or would have to be rounded.
 pub fn parse_duration_in(text: &str, unit: Unit, range: RangeInclusive<u32>) -> Result<u32, String> {
     let input = normalize(text)?;
-    let total = picoseconds(&input.to_lowercase(), unit).map_err(|why| format!("{input:?} {why}"))?;
+    let total = parse_picoseconds(&input.to_lowercase(), unit).map_err(|why| format!("{input:?} {why}"))?;
     let per_unit = u128::from(unit.seconds()) * PS_PER_S;
     let limit = |limit: &u32| format_duration(limit.saturating_mul(unit.seconds()));
     let hint = if is_digits(&input) {
@@ -97,7 +97,7 @@ fn malformed() -> String {
 
 /// Parses lower-case input into picoseconds. An error message continues a sentence that starts with the
 /// input.
-fn picoseconds(input: &str, default: Unit) -> Result<u128, String> {
+fn parse_picoseconds(input: &str, default: Unit) -> Result<u128, String> {
     if input.starts_with('-') {
         return Err(format!("is negative; {EXAMPLES}"));
     }
@@ -124,7 +124,7 @@ fn picoseconds(input: &str, default: Unit) -> Result<u128, String> {
             .split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ',').unwrap_or(rest.len()));
         let after = after.trim_start();
         let (name, after) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
-        let billionths = billionths(number)?;
+        let billionths = parse_billionths(number)?;
         let unit_ms = match UNITS.iter().find(|(names, _)| names.contains(&name)) {
             Some((_, unit_ms)) if !seen.contains(unit_ms) => *unit_ms,
             None if name.is_empty() && after.is_empty() && seen.is_empty() => {
@@ -148,7 +148,7 @@ fn picoseconds(input: &str, default: Unit) -> Result<u128, String> {
 }
 
 /// Parses a decimal number and multiplies it by 10^9. On overflow, returns a value that every range rejects.
-fn billionths(number: &str) -> Result<u128, String> {
+fn parse_billionths(number: &str) -> Result<u128, String> {
     let (whole, decimals) = number.split_once(['.', ',']).unwrap_or((number, "0"));
     if !(is_digits(whole) || whole.is_empty() && !number.is_empty())
         || !is_digits(decimals)
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_people_write_them() {
+    fn parses_common_duration_formats() {
         for (seconds, spellings) in [
             (0, &["0", "0s"][..]),
             (90, &["90", "+90", "90s", " 90 Sec ", "1m30s", "1.5 min", "90.0", "90000ms"]),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_guessed_rounded_or_clamped() {
+    fn rejects_ambiguous_fractional_and_out_of_range_input() {
         for (text, reason) in [
             ("", "not a duration"),
             ("m", "not a duration"),

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_names_its_days_and_its_zone() {
+    fn formats_range_with_days_and_zone() {
         let zone = TimeZone::get("Europe/Madrid").unwrap();
         let from = "2026-12-26T21:00:00Z".parse::<Timestamp>().unwrap().as_second();
         for (length, expected) in [

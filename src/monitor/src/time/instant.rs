@@ -28,10 +28,10 @@ pub enum Direction {
 /// If it is malformed, ambiguous, does not exist in its zone, or is in a unit smaller than seconds.
 pub fn parse_time(text: &str, now: i64, zone: &TimeZone, direction: Direction) -> Result<i64, String> {
     let input = normalize(text)?;
-    let time = unix_time(&input)
-        .or_else(|| relative_time(&input.to_lowercase(), now, direction))
+    let time = parse_unix_time(&input)
+        .or_else(|| parse_relative_time(&input.to_lowercase(), now, direction))
         .or_else(|| input.parse::<Timestamp>().ok().map(|time| Ok(time.as_second())))
-        .unwrap_or_else(|| wall_clock_time(&input, now, zone, direction));
+        .unwrap_or_else(|| parse_wall_clock_time(&input, now, zone, direction));
     time.map_err(|why| if why.starts_with('"') { why } else { format!("{input:?} {why}") })
 }
 
@@ -40,7 +40,7 @@ fn malformed() -> String {
 }
 
 /// Parses Unix seconds. Returns `None` if the input is not a number.
-fn unix_time(input: &str) -> Option<Result<i64, String>> {
+fn parse_unix_time(input: &str) -> Option<Result<i64, String>> {
     let number = input.strip_prefix('@').unwrap_or(input);
     let (seconds, fraction) = number.split_once('.').unwrap_or((number, "0"));
     // 22.30 is a time of day.
@@ -67,7 +67,7 @@ fn unix_time(input: &str) -> Option<Result<i64, String>> {
 }
 
 /// Parses a time relative to now. Returns `None` if the input has another form.
-fn relative_time(input: &str, now: i64, direction: Direction) -> Option<Result<i64, String>> {
+fn parse_relative_time(input: &str, now: i64, direction: Direction) -> Option<Result<i64, String>> {
     if input == "now" {
         return Some(Ok(now));
     }
@@ -115,9 +115,14 @@ fn split_zone(input: &str) -> Result<(&str, Option<TimeZone>), String> {
     Ok((rest.trim_end_matches([' ', ',']), Some(zone)))
 }
 
-fn wall_clock_time(input: &str, now: i64, zone: &TimeZone, direction: Direction) -> Result<i64, String> {
-    let (input, own_zone) = split_zone(input)?;
-    let zone = own_zone.as_ref().unwrap_or(zone);
+fn parse_wall_clock_time(
+    input: &str,
+    now: i64,
+    zone: &TimeZone,
+    direction: Direction,
+) -> Result<i64, String> {
+    let (input, explicit_zone) = split_zone(input)?;
+    let zone = explicit_zone.as_ref().unwrap_or(zone);
     // jiff would ignore any zone or offset that remains in the input.
     let has_zone = input.contains(['[', '+']) || input.matches('-').count() > 2;
     let time = match input.parse::<DateTime>() {
@@ -163,7 +168,7 @@ impl DateParts {
         };
         let mut words: Vec<&str> =
             input.split([' ', ',']).filter(|word| !["", "at", "on"].contains(word)).collect();
-        let mut parts = DateParts { weekday: take(&mut words, parse_weekday), ..DateParts::default() };
+        let mut parts = DateParts { weekday: take_first(&mut words, parse_weekday), ..DateParts::default() };
         let days_ahead = |word: &str| {
             ["yesterday", "today", "tomorrow"]
                 .iter()
@@ -179,15 +184,15 @@ impl DateParts {
                 .find(|(month, _)| name.len() >= 3 && month.starts_with(name))
                 .map(|(_, month)| month)
         };
-        if let Some(days) = take::<i32>(&mut words, days_ahead) {
+        if let Some(days) = take_first::<i32>(&mut words, days_ahead) {
             let date = today.saturating_add(days.days());
             (parts.year, parts.month_and_day) = (Some(date.year()), Some((date.month(), date.day())));
-        } else if let Some(date) = take(&mut words, numeric_date) {
+        } else if let Some(date) = take_first(&mut words, parse_numeric_date) {
             let (year, month, day) = date?;
             (parts.year, parts.month_and_day) = (Some(year), Some((month, day)));
-        } else if let Some(month) = take(&mut words, month) {
-            parts.year = take(&mut words, |word| word.parse().ok().filter(|_| word.len() == 4));
-            let day = take(&mut words, |word| day_of_month(word).parse().ok());
+        } else if let Some(month) = take_first(&mut words, month) {
+            parts.year = take_first(&mut words, |word| word.parse().ok().filter(|_| word.len() == 4));
+            let day = take_first(&mut words, |word| day_of_month(word).parse().ok());
             parts.month_and_day = Some((month, day.ok_or_else(malformed)?));
         }
         let clock = words.join(" ");
@@ -233,7 +238,7 @@ impl DateParts {
 }
 
 /// Removes the first word that `parse` accepts, and returns its value.
-fn take<T>(words: &mut Vec<&str>, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+fn take_first<T>(words: &mut Vec<&str>, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
     let (index, value) = words.iter().enumerate().find_map(|(index, word)| Some((index, parse(word)?)))?;
     words.remove(index);
     Some(value)
@@ -246,7 +251,7 @@ pub(super) fn day_of_month(word: &str) -> &str {
 
 /// Parses `2026-12-26`, `2026/12/26` or `26.12.2026` into year, month and day. Returns `None` if the word is
 /// not three numbers.
-fn numeric_date(word: &str) -> Option<Result<(i16, i8, i8), String>> {
+fn parse_numeric_date(word: &str) -> Option<Result<(i16, i8, i8), String>> {
     let numbers: Vec<&str> = word.split(['-', '/', '.']).collect();
     let (year, month, day) = match numbers[..] {
         _ if !numbers.iter().all(|number| is_digits(number)) => return None,
@@ -275,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn one_time_has_many_spellings() {
+    fn parses_many_formats_of_same_time() {
         for text in [
             "1798318800",
             "@1798318800.25",
@@ -298,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_field_decides_only_what_the_input_leaves_open() {
+    fn direction_affects_only_ambiguous_input() {
         for (text, past, future) in [
             ("now", NOW, NOW),
             ("2h", "2026-12-23T10:00:20Z", "2026-12-23T14:00:20Z"),
@@ -323,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn doubtful_times_are_refused_with_the_reason() {
+    fn rejects_invalid_or_ambiguous_times_with_reason() {
         for (text, reason) in [
             ("", "is not a time"),
             ("é", "is not a time"),

@@ -62,7 +62,7 @@ pub fn parse_recurrence(text: &str) -> Result<String, String> {
     if second == DAY_S || !second.is_multiple_of(60) {
         return Err(format!("a schedule cannot start at {time}; use a whole minute from 00:00 to 23:59"));
     }
-    let (dates, weekdays) = match dates(days) {
+    let (dates, weekdays) = match cron_dates(days) {
         // In "weekly 1", "every 2nd day" and "monthly on sat", dropping the filler words would change the
         // meaning.
         Some(_) if has("weekly") || (has("every") && has("day") && !has("month")) => return Err(malformed()),
@@ -75,14 +75,14 @@ pub fn parse_recurrence(text: &str) -> Result<String, String> {
 
 /// Returns cron's day-of-month field for `1`, `1st, 15th`, `1-7` or `last day of month`, or `None` if the
 /// words are not dates.
-fn dates(words: &[&str]) -> Option<String> {
+fn cron_dates(words: &[&str]) -> Option<String> {
     let items =
         words.iter().flat_map(|word| word.split(',')).filter(|item| !["", "day", "month"].contains(item));
     let date = |item| match day_of_month(item) {
         _ if item == "last" => Some("l"),
         date => date.split('-').all(is_digits).then_some(date),
     };
-    Some(items.map(date).collect::<Option<Vec<_>>>()?.join(",")).filter(|dates| !dates.is_empty())
+    Some(items.map(date).collect::<Option<Vec<_>>>()?.join(",")).filter(|cron_dates| !cron_dates.is_empty())
 }
 
 /// Returns cron's weekday field for flags from Monday to Sunday. It is one range where possible, which
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schedules_are_read_and_described() {
+    fn parses_and_describes_schedules() {
         for (spellings, pattern, description) in [
             (
                 &["daily 02:00", "day 2", "Every day at 2 am", "02:00 daily"][..],
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn doubtful_schedules_are_refused_with_the_reason() {
+    fn rejects_invalid_or_ambiguous_schedules_with_reason() {
         for (text, reason) in [
             ("", "not a schedule"),
             ("sat", "not a schedule"),

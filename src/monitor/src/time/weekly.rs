@@ -11,7 +11,7 @@ pub fn parse_weekday(text: &str) -> Option<usize> {
 }
 
 /// Converts the input to lower case, and every range separator to a hyphen without spaces.
-fn with_plain_ranges(text: &str) -> Result<String, String> {
+fn normalize_ranges(text: &str) -> Result<String, String> {
     let text = normalize(text)?.to_lowercase();
     let text = [" to ", " through ", " until ", ".."].iter().fold(text, |text, word| text.replace(word, "-"));
     Ok(text.split('-').map(str::trim).collect::<Vec<_>>().join("-"))
@@ -22,7 +22,7 @@ fn with_plain_ranges(text: &str) -> Result<String, String> {
 /// # Errors
 /// If a part of the input is not a weekday. The message names that part.
 pub fn parse_weekdays(text: &str) -> Result<[bool; 7], String> {
-    let text = with_plain_ranges(text)?;
+    let text = normalize_ranges(text)?;
     let day = |name: &str| {
         parse_weekday(name).ok_or_else(|| format!("{name:?} is not a weekday; write mon-fri, or sat sun"))
     };
@@ -87,7 +87,7 @@ pub fn parse_time_of_day(text: &str) -> Result<u32, String> {
 /// # Errors
 /// If it is not one range of two times of day.
 pub fn parse_hours(text: &str) -> Result<(u32, u32), String> {
-    match with_plain_ranges(text)?.split('-').collect::<Vec<_>>()[..] {
+    match normalize_ranges(text)?.split('-').collect::<Vec<_>>()[..] {
         ["" | "always"] => Ok((0, 0)),
         [from, to] => {
             let (start, end) = (parse_time_of_day(from)?, parse_time_of_day(to)?);
@@ -108,7 +108,7 @@ mod tests {
     use crate::time::format_weekdays;
 
     #[test]
-    fn weekdays_are_read_as_people_write_them() {
+    fn parses_common_weekday_formats() {
         for (expected, spellings) in [
             (
                 "Mon to Fri",
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn hours_are_read_as_people_write_them() {
+    fn parses_common_hour_formats() {
         let minutes = |text| parse_hours(text).map(|(from, to)| (from / 60, to / 60));
         for text in
             ["08:00-17:30", "8 - 17:30", "8am to 5:30 PM", "0800–1730", "8.00-17.30", "08:00:00-17:30:00"]

@@ -2,7 +2,7 @@
 
 use super::input::Input;
 use super::objects;
-use super::world::{Estate, START};
+use super::world::{Inventory, START};
 use elpis_monitor::alert::*;
 use elpis_monitor::*;
 use serde_json::{Value as Json, json};
@@ -24,9 +24,9 @@ struct Assignment {
 
 pub(super) struct Alerts {
     assignments: Vec<Assignment>,
-    alerting: Alerting,
+    alerting: AlertingConfig,
     /// The fields of each action; its index is the channel's id.
-    actions: Vec<Fields>,
+    actions: Vec<AlertFields>,
     /// `event_inhibit_alerts`: an event that is in progress acts as an acknowledgement.
     inhibits: bool,
     is_in_progress: bool,
@@ -36,20 +36,20 @@ pub(super) struct Alerts {
 }
 
 impl Alerts {
-    pub(super) fn new(inputs: &Input<'_>, estate: &Estate) -> Result<Alerts, String> {
+    pub(super) fn new(inputs: &Input<'_>, inventory: &Inventory) -> Result<Alerts, String> {
         let (actions, templates) = (inputs.list("actions"), inputs.list("templates"));
         let channel = |name: &str| {
             let found = actions.iter().zip(0u32..).find(|(action, _)| action.text("name") == name);
             found.map(|(_, id)| id).ok_or(format!("unknown action {name}"))
         };
-        let mut alerting = Alerting { muted: vec![DISABLED_GROUP], ..Alerting::default() };
+        let mut alerting = AlertingConfig { muted_groups: vec![DISABLED_GROUP], ..AlertingConfig::default() };
         let mut fields = Vec::new();
         for (action, id) in actions.iter().zip(0..) {
             alerting.min_intervals.insert(id, action.int("action_threshold", 0));
-            let mut own = objects::fields(action);
+            let mut action_fields = objects::fields(action);
             let name = action.text("name");
-            own.fired[0] = action.optional_text("field1").unwrap_or(name);
-            fields.push(own);
+            action_fields.fired[0] = action.optional_text("field1").unwrap_or(name);
+            fields.push(action_fields);
         }
         let mut rules = BTreeMap::new();
         let mut calendars = Vec::new();
@@ -66,19 +66,19 @@ impl Alerts {
         for (alert, id) in alerts.iter().zip(0..) {
             let mut rule =
                 rules.get(&alert.text("template")).ok_or("an alert refers to an unknown template")?.clone();
-            let module = estate.module_named(&alert.text("module"))?;
-            (rule.id, rule.scope.modules) = (id, estate.modules[module].0.name.clone());
+            let module = inventory.module_named(&alert.text("module"))?;
+            (rule.id, rule.scope.modules) = (id, inventory.modules[module].0.name.clone());
             for action in alert.list("actions") {
-                let way = channel(&action.text("action"))?;
-                rule.tells.push(Tell {
-                    way,
+                let channel_id = channel(&action.text("action"))?;
+                rule.channels.push(RuleChannel {
+                    channel: channel_id,
                     after_s: 0,
                     from: action.int("fires_min", 0),
                     to: action.int("fires_max", 0),
                 });
                 match action.int("module_action_threshold", 0) {
                     0 => {}
-                    seconds if alerts.len() == 1 => _ = alerting.min_intervals.insert(way, seconds),
+                    seconds if alerts.len() == 1 => _ = alerting.min_intervals.insert(channel_id, seconds),
                     _ => {
                         return Err("a channel must have the same minimum interval for all alerts".to_owned());
                     }
@@ -112,15 +112,21 @@ impl Alerts {
 
     /// Evaluates a module like a data server that has just taken it over. No time passes between a vector's
     /// steps, so no timer runs.
-    pub(super) fn evaluate(&mut self, estate: &Estate, module: usize, cause: Cause<'_>, ctx: &Context<'_>) {
-        let subject = estate.subject(module);
+    pub(super) fn evaluate(
+        &mut self,
+        inventory: &Inventory,
+        module: usize,
+        cause: Cause<'_>,
+        ctx: &Context<'_>,
+    ) {
+        let subject = inventory.subject(module);
         let mut evaluator = Evaluator::default();
         evaluator.configure(self.alerting.clone(), ctx, &jiff::tz::TimeZone::UTC);
-        evaluator.set_cascade(self.cascade(estate), ctx.now);
-        let own = self.assignments.iter().zip(0..).filter(|(one, _)| one.module == module);
-        let acknowledged = Acknowledged { status: subject.state.status, at: ctx.now, until: 0 };
+        evaluator.set_cascade(self.cascade(inventory), ctx.now);
+        let module_assignments = self.assignments.iter().zip(0..).filter(|(one, _)| one.module == module);
+        let acknowledged = Acknowledgement { status: subject.state.status, at: ctx.now, until: 0 };
         let stored = StoredAlerts {
-            states: own.map(|(one, rule)| ((subject.id, rule), one.state.clone())).collect(),
+            states: module_assignments.map(|(one, rule)| ((subject.id, rule), one.state.clone())).collect(),
             acknowledged: Vec::from_iter(
                 (self.inhibits && self.is_in_progress).then_some((subject.id, acknowledged)),
             ),
@@ -138,15 +144,15 @@ impl Alerts {
         }
         // Pandora FMS records nothing when it suppresses an alert.
         self.events
-            .extend(output.events.into_iter().filter(|event| event.event_type != EventType::AlertHeld));
+            .extend(output.events.into_iter().filter(|event| event.event_type != EventType::AlertSuppressed));
         output.notifications.iter().for_each(|notification| self.record(notification));
     }
 
-    pub(super) fn run_forced(&mut self, estate: &Estate, now: i64) {
+    pub(super) fn run_forced(&mut self, inventory: &Inventory, now: i64) {
         for index in 0..self.assignments.len() {
             let assignment = &mut self.assignments[index];
             if std::mem::take(&mut assignment.is_forced) {
-                let (subject, state) = (estate.subject(assignment.module), &assignment.state);
+                let (subject, state) = (inventory.subject(assignment.module), &assignment.state);
                 let (notifications, event) = force(
                     &self.alerting.rules[index],
                     &subject,
@@ -194,31 +200,34 @@ impl Alerts {
     }
 
     /// Returns the modules of an agent that have a fired alert.
-    pub(super) fn fired(&self, estate: &Estate, agent: AgentId) -> Vec<(ModuleId, Severity)> {
+    pub(super) fn fired(&self, inventory: &Inventory, agent: AgentId) -> Vec<(ModuleId, Severity)> {
         let fired =
             self.assignments.iter().zip(&self.alerting.rules).filter(|(one, _)| one.state.counters.fired > 0);
-        let fired = fired.map(|(one, rule)| (&estate.modules[one.module].0, rule.template.priority));
+        let fired = fired.map(|(one, rule)| (&inventory.modules[one.module].0, rule.template.priority));
         let fired = fired.filter(|(module, _)| module.agent == agent && !module.disabled);
         fired.map(|(module, priority)| (module.id, priority)).collect()
     }
 
     /// Builds the cascade that the store would load for the data servers.
-    fn cascade(&self, estate: &Estate) -> HashMap<AgentId, Above> {
-        let above = |agent: &Agent| Above {
+    fn cascade(&self, inventory: &Inventory) -> HashMap<AgentId, CascadeNode> {
+        let node = |agent: &Agent| CascadeNode {
             name: agent.alias.clone(),
             parent: Some(agent.parent).filter(|parent| agent.cascade_protection && parent.0 > 0),
-            module: estate.cascade_modules.get(&agent.id).copied(),
-            fired: self.fired(estate, agent.id),
+            module: inventory.cascade_modules.get(&agent.id).copied(),
+            fired: self.fired(inventory, agent.id),
         };
-        estate.agents.iter().map(|agent| (agent.id, above(agent))).collect()
+        inventory.agents.iter().map(|agent| (agent.id, node(agent))).collect()
     }
 
     /// Expands the command with the notification's macros. An action's own fields take precedence over the rule's.
     fn record(&mut self, notification: &Notification) {
-        let mut macros = notification.news.macros();
-        let own =
-            texts(&self.actions[notification.channel as usize], &Fields::default(), notification.is_resolve);
-        for (text, number) in own.iter().zip(1..).filter(|(text, _)| !text.is_empty()) {
+        let mut macros = notification.payload.macros();
+        let action_texts = resolve_fields(
+            &self.actions[notification.channel as usize],
+            &AlertFields::default(),
+            notification.is_resolve,
+        );
+        for (text, number) in action_texts.iter().zip(1..).filter(|(text, _)| !text.is_empty()) {
             macros.insert(format!("_field{number}_"), expand(text, &macros));
         }
         self.commands.push(expand(COMMAND, &macros));

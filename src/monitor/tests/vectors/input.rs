@@ -45,12 +45,12 @@ impl<'a> Input<'a> {
     }
 
     /// Converts a value and marks it as read. A value of the wrong type does not count as read.
-    fn typed<T>(&self, key: &str, convert: impl Fn(&'a Json) -> Option<T>) -> Option<T> {
+    fn read_as<T>(&self, key: &str, convert: impl Fn(&'a Json) -> Option<T>) -> Option<T> {
         convert(&self.value[key]).inspect(|_| _ = self.json(key))
     }
 
     pub(super) fn optional_text(&self, key: &str) -> Option<String> {
-        self.typed(key, |value| match value {
+        self.read_as(key, |value| match value {
             Json::Number(number) => Some(number.to_string()),
             other => other.as_str().map(str::to_owned),
         })
@@ -64,11 +64,11 @@ impl<'a> Input<'a> {
         let number = |value: &Json| {
             value.as_i64().or_else(|| value.as_bool().map(i64::from)).or_else(|| value.as_str()?.parse().ok())
         };
-        self.typed(key, |value| T::try_from(number(value)?).ok()).unwrap_or(default)
+        self.read_as(key, |value| T::try_from(number(value)?).ok()).unwrap_or(default)
     }
 
     pub(super) fn number(&self, key: &str) -> f64 {
-        self.typed(key, |value| value.as_f64().or_else(|| value.as_str()?.parse().ok())).unwrap_or(0.0)
+        self.read_as(key, |value| value.as_f64().or_else(|| value.as_str()?.parse().ok())).unwrap_or(0.0)
     }
 
     pub(super) fn flag_or(&self, key: &str, default: bool) -> bool {

@@ -7,10 +7,10 @@ use serde_json::Value as Json;
 
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
-pub(super) fn settings(config: &Input<'_>) -> Settings {
-    let default = Settings::default();
+pub(super) fn settings(config: &Input<'_>) -> GlobalSettings {
+    let default = GlobalSettings::default();
     let text = |key: &str, default: String| config.optional_text(key).unwrap_or(default);
-    Settings {
+    GlobalSettings {
         unknown_interval: config.int("unknown_interval", default.unknown_interval),
         unknown_events: config.flag_or("unknown_events", true),
         async_recovery: config.flag_or("async_recovery", true),
@@ -22,7 +22,7 @@ pub(super) fn settings(config: &Input<'_>) -> Settings {
         text_up_warning: text("text_going_up_warning", default.text_up_warning),
         text_down_warning: text("text_going_down_warning", default.text_down_warning),
         text_unknown: text("text_going_unknown", default.text_unknown),
-        ..Settings::default()
+        ..GlobalSettings::default()
     }
 }
 
@@ -53,12 +53,12 @@ pub(super) fn agent(input: &Input<'_>, id: AgentId) -> Result<Agent, String> {
 }
 
 pub(super) fn module(input: &Input<'_>) -> Result<Module, String> {
-    let threshold = |word: &str| Threshold {
-        min: input.number(&format!("min_{word}")),
-        max: input.number(&format!("max_{word}")),
-        text: input.text(&format!("str_{word}")).into(),
-        inverse: input.flag(&format!("{word}_inverse")),
-        percentage: input.flag(&format!("percentage_{word}")),
+    let threshold = |level: &str| Threshold {
+        min: input.number(&format!("min_{level}")),
+        max: input.number(&format!("max_{level}")),
+        text: input.text(&format!("str_{level}")).into(),
+        inverse: input.flag(&format!("{level}_inverse")),
+        percentage: input.flag(&format!("percentage_{level}")),
     };
     let type_name = input.text("type");
     let module_type = ModuleType::from_name(&type_name).ok_or(format!("unknown module type {type_name}"))?;
@@ -122,9 +122,9 @@ pub(super) fn module_state(module: &Module, input: &Input<'_>) -> Result<ModuleS
 }
 
 /// Reads `field1` to `field3` of a template or an action, and their recovery counterparts.
-pub(super) fn fields(input: &Input<'_>) -> Fields {
+pub(super) fn fields(input: &Input<'_>) -> AlertFields {
     let texts = |suffix: &str| (1..=3).map(|number| input.text(&format!("field{number}{suffix}"))).collect();
-    Fields { fired: texts(""), recovered: texts("_recovery") }
+    AlertFields { fired: texts(""), recovered: texts("_recovery") }
 }
 
 fn condition(input: &Input<'_>) -> Result<Condition, String> {
@@ -139,14 +139,14 @@ fn condition(input: &Input<'_>) -> Result<Condition, String> {
         },
         "equal" => Condition::Equal { value: value() },
         "not_equal" => Condition::NotEqual { value: value() },
-        "regex" => Condition::Regex { pattern: Pattern::in_any_case(value()), matches: matches() },
+        "regex" => Condition::Regex { pattern: Pattern::case_insensitive(value()), matches: matches() },
         "onchange" => Condition::Onchange { changes: matches() },
-        keyword => Condition::typed(keyword).map_err(|_| format!("unknown condition {keyword}"))?,
+        keyword => Condition::parse(keyword).map_err(|_| format!("unknown condition {keyword}"))?,
     })
 }
 
 /// Parses a time such as `22:30:00` into seconds since midnight.
-fn second(time: &str) -> Result<u32, String> {
+fn parse_second_of_day(time: &str) -> Result<u32, String> {
     let parts = time.split(':').filter(|part| !part.is_empty()).zip([3600, 60, 1]);
     parts
         .map(|(part, seconds)| {
@@ -158,17 +158,20 @@ fn second(time: &str) -> Result<u32, String> {
 fn window(input: &Input<'_>) -> Result<Window, String> {
     let mut window = Window {
         days: WEEKDAYS.map(|day| input.flag_or(day, true)),
-        from: second(&input.text("time_from"))?,
-        to: second(&input.text("time_to"))?,
+        from: parse_second_of_day(&input.text("time_from"))?,
+        to: parse_second_of_day(&input.text("time_to"))?,
         schedule: None,
     };
     if let Some(text) = input.optional_text("schedule") {
         let schedule: Json = serde_json::from_str(&text).map_err(|error| error.to_string())?;
         let schedule = Input::new(&schedule);
-        let mut days: [Vec<Slot>; 7] = Default::default();
+        let mut days: [Vec<TimeRange>; 7] = Default::default();
         for (slots, day) in days.iter_mut().zip(WEEKDAYS) {
             for slot in schedule.list(day) {
-                slots.push(Slot { from: second(&slot.text("start"))?, to: second(&slot.text("end"))? });
+                slots.push(TimeRange {
+                    from: parse_second_of_day(&slot.text("start"))?,
+                    to: parse_second_of_day(&slot.text("end"))?,
+                });
             }
         }
         if let Some(path) = schedule.unread().first() {
@@ -188,11 +191,11 @@ pub(super) fn rule(input: &Input<'_>, channel: impl Fn(&str) -> Result<u32, Stri
         name: input.text("name"),
         condition: condition(input)?,
         window: window(input)?,
-        limits: Limits {
+        limits: FiringLimits {
             period_s: input.int("time_threshold", 86_400),
             min_alerts: input.int("min_alerts", 0),
             max_alerts: input.int("max_alerts", 1),
-            starts_over: input.flag("min_alerts_reset_counter"),
+            resets_on_mismatch: input.flag("min_alerts_reset_counter"),
             recovers,
         },
         priority: priority.ok_or("unknown priority")?,
@@ -200,7 +203,12 @@ pub(super) fn rule(input: &Input<'_>, channel: impl Fn(&str) -> Result<u32, Stri
         fields: fields(input),
         disable_event: input.flag("disable_event"),
     };
-    Ok(Rule { template, tells_end: recovers, description: input.text("description"), ..Rule::default() })
+    Ok(Rule {
+        template,
+        notifies_recovery: recovers,
+        description: input.text("description"),
+        ..Rule::default()
+    })
 }
 
 /// Returns the holidays that apply to a template: those of its calendar, for all groups or for the template's

@@ -14,24 +14,24 @@ use std::path::Path;
 use world::{START, World};
 
 /// Returns the first difference, or `None` if `expected` is a subset of `got`.
-fn differs(expected: &Json, got: &Json, path: &str) -> Option<String> {
-    let no = || Some(format!("{path}: expected {expected}, got {got}"));
+fn find_difference(expected: &Json, got: &Json, path: &str) -> Option<String> {
+    let mismatch = || Some(format!("{path}: expected {expected}, got {got}"));
     match (expected, got) {
         (Json::Object(a), Json::Object(_)) => {
-            a.iter().find_map(|(key, value)| differs(value, &got[key], &format!("{path}.{key}")))
+            a.iter().find_map(|(key, value)| find_difference(value, &got[key], &format!("{path}.{key}")))
         }
         (Json::Array(a), Json::Array(b)) if a.len() == b.len() => {
-            a.iter().zip(b).enumerate().find_map(|(i, (x, y))| differs(x, y, &format!("{path}[{i}]")))
+            a.iter().zip(b).enumerate().find_map(|(i, (x, y))| find_difference(x, y, &format!("{path}[{i}]")))
         }
         (Json::Number(a), Json::Number(b)) => {
             if (a.as_f64()? - b.as_f64()?).abs() < 1e-6 {
                 None
             } else {
-                no()
+                mismatch()
             }
         }
         _ if expected == got => None,
-        _ => no(),
+        _ => mismatch(),
     }
 }
 
@@ -39,19 +39,19 @@ fn one_sample(inputs: &Input<'_>) -> Result<Outcome, String> {
     let module = objects::module(&inputs.object("module"))?;
     let state = ModuleState { data: inputs.text("last_data"), ..ModuleState::new(&module) };
     let raw = inputs.optional_text("value").unwrap_or_else(|| inputs.text("data"));
-    let reading = Reading { time: START, raw, given_status: status_from_word(&inputs.text("xml_status")) };
+    let reading = Reading { time: START, raw, given_status: parse_status_tag(&inputs.text("xml_status")) };
     let settings = objects::settings(&inputs.object("config"));
     let ctx = Context { now: START, local_offset_s: 0, mute: false, settings: &settings };
     Ok(process(&Agent { interval_s: 300, ..Agent::default() }, &module, &state, &reading, &ctx))
 }
 
 fn seed_rollup(inputs: &Input<'_>) -> Result<&'static str, String> {
-    let mut counts = Counts::default();
+    let mut counts = StatusCounts::default();
     for module in inputs.list("modules") {
         counts.add(objects::status(&module, "status", Status::Normal)?, 1);
         counts.fired += i64::from(module.flag("alert_fired"));
     }
-    Ok(Shown::of_counts(&counts).word())
+    Ok(RollupStatus::from_counts(&counts).as_str())
 }
 
 fn parsed<T: serde::de::DeserializeOwned>(inputs: &Input<'_>, key: &str) -> Result<T, String> {
@@ -66,9 +66,9 @@ fn graph_of(inputs: &Input<'_>) -> Result<Json, String> {
     let points: Vec<(i64, f64)> = parsed(inputs, "points")?;
     let (before, rows): (Vec<_>, Vec<_>) = points.into_iter().partition(|(at, _)| *at < from);
     let window = graph::Window::new((from, to), to, 50 * inputs.int("graph_res", 3u32))?;
-    let mut fold = graph::Fold::new(window, before.last().copied(), None);
-    rows.into_iter().for_each(|(at, value)| fold.take(at, value));
-    let parts: Vec<_> = fold.end(None).parts.iter().map(|p| [p.min, p.mean, p.max]).collect();
+    let mut builder = graph::GraphBuilder::new(window, before.last().copied(), None);
+    rows.into_iter().for_each(|(at, value)| builder.push(at, value));
+    let parts: Vec<_> = builder.finish(None).buckets.iter().map(|p| [p.min, p.mean, p.max]).collect();
     let samples = if parts.is_empty() { Json::Null } else { json!(parts) };
     Ok(json!({"count": parts.len(), "samples": samples}))
 }
@@ -79,7 +79,7 @@ fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
         "numeric" => json!({"numeric": parse_number(&inputs.text("value")).is_some()}),
         "sanitize" => {
             let outcome = one_sample(inputs)?;
-            json!({"value": if outcome.refused.is_some() { Json::Null } else { json!(outcome.state.data) }})
+            json!({"value": if outcome.rejection.is_some() { Json::Null } else { json!(outcome.state.data) }})
         }
         "module_status" => json!({"status": one_sample(inputs)?.state.last_status as u8}),
         "cron_next" => {
@@ -88,7 +88,7 @@ fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
         "seed_rollup" => json!({"status": seed_rollup(inputs)?}),
         "macros" => json!({"result": alert::expand(&inputs.text("string"), &parsed(inputs, "macros")?)}),
         "compound" => {
-            json!({"fire": u8::from(alert::is_fired(&parsed::<Vec<alert::Element>>(inputs, "elements")?))})
+            json!({"fire": u8::from(alert::is_fired(&parsed::<Vec<alert::CompoundElement>>(inputs, "elements")?))})
         }
         // Scenarios without modules consist of agents' reports, which the data server's tests run.
         "scenario" if inputs.has("modules") => {
@@ -115,7 +115,7 @@ pub(crate) fn run(case: &Json) -> Result<bool, String> {
     // The vector's source accepts this input as a number, but Elpis rejects it (docs/monitoring.md,
     // "Numbers").
     let expected = if id == "numeric-009" { json!({"numeric": false}) } else { case["expected"].clone() };
-    differs(&expected, &computed, id).map_or(Ok(true), Err)
+    find_difference(&expected, &computed, id).map_or(Ok(true), Err)
 }
 
 /// The results of a run.
@@ -129,9 +129,9 @@ pub(crate) struct Tally {
 }
 
 /// Runs all vector files in a directory.
-pub(crate) fn all(folder: &Path) -> Tally {
+pub(crate) fn run_all(dir: &Path) -> Tally {
     let mut tally = Tally::default();
-    let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|path| path.extension().is_some_and(|end| end == "json"));
     files.sort();
     for path in files {

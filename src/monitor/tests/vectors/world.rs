@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The time at which every scenario starts.
 pub(super) const START: i64 = 1_700_000_000;
 
-pub(super) struct Estate {
+pub(super) struct Inventory {
     pub(super) agents: Vec<Agent>,
     pub(super) modules: Vec<(Module, ModuleState)>,
     /// The parent's module that an agent's cascade protection is limited to.
@@ -20,41 +20,41 @@ pub(super) struct Estate {
     safe_module: Option<usize>,
 }
 
-impl Estate {
-    fn new(inputs: &Input<'_>) -> Result<Estate, String> {
-        let given = inputs.list("agents");
+impl Inventory {
+    fn new(inputs: &Input<'_>) -> Result<Inventory, String> {
+        let agent_inputs = inputs.list("agents");
         let mut agents = Vec::new();
-        for (agent, id) in given.iter().zip(1..) {
+        for (agent, id) in agent_inputs.iter().zip(1..) {
             agents.push(objects::agent(agent, AgentId(id))?);
         }
         if agents.is_empty() {
             agents.push(objects::agent(&Input::new(&Json::Null), AgentId(1))?);
         }
-        let mut estate =
-            Estate { agents, modules: Vec::new(), cascade_modules: BTreeMap::new(), safe_module: None };
+        let mut inventory =
+            Inventory { agents, modules: Vec::new(), cascade_modules: BTreeMap::new(), safe_module: None };
         for (input, id) in inputs.list("modules").iter().zip(1..) {
-            let agent = estate.agents[estate.agent_in(input, "agent")?].id;
+            let agent = inventory.agents[inventory.agent_in(input, "agent")?].id;
             let module = Module { id: ModuleId(id), agent, ..objects::module(input)? };
             let state = objects::module_state(&module, &input.object("initial_state"))?;
-            estate.modules.push((module, state));
+            inventory.modules.push((module, state));
         }
-        for (index, input) in given.iter().enumerate() {
+        for (index, input) in agent_inputs.iter().enumerate() {
             if input.has("parent") {
-                estate.agents[index].parent = estate.agents[estate.agent_in(input, "parent")?].id;
+                inventory.agents[index].parent = inventory.agents[inventory.agent_in(input, "parent")?].id;
             }
             if let Some(name) = input.optional_text("cascade_parent_module") {
-                let module = estate.modules[estate.module_named(&name)?].0.id;
-                estate.cascade_modules.insert(estate.agents[index].id, module);
+                let module = inventory.modules[inventory.module_named(&name)?].0.id;
+                inventory.cascade_modules.insert(inventory.agents[index].id, module);
             }
         }
         if inputs.has("safe_mode") {
             let input = inputs.object("safe_mode");
             let (agent, module) =
-                (estate.agent_in(&input, "agent")?, estate.module_named(&input.text("module"))?);
-            estate.safe_module =
-                Some(module).filter(|_| estate.modules[module].0.agent == estate.agents[agent].id);
+                (inventory.agent_in(&input, "agent")?, inventory.module_named(&input.text("module"))?);
+            inventory.safe_module =
+                Some(module).filter(|_| inventory.modules[module].0.agent == inventory.agents[agent].id);
         }
-        Ok(estate)
+        Ok(inventory)
     }
 
     /// Returns the index of the agent that a key names, or of the first agent if the key is missing.
@@ -86,9 +86,9 @@ impl Estate {
 }
 
 pub(super) struct World {
-    estate: Estate,
+    inventory: Inventory,
     alerts: Alerts,
-    settings: Settings,
+    settings: GlobalSettings,
     /// Event storm protection.
     mute: bool,
     /// The modules of the events that are not validated.
@@ -99,12 +99,14 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(inputs: &Input<'_>) -> Result<World, String> {
-        let estate = Estate::new(inputs)?;
-        let alerts = Alerts::new(inputs, &estate)?;
-        let settings =
-            Settings { calendar: alerts.calendar.clone(), ..objects::settings(&inputs.object("config")) };
+        let inventory = Inventory::new(inputs)?;
+        let alerts = Alerts::new(inputs, &inventory)?;
+        let settings = GlobalSettings {
+            calendar: alerts.calendar.clone(),
+            ..objects::settings(&inputs.object("config"))
+        };
         Ok(World {
-            estate,
+            inventory,
             alerts,
             settings,
             mute: false,
@@ -122,8 +124,8 @@ impl World {
         match step.text("op").as_str() {
             "data" => {
                 let name = step.optional_text("module");
-                let index = name.map_or(Ok(0), |name| self.estate.module_named(&name))?;
-                let given_status = status_from_word(&step.text("xml_status"));
+                let index = name.map_or(Ok(0), |name| self.inventory.module_named(&name))?;
+                let given_status = parse_status_tag(&step.text("xml_status"));
                 self.sample(
                     index,
                     &Reading { time: step.int("t", now), raw: step.text("value"), given_status },
@@ -131,9 +133,9 @@ impl World {
                 );
             }
             "keepalive" => {
-                let agent = self.estate.agent_in(step, "agent")?;
-                self.estate.agents[agent].last_contact = now;
-                let agent = self.estate.agents[agent].id;
+                let agent = self.inventory.agent_in(step, "agent")?;
+                self.inventory.agents[agent].last_contact = now;
+                let agent = self.inventory.agents[agent].id;
                 for index in self.indexes(|module| module.agent == agent && is_keep_alive(module)) {
                     self.sample(index, &Reading { time: now, raw: "1".to_owned(), given_status: None }, &ctx);
                 }
@@ -141,43 +143,45 @@ impl World {
             "unknown_check" => self.detect_unknown(|module| !is_keep_alive(module), &ctx),
             "keepalive_nd" => self.detect_unknown(is_keep_alive, &ctx),
             "autodisable" => {
-                for index in 0..self.estate.agents.len() {
-                    let agent = &self.estate.agents[index];
+                for index in 0..self.inventory.agents.len() {
+                    let agent = &self.inventory.agents[index];
                     let modules =
-                        self.estate.modules_of(agent.id).map(|(module, state)| (module, state.status));
-                    self.estate.agents[index].disabled |= auto_disable(agent, modules, now).is_some();
+                        self.inventory.modules_of(agent.id).map(|(module, state)| (module, state.status));
+                    self.inventory.agents[index].disabled |= auto_disable(agent, modules, now).is_some();
                 }
             }
             // Every result has the counts of all agents.
-            "counts" => _ = self.estate.agent_in(step, "agent")?,
+            "counts" => _ = self.inventory.agent_in(step, "agent")?,
             "storm" => self.mute = step.flag("value"),
-            "forced_alerts" => self.alerts.run_forced(&self.estate, now),
+            "forced_alerts" => self.alerts.run_forced(&self.inventory, now),
             "sql" => self.update(&step.text("sql"))?,
             other => return Err(format!("unknown step {other}")),
         }
         Ok(self.result(now))
     }
 
-    fn indexes(&self, is_chosen: impl Fn(&Module) -> bool) -> Vec<usize> {
-        (0..self.estate.modules.len()).filter(|index| is_chosen(&self.estate.modules[*index].0)).collect()
+    fn indexes(&self, predicate: impl Fn(&Module) -> bool) -> Vec<usize> {
+        (0..self.inventory.modules.len())
+            .filter(|index| predicate(&self.inventory.modules[*index].0))
+            .collect()
     }
 
     fn sample(&mut self, index: usize, reading: &Reading, ctx: &Context<'_>) {
-        let Subject { agent, module, state, .. } = self.estate.subject(index);
-        if agent.disabled || module.disabled || self.estate.paused_by(index).is_some() {
+        let Subject { agent, module, state, .. } = self.inventory.subject(index);
+        if agent.disabled || module.disabled || self.inventory.paused_by(index).is_some() {
             return;
         }
         let outcome = process(agent, module, state, reading, ctx);
         let previous = (state.utimestamp > 0).then(|| state.data.clone());
-        let cause = Cause::of_sample(&outcome, previous.as_deref());
+        let cause = Cause::from_outcome(&outcome, previous.as_deref());
         self.apply(index, outcome, cause, ctx);
     }
 
-    fn detect_unknown(&mut self, is_chosen: impl Fn(&Module) -> bool, ctx: &Context<'_>) {
-        for index in self.indexes(is_chosen) {
-            let Subject { agent, module, state, .. } = self.estate.subject(index);
+    fn detect_unknown(&mut self, predicate: impl Fn(&Module) -> bool, ctx: &Context<'_>) {
+        for index in self.indexes(predicate) {
+            let Subject { agent, module, state, .. } = self.inventory.subject(index);
             if let Some(outcome) = detect_unknown(agent, module, state, ctx) {
-                self.apply(index, outcome, Some(Cause::Silence), ctx);
+                self.apply(index, outcome, Some(Cause::NoData), ctx);
             }
         }
     }
@@ -193,8 +197,10 @@ impl World {
         for assignment in assignments.split(',') {
             let (column, value) = assignment.trim().split_once('=').ok_or_else(unknown)?;
             let value: u32 = value.parse().map_err(|_| unknown())?;
-            let (agents, modules) =
-                (self.estate.agents.iter_mut(), self.estate.modules.iter_mut().map(|(module, _)| module));
+            let (agents, modules) = (
+                self.inventory.agents.iter_mut(),
+                self.inventory.modules.iter_mut().map(|(module, _)| module),
+            );
             match (table, column) {
                 ("tagent", "disabled") => agents.for_each(|agent| agent.disabled = value != 0),
                 ("tagent", "quiet") => agents.for_each(|agent| agent.quiet = value != 0),
@@ -212,7 +218,8 @@ impl World {
     }
 
     fn apply(&mut self, index: usize, outcome: Outcome, cause: Option<Cause<'_>>, ctx: &Context<'_>) {
-        let table = if self.estate.modules[index].0.is_text() { "tagent_data_string" } else { "tagent_data" };
+        let table =
+            if self.inventory.modules[index].0.is_text() { "tagent_data_string" } else { "tagent_data" };
         self.rows.extend(outcome.row.map(|(t, value)| match value {
             Value::Number(number) => json!({"table": table, "value": number, "t": t}),
             Value::Text(text) => json!({"table": table, "value": text, "t": t}),
@@ -221,14 +228,14 @@ impl World {
             self.rows.push(json!({"table": "tagent_data_inc", "value": value, "t": t}));
         }
         self.events.extend(outcome.events);
-        self.estate.modules[index].1 = outcome.state;
+        self.inventory.modules[index].1 = outcome.state;
         if let Some(cause) = cause {
-            self.alerts.evaluate(&self.estate, index, cause, ctx);
+            self.alerts.evaluate(&self.inventory, index, cause, ctx);
         }
-        if self.estate.safe_module == Some(index) {
+        if self.inventory.safe_module == Some(index) {
             for other in self.indexes(|_| true) {
-                let (module, state) = &self.estate.modules[other];
-                let trigger = self.estate.paused_by(other).map(|safe| safe.name.as_str());
+                let (module, state) = &self.inventory.modules[other];
+                let trigger = self.inventory.paused_by(other).map(|safe| safe.name.as_str());
                 if let Some(outcome) = safe_mode::apply(module, state, trigger, ctx.now) {
                     self.apply(other, outcome, Some(Cause::Recheck), ctx);
                 }
@@ -248,13 +255,17 @@ impl World {
                 "text": event.text,
             }));
         }
-        let estate = &self.estate;
+        let inventory = &self.inventory;
         let module = |(index, (module, state)): (usize, &(Module, ModuleState))| {
             // Pandora FMS disables the modules that safe mode pauses.
-            (module.name.clone(), module_columns(state, module.disabled || estate.paused_by(index).is_some()))
+            (
+                module.name.clone(),
+                module_columns(state, module.disabled || inventory.paused_by(index).is_some()),
+            )
         };
-        let modules: serde_json::Map<_, _> = estate.modules.iter().enumerate().map(module).collect();
-        let agents = estate.agents.iter().map(|agent| (agent.name.clone(), self.agent_columns(agent, now)));
+        let modules: serde_json::Map<_, _> = inventory.modules.iter().enumerate().map(module).collect();
+        let agents =
+            inventory.agents.iter().map(|agent| (agent.name.clone(), self.agent_columns(agent, now)));
         let agents: serde_json::Map<_, _> = agents.collect();
         json!({
             "modules": modules, "agents": agents, "new_rows": std::mem::take(&mut self.rows), "new_events": events,
@@ -264,22 +275,22 @@ impl World {
     }
 
     fn agent_columns(&self, agent: &Agent, now: i64) -> Json {
-        let enabled = || self.estate.modules_of(agent.id).filter(|(module, _)| !module.disabled);
-        let mut counts = Counts::default();
+        let enabled = || self.inventory.modules_of(agent.id).filter(|(module, _)| !module.disabled);
+        let mut counts = StatusCounts::default();
         enabled().for_each(|(_, state)| counts.add(state.status, 1));
         let is_synchronous = enabled().any(|(module, _)| module.is_synchronous());
-        let rollup = match Shown::of_agent(&counts, agent, is_synchronous, now) {
-            Shown::Normal => 0,
-            Shown::Critical | Shown::AlertFired => 1,
-            Shown::Warning => 2,
-            Shown::Unknown => 3,
-            Shown::NotInit => 4,
+        let rollup = match RollupStatus::for_agent(&counts, agent, is_synchronous, now) {
+            RollupStatus::Normal => 0,
+            RollupStatus::Critical | RollupStatus::AlertFired => 1,
+            RollupStatus::Warning => 2,
+            RollupStatus::Unknown => 3,
+            RollupStatus::NotInit => 4,
         };
         json!({
             "status_rollup": rollup, "disabled": u8::from(agent.disabled), "normal_count": counts.normal,
             "critical_count": counts.critical, "warning_count": counts.warning, "unknown_count": counts.unknown,
             "notinit_count": counts.not_init, "total_count": counts.total(),
-            "fired_count": self.alerts.fired(&self.estate, agent.id).len(),
+            "fired_count": self.alerts.fired(&self.inventory, agent.id).len(),
         })
     }
 }

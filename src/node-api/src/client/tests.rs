@@ -1,6 +1,6 @@
 use super::*;
 use crate::boottime_ms;
-use crate::types::{Heartbeat, Lease, Move, Owner, Refusal, SHARDS};
+use crate::types::{ErrorResponse, Heartbeat, Lease, Move, Owner, SHARDS};
 use bytes::Bytes;
 use http_body_util::{Full, combinators::BoxBody};
 use hyper::body::Incoming;
@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 type Body = BoxBody<Bytes, Infallible>;
 
 /// A fake node daemon that serves the lease and map set by the test.
-struct Fake {
+struct FakeDaemon {
     hellos: Mutex<Vec<Hello>>,
     beats: mpsc::Sender<Heartbeat>,
     released: mpsc::Sender<Released>,
@@ -42,7 +42,7 @@ fn json(status: u16, value: &impl serde::Serialize) -> Response<Body> {
     Response::builder().status(status).body(body).unwrap()
 }
 
-async fn handle(fake: Arc<Fake>, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+async fn handle(fake: Arc<FakeDaemon>, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
     let path = request.uri().path().to_string();
     if path == "/v1/watch" {
         assert_eq!(request.uri().query(), Some("role=network-server&incarnation=41"));
@@ -74,7 +74,7 @@ async fn handle(fake: Arc<Fake>, request: Request<Incoming>) -> Result<Response<
             fake.hellos.lock().unwrap().push(hello);
             if fake.supersede.load(Ordering::SeqCst) {
                 let error = "another process has this role".to_string();
-                return Ok(json(409, &Refusal { version: VERSION, error }));
+                return Ok(json(409, &ErrorResponse { version: VERSION, error }));
             }
             let (cluster, name) = ("c".to_string(), "n5".to_string());
             json(200, &Welcome { version: VERSION, cluster, generation: 1, node: 5, name, incarnation })
@@ -85,17 +85,17 @@ async fn handle(fake: Arc<Fake>, request: Request<Incoming>) -> Result<Response<
         }
         "/v1/released" => {
             if fake.refuse_released.swap(false, Ordering::SeqCst) {
-                return Ok(json(503, &Refusal { version: VERSION, error: "not now".into() }));
+                return Ok(json(503, &ErrorResponse { version: VERSION, error: "not now".into() }));
             }
             let _ = fake.released.try_send(serde_json::from_slice(&body).unwrap());
             json(200, &empty)
         }
-        other => json(404, &Refusal { version: VERSION, error: format!("no {other}") }),
+        other => json(404, &ErrorResponse { version: VERSION, error: format!("no {other}") }),
     })
 }
 
 /// Serves until the token is cancelled, then drops all connections like a killed daemon.
-async fn serve(fake: Arc<Fake>, socket: PathBuf, stop: CancellationToken) {
+async fn serve(fake: Arc<FakeDaemon>, socket: PathBuf, stop: CancellationToken) {
     let _ = std::fs::remove_file(&socket);
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
     stop.clone()
@@ -130,7 +130,7 @@ fn frame(revision: u64, session: u64, lease_ms: i64) -> Frame {
     Frame {
         version: VERSION,
         lease,
-        map: Some(Map { revision, shards, moves, ..Map::default() }),
+        map: Some(ClusterMap { revision, shards, moves, ..ClusterMap::default() }),
         log: None,
         traffic: None,
         history_traffic: None,
@@ -138,12 +138,12 @@ fn frame(revision: u64, session: u64, lease_ms: i64) -> Frame {
 }
 
 #[tokio::test]
-async fn follows_orders_through_a_restart_of_the_node_agent() {
+async fn follows_the_watch_stream_across_a_daemon_restart() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("node.sock");
     let (beats, mut beats_in) = mpsc::channel(64);
     let (released, mut released_in) = mpsc::channel(64);
-    let fake = Arc::new(Fake {
+    let fake = Arc::new(FakeDaemon {
         hellos: Mutex::new(vec![]),
         beats,
         released,
@@ -154,21 +154,21 @@ async fn follows_orders_through_a_restart_of_the_node_agent() {
     let first = CancellationToken::new();
     tokio::spawn(serve(fake.clone(), socket.clone(), first.clone()));
 
-    let link = Link::connect(&socket, Role::NetworkServer).await.unwrap();
-    assert_eq!((link.welcome().node, link.welcome().incarnation), (5, 41));
-    let mut map = link.map();
-    assert_eq!(link.owned(&map.borrow_and_update()), vec![(7, 3)]);
-    assert_eq!(link.releasing(&map.borrow()), vec![(9, 5)]);
-    assert_eq!(link.gate().session_if_valid(), Some(3));
-    assert!((link.cluster_now_ms() - 1_700_000_000_000).abs() < 60_000);
+    let client = NodeClient::connect(&socket, Role::NetworkServer).await.unwrap();
+    assert_eq!((client.welcome().node, client.welcome().incarnation), (5, 41));
+    let mut map = client.map();
+    assert_eq!(client.owned(&map.borrow_and_update()), vec![(7, 3)]);
+    assert_eq!(client.releasing(&map.borrow()), vec![(9, 5)]);
+    assert_eq!(client.lease_guard().session_if_valid(), Some(3));
+    assert!((client.cluster_now_ms() - 1_700_000_000_000).abs() < 60_000);
 
     // The release is acknowledged although the first attempt fails.
-    link.released(&[(9, 5)]);
+    client.ack_released(&[(9, 5)]);
     assert_eq!(released_in.recv().await.unwrap().shards, vec![(9, 5)]);
 
-    link.progress().bump();
-    link.progress().set_unfit("spool disk full");
-    link.progress().stored(123, 10);
+    client.progress().bump();
+    client.progress().set_health_error("spool disk full");
+    client.progress().record_stored(123, 10);
     let beat = loop {
         let beat = beats_in.recv().await.unwrap();
         if !beat.unfit.is_empty() {
@@ -180,7 +180,7 @@ async fn follows_orders_through_a_restart_of_the_node_agent() {
     // An expired lease closes the guard although the stream is still open.
     fake.frame.send_replace(frame(11, 3, -1));
     map.changed().await.unwrap();
-    assert_eq!(link.gate().session_if_valid(), None);
+    assert_eq!(client.lease_guard().session_if_valid(), None);
 
     // The daemon is killed and restarts: same incarnation, new session.
     first.cancel();
@@ -189,24 +189,24 @@ async fn follows_orders_through_a_restart_of_the_node_agent() {
     tokio::spawn(serve(fake.clone(), socket.clone(), second.clone()));
     map.changed().await.unwrap();
     assert_eq!(map.borrow().revision, 12);
-    assert_eq!(link.gate().session_if_valid(), Some(4));
+    assert_eq!(client.lease_guard().session_if_valid(), Some(4));
     assert_eq!(fake.hellos.lock().unwrap().last().unwrap().incarnation, Some(41));
 
     // Another process takes over the role: this one is superseded and its guard is closed.
     fake.supersede.store(true, Ordering::SeqCst);
     second.cancel();
     tokio::spawn(serve(fake.clone(), socket.clone(), CancellationToken::new()));
-    link.superseded().await;
-    assert_eq!(link.gate().session_if_valid(), None);
+    client.superseded().await;
+    assert_eq!(client.lease_guard().session_if_valid(), None);
 }
 
 #[tokio::test]
-async fn a_refusal_keeps_its_words() {
+async fn error_response_keeps_its_message() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("node.sock");
     let error = crate::request::<Value>(&socket, Method::GET, "/v1/x", None::<&()>).await.unwrap_err();
-    assert!(matches!(error, LinkError::Connect { .. }), "{error}");
-    let fake = Arc::new(Fake {
+    assert!(matches!(error, NodeApiError::Connect { .. }), "{error}");
+    let fake = Arc::new(FakeDaemon {
         hellos: Mutex::new(vec![]),
         beats: mpsc::channel(1).0,
         released: mpsc::channel(1).0,
@@ -219,5 +219,5 @@ async fn a_refusal_keeps_its_words() {
         tokio::task::yield_now().await;
     }
     let error = crate::request::<Value>(&socket, Method::GET, "/v1/x", None::<&()>).await.unwrap_err();
-    assert!(matches!(&error, LinkError::Refused { status: 404, error } if error == "no /v1/x"), "{error}");
+    assert!(matches!(&error, NodeApiError::Refused { status: 404, error } if error == "no /v1/x"), "{error}");
 }

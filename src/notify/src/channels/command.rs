@@ -2,8 +2,8 @@
 
 use super::webhook::json_payload;
 use crate::{Cause, Notification, Outcome, Properties, Transport};
-use elpis_command_runner::{Order, Ran, Runner};
-use elpis_monitor::alert::Program;
+use elpis_command_runner::{RunOutcome, RunRequest, Runner};
+use elpis_monitor::alert::CommandTarget;
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,12 +17,12 @@ pub(super) const CONCURRENCY: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct CommandTransport {
-    program: Program,
+    program: CommandTarget,
     runner: Option<Runner>,
 }
 
 impl CommandTransport {
-    pub(crate) fn new(program: Program, runner: Option<Runner>) -> CommandTransport {
+    pub(crate) fn new(program: CommandTarget, runner: Option<Runner>) -> CommandTransport {
         CommandTransport { program, runner }
     }
 }
@@ -37,9 +37,9 @@ impl Transport for CommandTransport {
     }
 
     fn send<'a>(&'a self, notification: &'a Notification, _: &'a [String]) -> BoxFuture<'a, Outcome> {
-        let request = Order {
+        let request = RunRequest {
             program: self.program.name.clone(),
-            arguments: self.program.filled(&macros(notification)),
+            arguments: self.program.expand_arguments(&macros(notification)),
             input: json_payload(notification).to_string(),
             key: format!("elpis-{}", notification.id),
             is_repeat: notification.is_repeat,
@@ -62,17 +62,19 @@ fn macros(notification: &Notification) -> BTreeMap<String, String> {
     macros
 }
 
-pub(super) async fn check_installed(runner: Option<&Runner>, program: &Program) -> Result<(), Outcome> {
+pub(super) async fn check_installed(runner: Option<&Runner>, program: &CommandTarget) -> Result<(), Outcome> {
     let runner = runner.ok_or_else(|| Outcome::unsent(NO_RUNNER))?;
-    elpis_command_runner::look(runner, &program.name).await.map_err(Outcome::unsent)
+    elpis_command_runner::check(runner, &program.name).await.map_err(Outcome::unsent)
 }
 
-pub(super) async fn run(runner: Option<&Runner>, request: &Order) -> Outcome {
+pub(super) async fn run(runner: Option<&Runner>, request: &RunRequest) -> Outcome {
     let Some(runner) = runner else { return Outcome::unsent(NO_RUNNER) };
     match elpis_command_runner::run(runner, request).await {
-        Ran::Exit(0, output) => Outcome::Sent(output),
-        Ran::Exit(code, output) if SYSEXITS.contains(&code) && code != EX_TEMPFAIL => Outcome::Failed(output),
-        Ran::Exit(_, reason) | Ran::Not(reason) => Outcome::unsent(reason),
-        Ran::Unsure(reason) => Outcome::Unknown { reason, pending: Vec::new() },
+        RunOutcome::Exited(0, output) => Outcome::Sent(output),
+        RunOutcome::Exited(code, output) if SYSEXITS.contains(&code) && code != EX_TEMPFAIL => {
+            Outcome::Failed(output)
+        }
+        RunOutcome::Exited(_, reason) | RunOutcome::NotStarted(reason) => Outcome::unsent(reason),
+        RunOutcome::Unknown(reason) => Outcome::Unknown { reason, pending: Vec::new() },
     }
 }

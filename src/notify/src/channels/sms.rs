@@ -6,8 +6,8 @@ use super::command;
 use crate::http::{self, Response, Throttle};
 use crate::transport::select_pending;
 use crate::{Channel, Notification, Outcome, Properties, Retry, Transport};
-use elpis_command_runner::{Order, Runner};
-use elpis_monitor::alert::{Gateway, Phones, expand};
+use elpis_command_runner::{RunRequest, Runner};
+use elpis_monitor::alert::{SmsGateway, SmsTarget, expand};
 use elpis_monitor::channel::parse_url;
 use elpis_tls::outbound::Outbound;
 use futures_util::future::BoxFuture;
@@ -21,7 +21,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 #[derive(Debug)]
 pub(crate) struct SmsTransport {
-    phones: Phones,
+    phones: SmsTarget,
     channel: Channel,
     outbound: Result<Outbound, String>,
     runner: Option<Runner>,
@@ -30,7 +30,7 @@ pub(crate) struct SmsTransport {
 
 impl SmsTransport {
     pub(crate) fn new(
-        phones: Phones,
+        phones: SmsTarget,
         channel: &Channel,
         outbound: Result<Outbound, String>,
         runner: Option<Runner>,
@@ -45,24 +45,24 @@ impl SmsTransport {
     }
 
     async fn send_to(&self, number: &str, text: &str, notification: &Notification) -> Outcome {
-        match &self.phones.by {
-            Gateway::Program(program) => {
-                let request = Order {
+        match &self.phones.gateway {
+            SmsGateway::Command(program) => {
+                let request = RunRequest {
                     program: program.name.clone(),
-                    arguments: program.filled(&Phones::macros(number, text)),
+                    arguments: program.expand_arguments(&SmsTarget::macros(number, text)),
                     input: text.to_owned(),
                     key: format!("elpis-{}-{number}", notification.id),
                     is_repeat: notification.is_repeat,
                 };
                 command::run(self.runner.as_ref(), &request).await
             }
-            Gateway::Web(template) => self.throttle.run(self.call_gateway(template, number, text)).await,
+            SmsGateway::Http(template) => self.throttle.run(self.call_gateway(template, number, text)).await,
         }
     }
 
     async fn call_gateway(&self, template: &str, number: &str, text: &str) -> Outcome {
         let encode = |text| utf8_percent_encode(text, RESERVED).to_string();
-        let url = parse_url(&expand(template, &Phones::macros(&encode(number), &encode(text))));
+        let url = parse_url(&expand(template, &SmsTarget::macros(&encode(number), &encode(text))));
         let (outbound, url) = match (&self.outbound, url) {
             (Ok(outbound), Ok(url)) => (outbound, url),
             (Err(reason), _) => return Outcome::unsent(reason),
@@ -115,9 +115,9 @@ impl Transport for SmsTransport {
 
     fn ready(&self) -> BoxFuture<'_, Result<(), Outcome>> {
         Box::pin(async {
-            match &self.phones.by {
-                Gateway::Program(program) => command::check_installed(self.runner.as_ref(), program).await,
-                Gateway::Web(_) => self.throttle.check(),
+            match &self.phones.gateway {
+                SmsGateway::Command(program) => command::check_installed(self.runner.as_ref(), program).await,
+                SmsGateway::Http(_) => self.throttle.check(),
             }
         })
     }

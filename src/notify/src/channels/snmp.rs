@@ -5,7 +5,7 @@ use crate::notification::{Entry, State};
 use crate::snmp_engine::EngineCache;
 use crate::{Channel, Notification, Outcome, Properties, Transport};
 use async_snmp::{Auth, AuthProtocol, Client, Oid, PrivProtocol, UsmConfig, Value, VarBind};
-use elpis_monitor::alert::{Cipher, Hash, Receiver, TrapUser};
+use elpis_monitor::alert::{SnmpAuthProtocol, SnmpPrivProtocol, SyslogSnmpTarget, TrapUser};
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -25,14 +25,18 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 #[derive(Debug)]
 pub(crate) struct SnmpTransport {
-    manager: Receiver,
+    manager: SyslogSnmpTarget,
     /// Its key is the community, or the v3 passwords.
     channel: Channel,
     engine: Arc<EngineCache>,
 }
 
 impl SnmpTransport {
-    pub(crate) fn new(manager: Receiver, channel: &Channel, engine: Arc<EngineCache>) -> SnmpTransport {
+    pub(crate) fn new(
+        manager: SyslogSnmpTarget,
+        channel: &Channel,
+        engine: Arc<EngineCache>,
+    ) -> SnmpTransport {
         SnmpTransport { manager, channel: channel.clone(), engine }
     }
 
@@ -121,18 +125,18 @@ fn varbinds(notification: &Notification, entry: &Entry) -> Vec<VarBind> {
 
 fn usm_auth(user: &TrapUser, secret: &str) -> Result<Auth, String> {
     let hash = match user.hash {
-        Hash::Md5 => AuthProtocol::Md5,
-        Hash::Sha1 => AuthProtocol::Sha1,
-        Hash::Sha224 => AuthProtocol::Sha224,
-        Hash::Sha256 => AuthProtocol::Sha256,
-        Hash::Sha384 => AuthProtocol::Sha384,
-        Hash::Sha512 => AuthProtocol::Sha512,
+        SnmpAuthProtocol::Md5 => AuthProtocol::Md5,
+        SnmpAuthProtocol::Sha1 => AuthProtocol::Sha1,
+        SnmpAuthProtocol::Sha224 => AuthProtocol::Sha224,
+        SnmpAuthProtocol::Sha256 => AuthProtocol::Sha256,
+        SnmpAuthProtocol::Sha384 => AuthProtocol::Sha384,
+        SnmpAuthProtocol::Sha512 => AuthProtocol::Sha512,
     };
     let cipher = user.cipher.map(|cipher| match cipher {
-        Cipher::Aes128 => PrivProtocol::Aes128,
+        SnmpPrivProtocol::Aes128 => PrivProtocol::Aes128,
         // The hash is at least as long as the key, so the key extension method does not matter.
-        Cipher::Aes192 => PrivProtocol::Aes192Blumenthal,
-        Cipher::Aes256 => PrivProtocol::Aes256Blumenthal,
+        SnmpPrivProtocol::Aes192 => PrivProtocol::Aes192Blumenthal,
+        SnmpPrivProtocol::Aes256 => PrivProtocol::Aes256Blumenthal,
     });
     let (auth_password, privacy_password) = user.passwords(secret)?;
     let config = UsmConfig::new(user.name.clone());

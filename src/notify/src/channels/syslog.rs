@@ -3,7 +3,7 @@
 use crate::body::truncate;
 use crate::notification::{Entry, State};
 use crate::{Notification, Outcome, Properties, Transport};
-use elpis_monitor::alert::{Form, Receiver};
+use elpis_monitor::alert::{SyslogSnmpProtocol, SyslogSnmpTarget};
 use elpis_tls::outbound::Outbound;
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
@@ -23,12 +23,12 @@ const MAX_FRAME_BYTES: usize = 8_192;
 
 #[derive(Debug)]
 pub(crate) struct SyslogTransport {
-    server: Receiver,
+    server: SyslogSnmpTarget,
     outbound: Result<Outbound, String>,
 }
 
 impl SyslogTransport {
-    pub(crate) fn new(server: Receiver, outbound: Result<Outbound, String>) -> SyslogTransport {
+    pub(crate) fn new(server: SyslogSnmpTarget, outbound: Result<Outbound, String>) -> SyslogTransport {
         SyslogTransport { server, outbound }
     }
 
@@ -49,8 +49,13 @@ impl SyslogTransport {
     /// Sends records with octet counting (RFC 6587, 3.4.1).
     async fn send_frames(&self, notification: &Notification, name: &str) -> Result<String, Outcome> {
         let outbound = self.outbound.as_ref().map_err(Outcome::unsent)?;
-        let stream =
-            outbound.connect(&self.server.host, self.server.port, self.server.form == Form::Encrypted).await;
+        let stream = outbound
+            .connect(
+                &self.server.host,
+                self.server.port,
+                self.server.protocol == SyslogSnmpProtocol::SyslogTls,
+            )
+            .await;
         let mut stream = stream.map_err(|why| Outcome::unsent(format!("{name}: {why}")))?;
         let records =
             notification.history().into_iter().map(|entry| record(notification, &entry, MAX_FRAME_BYTES));
@@ -75,8 +80,8 @@ impl Transport for SyslogTransport {
         Box::pin(async {
             let name = format!("{}:{}", self.server.host, self.server.port);
             let send = async {
-                match self.server.form {
-                    Form::Datagrams => self.send_datagrams(notification, &name).await,
+                match self.server.protocol {
+                    SyslogSnmpProtocol::SyslogUdp => self.send_datagrams(notification, &name).await,
                     _ => self.send_frames(notification, &name).await,
                 }
             };

@@ -5,20 +5,20 @@ pub(crate) mod smtp;
 pub(crate) mod tls;
 
 use elpis_monitor::Status;
-use elpis_monitor::alert::News;
+use elpis_monitor::alert::AlertPayload;
 use elpis_notify::{Cause, Channel, Item, Notification, Outcome, Retry, Sender, Settings, Transport};
 use std::sync::Arc;
 
 pub(crate) const ACK_URL: &str = "https://elpis.example.org/p/6B1F0A55C2D94E7788A1B2C3D4E5F607";
 
 pub(crate) fn item(id: u32, module: &str, value: &str) -> Item {
-    let news = News {
+    let news = AlertPayload {
         agent: "db-2".into(),
         module: module.into(),
         status: Status::Critical,
         value: value.into(),
         began: 1_795_000_000,
-        ..News::default()
+        ..AlertPayload::default()
     };
     Item { cause: Cause::Fired, module: id, problem: format!("{id}-1-1795000000"), news }
 }

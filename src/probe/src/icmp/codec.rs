@@ -11,11 +11,11 @@ pub(super) struct Echo {
 }
 
 /// Size of an echo request, in bytes.
-pub(super) const LENGTH: usize = 8 + 8 + 40;
+pub(super) const PACKET_BYTES: usize = 8 + 8 + 40;
 
 /// Encodes an echo request. The kernel computes the ICMPv6 checksum, because it covers the IP addresses.
-pub(super) fn request(echo: Echo, v6: bool) -> [u8; LENGTH] {
-    let mut packet = [0x45_u8; LENGTH];
+pub(super) fn encode_request(echo: Echo, v6: bool) -> [u8; PACKET_BYTES] {
+    let mut packet = [0x45_u8; PACKET_BYTES];
     packet[0] = if v6 { 128 } else { 8 };
     packet[1..4].fill(0);
     packet[4..6].copy_from_slice(&echo.id.to_be_bytes());
@@ -30,8 +30,8 @@ pub(super) fn request(echo: Echo, v6: bool) -> [u8; LENGTH] {
 
 /// Decodes a received packet, or returns `None` if it is not an echo reply. Set `has_ip_header` for raw
 /// sockets, which also deliver the IPv4 header.
-pub(super) fn reply(packet: &[u8], v6: bool, header: bool) -> Option<Echo> {
-    let packet = if header && !v6 {
+pub(super) fn decode_reply(packet: &[u8], v6: bool, has_ip_header: bool) -> Option<Echo> {
+    let packet = if has_ip_header && !v6 {
         let first = *packet.first()?;
         if first >> 4 != 4 {
             return None;
@@ -45,10 +45,10 @@ pub(super) fn reply(packet: &[u8], v6: bool, header: bool) -> Option<Echo> {
     if head[0] != kind || head[1] != 0 {
         return None;
     }
-    let two = |at: usize| u16::from_be_bytes([head[at], head[at + 1]]);
+    let read_u16 = |offset: usize| u16::from_be_bytes([head[offset], head[offset + 1]]);
     let mut token = [0; 8];
     token.copy_from_slice(&head[8..16]);
-    Some(Echo { id: two(4), sequence: two(6), token: u64::from_be_bytes(token) })
+    Some(Echo { id: read_u16(4), sequence: read_u16(6), token: u64::from_be_bytes(token) })
 }
 
 fn checksum(bytes: &[u8]) -> u16 {
@@ -72,29 +72,29 @@ mod tests {
     const ECHO: Echo = Echo { id: 0x1234, sequence: 7, token: 0xdead_beef };
 
     #[test]
-    fn a_request_has_a_right_checksum_and_is_no_reply() {
-        let packet = request(ECHO, false);
+    fn request_has_valid_checksum_and_is_not_a_reply() {
+        let packet = encode_request(ECHO, false);
         assert_eq!(checksum(&packet), 0);
-        assert_eq!(reply(&packet, false, false), None);
+        assert_eq!(decode_reply(&packet, false, false), None);
     }
 
     #[test]
-    fn a_reply_is_read_with_and_without_ip_header() {
-        let mut packet = request(ECHO, false).to_vec();
+    fn decodes_reply_with_and_without_ip_header() {
+        let mut packet = encode_request(ECHO, false).to_vec();
         packet[0] = 0;
-        assert_eq!(reply(&packet, false, false), Some(ECHO));
+        assert_eq!(decode_reply(&packet, false, false), Some(ECHO));
         let mut with_header = vec![0_u8; 24];
         with_header[0] = 0x46; // 24-byte header, whose options must be skipped
         with_header.extend_from_slice(&packet);
-        assert_eq!(reply(&with_header, false, true), Some(ECHO));
+        assert_eq!(decode_reply(&with_header, false, true), Some(ECHO));
         packet[0] = 129;
-        assert_eq!(reply(&packet, true, true), Some(ECHO));
+        assert_eq!(decode_reply(&packet, true, true), Some(ECHO));
     }
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64), v6: bool, header: bool) {
-            let _ = reply(&bytes, v6, header);
+        fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64), v6: bool, has_ip_header: bool) {
+            let _ = decode_reply(&bytes, v6, has_ip_header);
         }
     }
 }

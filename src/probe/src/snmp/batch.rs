@@ -4,7 +4,7 @@
 //! A failed multi-OID request must never fail a check. OIDs that it did not return are retried in smaller
 //! requests, and finally one by one.
 
-use super::{Got, value};
+use super::{GetResult, value};
 use async_snmp::{ErrorStatus, Oid, VarBind};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,18 +14,18 @@ pub(super) type Request = Vec<usize>;
 
 /// The outcome of one request.
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Values(Vec<VarBind>),
     /// An error status, and the 1-based index of the OID that caused it, or 0 if no OID is named.
-    Refused(ErrorStatus, usize),
+    Error(ErrorStatus, usize),
     /// The device did not respond, or the request could not be sent, for the given reason.
-    Nothing(String),
+    NoResponse(String),
 }
 
 /// The results and follow-up actions that a response produces.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Next {
-    pub(super) got: Vec<(usize, Got)>,
+pub(super) struct Step {
+    pub(super) results: Vec<(usize, GetResult)>,
     /// Follow-up requests to send immediately.
     pub(super) requests: Vec<Request>,
     /// The maximum number of OIDs per request that the device accepts, if the response revealed a limit.
@@ -33,83 +33,89 @@ pub(super) struct Next {
 }
 
 #[derive(Debug)]
-struct Object {
+struct PendingOid {
     oid: Oid,
     /// Whether the OID was requested on its own, in which case that response is authoritative.
-    alone: bool,
+    requested_alone: bool,
     /// The reason why there is no value yet.
-    why: String,
+    last_error: String,
 }
 
 /// The OIDs of a batch that have no result yet.
 #[derive(Debug, Default)]
-pub(super) struct Group {
-    open: BTreeMap<usize, Object>,
-    impatient: bool,
+pub(super) struct Batch {
+    pending: BTreeMap<usize, PendingOid>,
+    is_falling_back: bool,
 }
 
-impl Group {
-    pub(super) fn add(&mut self, number: usize, oid: Oid) {
-        self.open.insert(number, Object { oid, alone: false, why: String::new() });
+impl Batch {
+    pub(super) fn add(&mut self, index: usize, oid: Oid) {
+        self.pending.insert(index, PendingOid { oid, requested_alone: false, last_error: String::new() });
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.open.is_empty()
+        self.pending.is_empty()
     }
 
     /// Starts a new attempt. Returns requests for all pending OIDs, with at most `capacity` OIDs each.
-    pub(super) fn begin(&mut self, capacity: usize) -> Vec<Request> {
-        self.impatient = false;
-        self.open.values_mut().for_each(|object| object.alone = false);
-        let open: Request = self.open.keys().copied().collect();
-        self.requests(open.chunks(capacity.max(1)).map(<[usize]>::to_vec))
+    pub(super) fn start_attempt(&mut self, capacity: usize) -> Vec<Request> {
+        self.is_falling_back = false;
+        self.pending.values_mut().for_each(|entry| entry.requested_alone = false);
+        let pending: Request = self.pending.keys().copied().collect();
+        self.build_requests(pending.chunks(capacity.max(1)).map(<[usize]>::to_vec))
     }
 
     /// Returns single-OID requests for the pending OIDs. Called when the device is slow to respond, because
     /// it may be ignoring multi-OID requests. Late responses to those requests are still accepted.
-    pub(super) fn hurry(&mut self) -> Vec<Request> {
-        self.impatient = true;
-        let open: Request = self.open.keys().copied().collect();
-        self.requests(open.into_iter().map(|number| vec![number]))
+    pub(super) fn fall_back(&mut self) -> Vec<Request> {
+        self.is_falling_back = true;
+        let pending: Request = self.pending.keys().copied().collect();
+        self.build_requests(pending.into_iter().map(|index| vec![index]))
     }
 
     pub(super) fn oids(&self, request: &[usize]) -> Vec<Oid> {
-        request.iter().filter_map(|number| Some(self.open.get(number)?.oid.clone())).collect()
+        request.iter().filter_map(|index| Some(self.pending.get(index)?.oid.clone())).collect()
     }
 
-    pub(super) fn answered(&mut self, peer: SocketAddr, request: &[usize], answer: Answer) -> Next {
-        let is_late = self.impatient && !matches!(answer, Answer::Nothing(_));
-        let mut next = match request {
-            [number] => {
-                Next { got: self.one(peer, *number, answer).into_iter().collect(), ..Next::default() }
-            }
-            _ => self.many(peer, request, answer),
+    pub(super) fn handle_response(
+        &mut self,
+        peer: SocketAddr,
+        request: &[usize],
+        response: Response,
+    ) -> Step {
+        let is_late = self.is_falling_back && !matches!(response, Response::NoResponse(_));
+        let mut step = match request {
+            [index] => Step {
+                results: self.handle_single(peer, *index, response).into_iter().collect(),
+                ..Step::default()
+            },
+            _ => self.handle_multiple(peer, request, response),
         };
         if is_late {
             let half = request.len().div_ceil(2);
-            next.capacity = Some(next.capacity.map_or(half, |capacity| capacity.min(half)));
+            step.capacity = Some(step.capacity.map_or(half, |capacity| capacity.min(half)));
         }
-        for (number, _) in &next.got {
-            self.open.remove(number);
+        for (index, _) in &step.results {
+            self.pending.remove(index);
         }
-        next
+        step
     }
 
     /// Returns the OIDs that have no value after the last attempt, each with the reason.
-    pub(super) fn rest(self) -> impl Iterator<Item = (usize, String)> {
-        self.open.into_iter().map(|(number, object)| (number, object.why))
+    pub(super) fn into_unresolved(self) -> impl Iterator<Item = (usize, String)> {
+        self.pending.into_iter().map(|(index, entry)| (index, entry.last_error))
     }
 
     /// Builds requests from `candidates`, omitting OIDs that already have a result or were already requested
     /// individually.
-    fn requests(&mut self, wanted: impl Iterator<Item = Request>) -> Vec<Request> {
+    fn build_requests(&mut self, candidates: impl Iterator<Item = Request>) -> Vec<Request> {
         let mut requests = Vec::new();
-        for mut request in wanted {
-            request.retain(|number| self.open.get(number).is_some_and(|object| !object.alone));
-            if let [number] = request[..]
-                && let Some(object) = self.open.get_mut(&number)
+        for mut request in candidates {
+            request.retain(|index| self.pending.get(index).is_some_and(|entry| !entry.requested_alone));
+            if let [index] = request[..]
+                && let Some(entry) = self.pending.get_mut(&index)
             {
-                object.alone = true;
+                entry.requested_alone = true;
             }
             if !request.is_empty() {
                 requests.push(request);
@@ -118,72 +124,79 @@ impl Group {
         requests
     }
 
-    fn one(&mut self, peer: SocketAddr, number: usize, answer: Answer) -> Option<(usize, Got)> {
-        let Object { oid, why, .. } = self.open.get_mut(&number)?;
-        let got = match answer {
-            Answer::Values(values) => match &values[..] {
-                [only] if only.oid == *oid => got(peer, only),
-                _ => Got::Missing(format!("{peer} responded with an OID other than {oid}")),
+    fn handle_single(
+        &mut self,
+        peer: SocketAddr,
+        index: usize,
+        response: Response,
+    ) -> Option<(usize, GetResult)> {
+        let PendingOid { oid, last_error, .. } = self.pending.get_mut(&index)?;
+        let result = match response {
+            Response::Values(values) => match &values[..] {
+                [only] if only.oid == *oid => to_result(peer, only),
+                _ => GetResult::Missing(format!("{peer} responded with an OID other than {oid}")),
             },
-            Answer::Refused(ErrorStatus::NoSuchName, _) => missing(peer, oid),
-            Answer::Refused(status, _) => {
-                *why = format!("no value for {oid} from {peer}: the device returned the error {status}");
+            Response::Error(ErrorStatus::NoSuchName, _) => missing(peer, oid),
+            Response::Error(status, _) => {
+                *last_error =
+                    format!("no value for {oid} from {peer}: the device returned the error {status}");
                 return None;
             }
-            Answer::Nothing(reason) => {
-                *why = format!("no value for {oid} from {peer}: {reason}");
+            Response::NoResponse(reason) => {
+                *last_error = format!("no value for {oid} from {peer}: {reason}");
                 return None;
             }
         };
-        Some((number, got))
+        Some((index, result))
     }
 
-    fn many(&mut self, peer: SocketAddr, request: &[usize], answer: Answer) -> Next {
-        let alone = |numbers: &[usize]| numbers.iter().map(|number| vec![*number]).collect::<Vec<_>>();
-        let (wanted, capacity) = match answer {
-            Answer::Values(values) => return self.values(peer, request, &values),
-            Answer::Refused(ErrorStatus::TooBig, _) => {
+    fn handle_multiple(&mut self, peer: SocketAddr, request: &[usize], response: Response) -> Step {
+        let singles = |indexes: &[usize]| indexes.iter().map(|index| vec![*index]).collect::<Vec<_>>();
+        let (candidates, capacity) = match response {
+            Response::Values(values) => return self.handle_values(peer, request, &values),
+            Response::Error(ErrorStatus::TooBig, _) => {
                 let (left, right) = request.split_at(request.len().div_ceil(2));
                 (vec![left.to_vec(), right.to_vec()], Some(left.len()))
             }
-            Answer::Refused(_, at) if (1..=request.len()).contains(&at) => {
+            Response::Error(_, position) if (1..=request.len()).contains(&position) => {
                 // Retry the OID named in the error too, because some devices report the wrong index.
                 let mut others = request.to_vec();
-                let named = others.remove(at - 1);
+                let named = others.remove(position - 1);
                 (vec![vec![named], others], None)
             }
-            Answer::Refused(..) => (alone(request), Some(1)),
-            Answer::Nothing(reason) => {
-                for number in request {
-                    self.one(peer, *number, Answer::Nothing(reason.clone()));
+            Response::Error(..) => (singles(request), Some(1)),
+            Response::NoResponse(reason) => {
+                for index in request {
+                    self.handle_single(peer, *index, Response::NoResponse(reason.clone()));
                 }
-                return Next::default();
+                return Step::default();
             }
         };
-        Next { requests: self.requests(wanted.into_iter()), capacity, ..Next::default() }
+        Step { requests: self.build_requests(candidates.into_iter()), capacity, ..Step::default() }
     }
 
-    fn values(&mut self, peer: SocketAddr, request: &[usize], values: &[VarBind]) -> Next {
-        let (mut found, mut lacking) = (Vec::new(), Vec::new());
-        for (at, number) in request.iter().enumerate() {
-            let Some(Object { oid, .. }) = self.open.get(number) else { continue };
-            let in_order = values.get(at).filter(|value| value.oid == *oid);
+    fn handle_values(&mut self, peer: SocketAddr, request: &[usize], values: &[VarBind]) -> Step {
+        let (mut found, mut absent) = (Vec::new(), Vec::new());
+        for (position, index) in request.iter().enumerate() {
+            let Some(PendingOid { oid, .. }) = self.pending.get(index) else { continue };
+            let in_order = values.get(position).filter(|value| value.oid == *oid);
             match in_order.or_else(|| values.iter().find(|value| value.oid == *oid)) {
-                Some(value) => found.push((*number, got(peer, value))),
-                None => lacking.push(vec![*number]),
+                Some(value) => found.push((*index, to_result(peer, value))),
+                None => absent.push(vec![*index]),
             }
         }
-        let capacity = (!lacking.is_empty()).then_some(found.len().max(1));
-        Next { got: found, requests: self.requests(lacking.into_iter()), capacity }
+        let capacity = (!absent.is_empty()).then_some(found.len().max(1));
+        Step { results: found, requests: self.build_requests(absent.into_iter()), capacity }
     }
 }
 
-fn got(peer: SocketAddr, binding: &VarBind) -> Got {
-    value::plain(&binding.value, &binding.oid).map_or_else(|| missing(peer, &binding.oid), Got::Value)
+fn to_result(peer: SocketAddr, binding: &VarBind) -> GetResult {
+    value::format_value(&binding.value, &binding.oid)
+        .map_or_else(|| missing(peer, &binding.oid), GetResult::Value)
 }
 
-fn missing(peer: SocketAddr, oid: &Oid) -> Got {
-    Got::Missing(format!("OID {oid} does not exist on {peer}"))
+fn missing(peer: SocketAddr, oid: &Oid) -> GetResult {
+    GetResult::Missing(format!("OID {oid} does not exist on {peer}"))
 }
 
 #[cfg(test)]
@@ -195,104 +208,113 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], 161))
     }
 
-    fn oid(number: usize) -> Oid {
-        Oid::new([1, 3, 6, 1, u32::try_from(number).unwrap()])
+    fn oid(index: usize) -> Oid {
+        Oid::new([1, 3, 6, 1, u32::try_from(index).unwrap()])
     }
 
-    fn group(objects: usize) -> Group {
-        let mut group = Group::default();
-        (0..objects).for_each(|number| group.add(number, oid(number)));
-        group
+    fn new_batch(objects: usize) -> Batch {
+        let mut new_batch = Batch::default();
+        (0..objects).for_each(|index| new_batch.add(index, oid(index)));
+        new_batch
     }
 
     /// Returns a response in which each OID's value is ten times its index.
-    fn values(request: &[usize]) -> Answer {
-        let value = |number: &usize| VarBind::new(oid(*number), Value::Integer(*number as i32 * 10));
-        Answer::Values(request.iter().map(value).collect())
+    fn values(request: &[usize]) -> Response {
+        let value = |index: &usize| VarBind::new(oid(*index), Value::Integer(*index as i32 * 10));
+        Response::Values(request.iter().map(value).collect())
     }
 
-    fn got(numbers: &[usize]) -> Vec<(usize, Got)> {
-        numbers.iter().map(|number| (*number, Got::Value((number * 10).to_string()))).collect()
-    }
-
-    #[test]
-    fn requests_have_no_more_objects_than_the_device_takes() {
-        let mut group = group(5);
-        assert_eq!(group.begin(2), [vec![0, 1], vec![2, 3], vec![4]]);
-        assert_eq!(group.answered(peer(), &[2, 3], values(&[2, 3])).got, got(&[2, 3]));
-        assert_eq!(group.begin(16), [vec![0, 1, 4]]);
+    fn got(indexes: &[usize]) -> Vec<(usize, GetResult)> {
+        indexes.iter().map(|index| (*index, GetResult::Value((index * 10).to_string()))).collect()
     }
 
     #[test]
-    fn values_are_found_by_name_and_a_missing_object_concerns_one_check() {
-        let mut group = group(3);
-        group.begin(16);
-        let answer = vec![
+    fn requests_respect_device_capacity() {
+        let mut batch = new_batch(5);
+        assert_eq!(batch.start_attempt(2), [vec![0, 1], vec![2, 3], vec![4]]);
+        assert_eq!(batch.handle_response(peer(), &[2, 3], values(&[2, 3])).results, got(&[2, 3]));
+        assert_eq!(batch.start_attempt(16), [vec![0, 1, 4]]);
+    }
+
+    #[test]
+    fn matches_values_by_oid_and_isolates_missing_oid() {
+        let mut batch = new_batch(3);
+        batch.start_attempt(16);
+        let response = vec![
             VarBind::new(oid(2), Value::Integer(20)),
             VarBind::new(oid(0), Value::Integer(0)),
             VarBind::new(oid(1), Value::NoSuchInstance),
         ];
-        let next = group.answered(peer(), &[0, 1, 2], Answer::Values(answer));
-        let missing = (1, Got::Missing("OID 1.3.6.1.1 does not exist on 10.0.0.1:161".into()));
-        assert_eq!(next.got, [got(&[0]), vec![missing], got(&[2])].concat());
-        assert!(group.is_done() && next.requests.is_empty() && next.capacity.is_none());
+        let step = batch.handle_response(peer(), &[0, 1, 2], Response::Values(response));
+        let missing = (1, GetResult::Missing("OID 1.3.6.1.1 does not exist on 10.0.0.1:161".into()));
+        assert_eq!(step.results, [got(&[0]), vec![missing], got(&[2])].concat());
+        assert!(batch.is_done() && step.requests.is_empty() && step.capacity.is_none());
     }
 
     #[test]
-    fn what_an_answer_lacks_is_asked_for_alone() {
-        let mut group = group(4);
-        group.begin(16);
-        let next = group.answered(peer(), &[0, 1, 2, 3], values(&[0, 1]));
-        assert_eq!((next.got, next.requests), (got(&[0, 1]), vec![vec![2], vec![3]]));
-        assert_eq!(next.capacity, Some(2));
+    fn retries_omitted_oids_individually() {
+        let mut batch = new_batch(4);
+        batch.start_attempt(16);
+        let step = batch.handle_response(peer(), &[0, 1, 2, 3], values(&[0, 1]));
+        assert_eq!((step.results, step.requests), (got(&[0, 1]), vec![vec![2], vec![3]]));
+        assert_eq!(step.capacity, Some(2));
     }
 
     #[test]
-    fn too_big_means_halves_down_to_one() {
-        let mut group = group(5);
-        group.begin(16);
-        let too_big = || Answer::Refused(ErrorStatus::TooBig, 0);
-        let next = group.answered(peer(), &[0, 1, 2, 3, 4], too_big());
-        assert_eq!((next.requests, next.capacity), (vec![vec![0, 1, 2], vec![3, 4]], Some(3)));
-        let next = group.answered(peer(), &[3, 4], too_big());
-        assert_eq!((next.requests, next.capacity), (vec![vec![3], vec![4]], Some(1)));
-        assert_eq!(group.answered(peer(), &[3], too_big()), Next::default());
-        assert!(group.rest().any(|(number, why)| number == 3 && why.contains("tooBig")));
+    fn too_big_halves_request_down_to_one_oid() {
+        let mut batch = new_batch(5);
+        batch.start_attempt(16);
+        let too_big = || Response::Error(ErrorStatus::TooBig, 0);
+        let step = batch.handle_response(peer(), &[0, 1, 2, 3, 4], too_big());
+        assert_eq!((step.requests, step.capacity), (vec![vec![0, 1, 2], vec![3, 4]], Some(3)));
+        let step = batch.handle_response(peer(), &[3, 4], too_big());
+        assert_eq!((step.requests, step.capacity), (vec![vec![3], vec![4]], Some(1)));
+        assert_eq!(batch.handle_response(peer(), &[3], too_big()), Step::default());
+        assert!(
+            batch.into_unresolved().any(|(index, last_error)| index == 3 && last_error.contains("tooBig"))
+        );
     }
 
     #[test]
-    fn an_error_that_names_an_object_leaves_the_others_together() {
-        let mut group = group(4);
-        group.begin(16);
-        let no_such = |at| Answer::Refused(ErrorStatus::NoSuchName, at);
-        let next = group.answered(peer(), &[0, 1, 2, 3], no_such(2));
-        assert_eq!((next.requests, next.capacity), (vec![vec![1], vec![0, 2, 3]], None));
-        let next = group.answered(peer(), &[1], no_such(1));
-        assert!(matches!(&next.got[..], [(1, Got::Missing(_))]));
+    fn error_with_index_keeps_other_oids_batched() {
+        let mut batch = new_batch(4);
+        batch.start_attempt(16);
+        let no_such = |position| Response::Error(ErrorStatus::NoSuchName, position);
+        let step = batch.handle_response(peer(), &[0, 1, 2, 3], no_such(2));
+        assert_eq!((step.requests, step.capacity), (vec![vec![1], vec![0, 2, 3]], None));
+        let step = batch.handle_response(peer(), &[1], no_such(1));
+        assert!(matches!(&step.results[..], [(1, GetResult::Missing(_))]));
         // The error names no OID, so any of them could be the cause.
-        let next = group.answered(peer(), &[0, 2, 3], Answer::Refused(ErrorStatus::GenErr, 0));
-        assert_eq!((next.requests, next.capacity), (vec![vec![0], vec![2], vec![3]], Some(1)));
+        let step = batch.handle_response(peer(), &[0, 2, 3], Response::Error(ErrorStatus::GenErr, 0));
+        assert_eq!((step.requests, step.capacity), (vec![vec![0], vec![2], vec![3]], Some(1)));
     }
 
     #[test]
-    fn a_silent_device_is_asked_for_each_object_and_the_first_answer_counts() {
-        let mut group = group(3);
-        group.begin(16);
-        assert_eq!(group.hurry(), [vec![0], vec![1], vec![2]]);
-        let next = group.answered(peer(), &[1], values(&[1]));
-        assert_eq!((next.got, next.capacity), (got(&[1]), Some(1)));
-        let late = group.answered(peer(), &[0, 1, 2], values(&[0, 1, 2]));
-        assert_eq!((late.got, late.capacity), (got(&[0, 2]), Some(2)));
-        assert_eq!(group.answered(peer(), &[2], values(&[2])).got, []);
+    fn falls_back_to_single_requests_and_uses_first_response() {
+        let mut batch = new_batch(3);
+        batch.start_attempt(16);
+        assert_eq!(batch.fall_back(), [vec![0], vec![1], vec![2]]);
+        let step = batch.handle_response(peer(), &[1], values(&[1]));
+        assert_eq!((step.results, step.capacity), (got(&[1]), Some(1)));
+        let late = batch.handle_response(peer(), &[0, 1, 2], values(&[0, 1, 2]));
+        assert_eq!((late.results, late.capacity), (got(&[0, 2]), Some(2)));
+        assert_eq!(batch.handle_response(peer(), &[2], values(&[2])).results, []);
     }
 
     #[test]
-    fn a_late_refusal_repeats_nothing() {
-        let mut group = group(2);
-        group.begin(16);
-        group.hurry();
-        assert!(group.answered(peer(), &[0, 1], Answer::Refused(ErrorStatus::TooBig, 0)).requests.is_empty());
-        group.answered(peer(), &[0, 1], Answer::Nothing("silence".into()));
-        assert!(group.rest().all(|(_, why)| why.ends_with("from 10.0.0.1:161: silence")));
+    fn late_error_causes_no_duplicate_requests() {
+        let mut batch = new_batch(2);
+        batch.start_attempt(16);
+        batch.fall_back();
+        assert!(
+            batch
+                .handle_response(peer(), &[0, 1], Response::Error(ErrorStatus::TooBig, 0))
+                .requests
+                .is_empty()
+        );
+        batch.handle_response(peer(), &[0, 1], Response::NoResponse("silence".into()));
+        assert!(
+            batch.into_unresolved().all(|(_, last_error)| last_error.ends_with("from 10.0.0.1:161: silence"))
+        );
     }
 }

@@ -1,19 +1,19 @@
 //! Converts SNMP values to module values. Performs no I/O.
 
-use super::Got;
-use crate::{Failure, Found, pattern};
+use super::GetResult;
+use crate::{Failure, ProbeValue, pattern};
 use async_snmp::{Oid, Value};
-use elpis_monitor::{Kind, parse_number};
+use elpis_monitor::{ValueKind, parse_number};
 
 /// OID prefix of `ifPhysAddress`. These values are always shown as hex, because all six bytes of a MAC
 /// address may happen to be printable.
-const ADDRESSES: &str = "1.3.6.1.2.1.2.2.1.6.";
+const IF_PHYS_ADDRESS_PREFIX: &str = "1.3.6.1.2.1.2.2.1.6.";
 
 /// Formats an octet string as text if it is printable, and as hex otherwise.
-fn octets(bytes: &[u8], oid: &Oid) -> String {
+fn format_octets(bytes: &[u8], oid: &Oid) -> String {
     let hex = || bytes.iter().map(|b| format!("{b:02X}")).collect::<Vec<_>>().join(" ");
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
-    if end == 0 && !bytes.is_empty() || oid.to_string().starts_with(ADDRESSES) {
+    if end == 0 && !bytes.is_empty() || oid.to_string().starts_with(IF_PHYS_ADDRESS_PREFIX) {
         return hex();
     }
     // C programs pad strings with NUL bytes, and may leave some between two strings.
@@ -27,7 +27,7 @@ fn octets(bytes: &[u8], oid: &Oid) -> String {
 }
 
 /// Decodes a float in an Opaque value: `9F 78 04` followed by four bytes, or `9F 79 08` followed by eight.
-fn packed(bytes: &[u8]) -> Option<String> {
+fn decode_opaque_float(bytes: &[u8]) -> Option<String> {
     match bytes {
         [0x9f, 0x78, 4, rest @ ..] => rest.try_into().ok().map(|rest| f32::from_be_bytes(rest).to_string()),
         [0x9f, 0x79, 8, rest @ ..] => rest.try_into().ok().map(|rest| f64::from_be_bytes(rest).to_string()),
@@ -37,13 +37,13 @@ fn packed(bytes: &[u8]) -> Option<String> {
 
 /// Formats a value without its type and without surrounding quotes. Returns `None` if the value means that
 /// the OID does not exist.
-pub(super) fn plain(value: &Value, oid: &Oid) -> Option<String> {
+pub(super) fn format_value(value: &Value, oid: &Oid) -> Option<String> {
     let text = match value {
         Value::Integer(n) => n.to_string(),
         Value::Counter32(n) | Value::Gauge32(n) | Value::UInteger32(n) | Value::TimeTicks(n) => n.to_string(),
         Value::Counter64(n) => n.to_string(),
-        Value::Opaque(bytes) => packed(bytes).unwrap_or_else(|| octets(bytes, oid)),
-        Value::OctetString(bytes) | Value::Nsap(bytes) => octets(bytes, oid),
+        Value::Opaque(bytes) => decode_opaque_float(bytes).unwrap_or_else(|| format_octets(bytes, oid)),
+        Value::OctetString(bytes) | Value::Nsap(bytes) => format_octets(bytes, oid),
         Value::ObjectIdentifier(oid) => oid.to_string(),
         Value::IpAddress(b) => std::net::Ipv4Addr::from(*b).to_string(),
         _ => return None,
@@ -53,14 +53,22 @@ pub(super) fn plain(value: &Value, oid: &Oid) -> Option<String> {
 }
 
 /// Converts the result of a GET to a value of the module's type.
-pub(crate) fn judge(got: Result<Got, Failure>, kind: Kind, dead_is_zero: bool) -> Result<Found, Failure> {
-    match (got?, kind) {
-        (Got::Value(text), Kind::Boolean) if text.trim() == "1" => Ok("1".to_owned().into()),
-        (Got::Value(text), Kind::Boolean) => Ok(Found::down(format!("the value is {text:?}, expected 1"))),
-        (Got::Nothing(why) | Got::Missing(why), Kind::Boolean) if dead_is_zero => Ok(Found::down(why)),
-        (Got::Nothing(why) | Got::Missing(why), _) => Err(Failure::Failed(why)),
-        (Got::Value(text), Kind::Text) => Ok(text.into()),
-        (Got::Value(text), _) => match parse_number(&text) {
+pub(crate) fn to_module_value(
+    result: Result<GetResult, Failure>,
+    kind: ValueKind,
+    dead_is_zero: bool,
+) -> Result<ProbeValue, Failure> {
+    match (result?, kind) {
+        (GetResult::Value(text), ValueKind::Boolean) if text.trim() == "1" => Ok("1".to_owned().into()),
+        (GetResult::Value(text), ValueKind::Boolean) => {
+            Ok(ProbeValue::down(format!("the value is {text:?}, expected 1")))
+        }
+        (GetResult::NoResponse(why) | GetResult::Missing(why), ValueKind::Boolean) if dead_is_zero => {
+            Ok(ProbeValue::down(why))
+        }
+        (GetResult::NoResponse(why) | GetResult::Missing(why), _) => Err(Failure::Failed(why)),
+        (GetResult::Value(text), ValueKind::Text) => Ok(text.into()),
+        (GetResult::Value(text), _) => match parse_number(&text) {
             Some(_) => Ok(text.trim().to_owned().into()),
             _ => Err(Failure::failed(format!(
                 "the SNMP value is not numeric: {:?}",
@@ -76,32 +84,36 @@ mod tests {
     use std::str::FromStr;
 
     #[test]
-    fn a_silent_target_is_zero_or_an_error_by_setting() {
-        let silent = || Ok(Got::Nothing("silent".into()));
-        assert_eq!(judge(silent(), Kind::Boolean, true).unwrap(), Found::down("silent"));
-        assert!(judge(silent(), Kind::Boolean, false).is_err());
-        assert!(judge(silent(), Kind::Numeric, true).is_err());
+    fn no_response_is_zero_or_error_depending_on_setting() {
+        let no_response = || Ok(GetResult::NoResponse("silent".into()));
+        assert_eq!(
+            to_module_value(no_response(), ValueKind::Boolean, true).unwrap(),
+            ProbeValue::down("silent")
+        );
+        assert!(to_module_value(no_response(), ValueKind::Boolean, false).is_err());
+        assert!(to_module_value(no_response(), ValueKind::Numeric, true).is_err());
     }
 
     #[test]
-    fn values_become_what_the_type_wants() {
+    fn converts_values_to_module_type() {
         let oid = Oid::from_str("1.3.6.1").unwrap();
-        let value =
-            |v: &Value, kind| judge(Ok(Got::Value(plain(v, &oid).unwrap())), kind, true).map(|f| f.value);
-        assert_eq!(value(&Value::TimeTicks(4711), Kind::Numeric).unwrap(), "4711");
-        assert_eq!(value(&Value::Integer(2), Kind::Boolean).unwrap(), "0");
-        assert_eq!(value(&Value::Integer(1), Kind::Boolean).unwrap(), "1");
+        let value = |v: &Value, kind| {
+            to_module_value(Ok(GetResult::Value(format_value(v, &oid).unwrap())), kind, true).map(|f| f.value)
+        };
+        assert_eq!(value(&Value::TimeTicks(4711), ValueKind::Numeric).unwrap(), "4711");
+        assert_eq!(value(&Value::Integer(2), ValueKind::Boolean).unwrap(), "0");
+        assert_eq!(value(&Value::Integer(1), ValueKind::Boolean).unwrap(), "1");
         let text = |bytes: &[u8]| Value::OctetString(bytes.to_vec().into());
-        assert_eq!(value(&text(b"\"up\""), Kind::Text).unwrap(), "up");
-        assert!(value(&text(b"\"up\""), Kind::Numeric).is_err());
-        assert_eq!(value(&text(b"23,5"), Kind::Numeric).unwrap(), "23,5");
-        assert_eq!(plain(&Value::NoSuchObject, &oid), None);
+        assert_eq!(value(&text(b"\"up\""), ValueKind::Text).unwrap(), "up");
+        assert!(value(&text(b"\"up\""), ValueKind::Numeric).is_err());
+        assert_eq!(value(&text(b"23,5"), ValueKind::Numeric).unwrap(), "23,5");
+        assert_eq!(format_value(&Value::NoSuchObject, &oid), None);
         let float = Value::Opaque(vec![0x9f, 0x78, 4, 0x41, 0xbc, 0, 0].into());
-        assert_eq!(value(&float, Kind::Numeric).unwrap(), "23.5");
+        assert_eq!(value(&float, ValueKind::Numeric).unwrap(), "23.5");
     }
 
     #[test]
-    fn octets_are_text_or_hexadecimal_digits() {
+    fn formats_octets_as_text_or_hex() {
         let oid = Oid::from_str("1.3.6.1").unwrap();
         for (bytes, text) in [
             (&b"eth0"[..], "eth0"),
@@ -113,9 +125,9 @@ mod tests {
             (b"\0\0", "00 00"),
             (b"", ""),
         ] {
-            assert_eq!(octets(bytes, &oid), text);
+            assert_eq!(format_octets(bytes, &oid), text);
         }
         let interface = Oid::from_str("1.3.6.1.2.1.2.2.1.6.1").unwrap();
-        assert_eq!(octets(b"ABCDEF", &interface), "41 42 43 44 45 46");
+        assert_eq!(format_octets(b"ABCDEF", &interface), "41 42 43 44 45 46");
     }
 }

@@ -34,7 +34,7 @@ fn kind(name: &str) -> ModuleType {
 
 /// Starts a server that sends `greeting`, replies to each line with `respond(line)` and keeps the connection
 /// open.
-async fn server(greeting: &'static str, answer: fn(&str) -> &'static str) -> SocketAddr {
+async fn start_server(greeting: &'static str, respond: fn(&str) -> &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -44,7 +44,7 @@ async fn server(greeting: &'static str, answer: fn(&str) -> &'static str) -> Soc
                 let mut buffer = [0; 1024];
                 while let Ok(n @ 1..) = stream.read(&mut buffer).await {
                     let line = String::from_utf8_lossy(&buffer[..n]).into_owned();
-                    let text = answer(&line);
+                    let text = respond(&line);
                     if text == "close" {
                         return;
                     }
@@ -66,51 +66,53 @@ fn smtp(line: &str) -> &'static str {
 }
 
 #[tokio::test]
-async fn tcp_booleans_walk_the_pairs_and_stop_as_soon_as_the_text_is_in() {
-    let at = server("220 ready\r\n", smtp).await;
+async fn tcp_boolean_runs_exchanges_and_stops_at_expected_text() {
+    let address = start_server("220 ready\r\n", smtp).await;
     let start = Instant::now();
-    for (send, expect, wanted) in [
+    for (send, expect, expected) in [
         ("", "", "1"),
         ("", "READY", "1"),
         ("HELO x^M|QUIT^M", "^2[25]0|221", "1"),
         ("|HELO x^M|QUIT^M", "220|^250|^221", "1"),
     ] {
-        let check = Check { port: at.port(), send: send.into(), expect: expect.into(), ..Check::default() };
+        let check =
+            Check { port: address.port(), send: send.into(), expect: expect.into(), ..Check::default() };
         let result = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await;
-        assert_eq!(result.outcome, Outcome::Data(wanted.into()), "{send} {expect}");
+        assert_eq!(result.outcome, Outcome::Data(expected.into()), "{send} {expect}");
     }
     assert!(
         start.elapsed() < Duration::from_secs(2),
         "the server never closes the connection, so the probe must stop when the expected text arrives"
     );
-    let check = Check { port: at.port(), expect: "nothing".into(), timeout_s: 1, ..Check::default() };
+    let check = Check { port: address.port(), expect: "nothing".into(), timeout_s: 1, ..Check::default() };
     let result = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await;
     assert_eq!(result.outcome, Outcome::Data("0".into()));
 }
 
 #[tokio::test]
-async fn an_expected_pattern_over_its_step_limit_is_an_error_and_not_a_down_target() {
-    let at = server("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", smtp).await;
-    let check = Check { port: at.port(), expect: r"(x+x+)+\1y".into(), ..Check::default() };
+async fn pattern_over_step_limit_is_error_not_down() {
+    let address = start_server("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", smtp).await;
+    let check = Check { port: address.port(), expect: r"(x+x+)+\1y".into(), ..Check::default() };
     let outcome = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await.outcome;
     assert!(matches!(&outcome, Outcome::Error(why) if why.contains("too many steps")), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn tcp_values() {
-    let at = server("", smtp).await;
-    let check = Check { port: at.port(), send: "COUNT^M".into(), expect: "\\n".into(), ..Check::default() };
+async fn tcp_returns_numeric_and_text_values() {
+    let address = start_server("", smtp).await;
+    let check =
+        Check { port: address.port(), send: "COUNT^M".into(), expect: "\\n".into(), ..Check::default() };
     let number = prober().run(&check, kind("remote_tcp"), "localhost").await;
     assert_eq!(number.outcome, Outcome::Data("17.5\r\n".trim().into()));
     let text = prober().run(&check, kind("remote_tcp_string"), "127.0.0.1").await;
     assert_eq!(text.outcome, Outcome::Data("17.5\r\n".into()));
-    let words = Check { send: "HELO x^M".into(), ..check };
-    let bad = prober().run(&words, kind("remote_tcp"), "127.0.0.1").await;
+    let non_numeric = Check { send: "HELO x^M".into(), ..check };
+    let bad = prober().run(&non_numeric, kind("remote_tcp"), "127.0.0.1").await;
     assert!(matches!(bad.outcome, Outcome::Error(_)));
 }
 
 #[tokio::test]
-async fn a_refused_port_is_zero_for_booleans_and_an_error_for_values() {
+async fn refused_connection_is_zero_for_booleans_and_error_for_values() {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let check = Check { port, ..Check::default() };
     assert_eq!(
@@ -118,41 +120,42 @@ async fn a_refused_port_is_zero_for_booleans_and_an_error_for_values() {
         Outcome::Data("0".into())
     );
     assert!(matches!(prober().run(&check, kind("remote_tcp"), "127.0.0.1").await.outcome, Outcome::Error(_)));
-    let none = Check::default();
+    let no_port = Check::default();
     assert!(matches!(
-        prober().run(&none, kind("remote_tcp_proc"), "127.0.0.1").await.outcome,
+        prober().run(&no_port, kind("remote_tcp_proc"), "127.0.0.1").await.outcome,
         Outcome::Error(_)
     ));
     assert!(matches!(prober().run(&check, kind("remote_tcp_proc"), "").await.outcome, Outcome::Error(_)));
 }
 
 #[tokio::test]
-async fn a_closed_gate_sends_nothing() {
-    let at = server("", smtp).await;
-    let asked = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&asked);
-    let closed =
+async fn sends_nothing_without_lease() {
+    let address = start_server("", smtp).await;
+    let lease_checks = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&lease_checks);
+    let prober =
         Prober::new(Limits::default(), Arc::new(move || counter.fetch_add(1, Ordering::SeqCst) > 100));
     for name in ["remote_tcp_proc", "remote_udp_proc", "remote_snmp"] {
-        let check = Check { port: at.port(), oid: "1.3.6.1.2.1.1.3.0".into(), ..Check::default() };
-        assert_eq!(closed.run(&check, kind(name), "127.0.0.1").await.outcome, Outcome::Withdrawn, "{name}");
+        let check = Check { port: address.port(), oid: "1.3.6.1.2.1.1.3.0".into(), ..Check::default() };
+        assert_eq!(prober.run(&check, kind(name), "127.0.0.1").await.outcome, Outcome::Cancelled, "{name}");
     }
-    assert_eq!(asked.load(Ordering::SeqCst), 3);
+    assert_eq!(lease_checks.load(Ordering::SeqCst), 3);
 }
 
 #[tokio::test]
-async fn the_gate_is_asked_again_before_each_send() {
-    let at = server("220\r\n", smtp).await;
-    let open = Arc::new(AtomicBool::new(true));
-    let gate = Arc::clone(&open);
+async fn checks_lease_before_each_send() {
+    let address = start_server("220\r\n", smtp).await;
+    let is_valid = Arc::new(AtomicBool::new(true));
+    let lease = Arc::clone(&is_valid);
     // The lease is valid for the connection attempt and expires afterwards.
-    let once = Prober::new(Limits::default(), Arc::new(move || gate.swap(false, Ordering::SeqCst)));
-    let check = Check { port: at.port(), send: "HELO x^M".into(), expect: "250".into(), ..Check::default() };
-    assert_eq!(once.run(&check, kind("remote_tcp_proc"), "127.0.0.1").await.outcome, Outcome::Withdrawn);
+    let prober = Prober::new(Limits::default(), Arc::new(move || lease.swap(false, Ordering::SeqCst)));
+    let check =
+        Check { port: address.port(), send: "HELO x^M".into(), expect: "250".into(), ..Check::default() };
+    assert_eq!(prober.run(&check, kind("remote_tcp_proc"), "127.0.0.1").await.outcome, Outcome::Cancelled);
 }
 
 #[tokio::test]
-async fn udp_answers_and_silence() {
+async fn udp_handles_responses_and_timeouts() {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let port = socket.local_addr().unwrap().port();
     tokio::spawn(async move {
@@ -180,7 +183,7 @@ async fn udp_answers_and_silence() {
 }
 
 #[tokio::test]
-async fn icmp_reaches_two_thousand_local_addresses_or_names_the_missing_right() {
+async fn icmp_pings_two_thousand_local_addresses_or_reports_missing_capability() {
     let prober = Arc::new(prober());
     let start = Instant::now();
     let tasks: Vec<_> = (0..2000_u32)
@@ -200,11 +203,11 @@ async fn icmp_reaches_two_thousand_local_addresses_or_names_the_missing_right() 
                 assert!(text.contains("CAP_NET_RAW") && text.contains("setcap"), "{text}");
                 return;
             }
-            Outcome::Withdrawn => panic!("the lease is valid, so the probe must not be cancelled"),
+            Outcome::Cancelled => panic!("the lease is valid, so the probe must not be cancelled"),
         }
     }
     assert_eq!(answered, 2000, "after {:?}", start.elapsed());
-    let trip = prober.run(&Check::default(), kind("remote_icmp"), "127.0.0.1").await;
-    let Outcome::Data(ms) = trip.outcome else { panic!("{trip:?}") };
+    let rtt = prober.run(&Check::default(), kind("remote_icmp"), "127.0.0.1").await;
+    let Outcome::Data(ms) = rtt.outcome else { panic!("{rtt:?}") };
     assert!(ms.parse::<f64>().unwrap() < 1000.0);
 }

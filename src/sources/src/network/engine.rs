@@ -1,13 +1,13 @@
 //! The network server's main loop.
 
 use super::NetworkConfig;
-use super::checks::{Checks, Held};
-use super::connections::Judges;
-use super::scheduler::{Due, Planner};
+use super::checks::{AssignedCheck, Checks};
+use super::connections::Connections;
+use super::scheduler::{DueCheck, Scheduler};
 use elpis_monitor::ModuleId;
-use elpis_node_api::{Link, Map, NodeId};
-use elpis_probe::{Outcome, ProbeResult, Prober, together};
-use elpis_source_api::{AgentChecks, Checked, Heard, Reading};
+use elpis_node_api::{ClusterMap, NodeClient, NodeId};
+use elpis_probe::{Outcome, ProbeResult, Prober, batch_requests};
+use elpis_source_api::{AgentChecks, CheckResult, Reading, SourceEvent};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,327 +17,347 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Maximum number of probes started, and of results processed, per loop iteration.
-const PER_ROUND: usize = 1000;
+const MAX_PER_ITERATION: usize = 1000;
 /// Maximum number of uncommitted results. No checks are started while the backlog is this large.
-const BACKLOG: usize = 50_000;
+const MAX_BACKLOG: usize = 50_000;
 /// Results are delivered at this interval, or as soon as `DELIVERY_THRESHOLD` of them are queued.
-const DELIVER: Duration = Duration::from_millis(10);
-const DELIVER_AT: usize = 500;
+const DELIVERY_INTERVAL: Duration = Duration::from_millis(10);
+const DELIVERY_THRESHOLD: usize = 500;
 /// Time to wait for the running probes of a shard that is moving away.
-const ABANDON: Duration = Duration::from_millis(200);
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
 /// Time allowed for delivering the remaining results during shutdown.
-const STOP_LIMIT: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time that the loop sleeps.
-const ROUND: Duration = Duration::from_millis(250);
+const MAX_SLEEP: Duration = Duration::from_millis(250);
 /// The loop is considered hung if it does not complete an iteration within this time.
-const STALL: Duration = Duration::from_secs(5);
-const TICK: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks that run for longer than this are reported to the data server as in progress.
-const LONG: Duration = Duration::from_secs(1);
-const LOAD_EVERY: Duration = Duration::from_secs(30);
+const LONG_RUNNING_THRESHOLD: Duration = Duration::from_secs(1);
+const LOAD_REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// Delay before the load is reported after new shards arrive, instead of waiting for the regular interval.
-const LOAD_SOON: Duration = Duration::from_secs(1);
+const EARLY_LOAD_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// A finished probe.
 #[derive(Debug)]
-struct Probed {
-    due: Due,
-    held: Arc<Held>,
-    found: ProbeResult,
+struct FinishedProbe {
+    due: DueCheck,
+    assigned: Arc<AssignedCheck>,
+    result: ProbeResult,
 }
 
 /// Shards that are moving away. The data server is notified once their probes have finished.
 #[derive(Debug)]
-struct Leaving {
-    judge: NodeId,
+struct Handover {
+    owner: NodeId,
     shards: Vec<u16>,
     abandon_at: Instant,
 }
 
 pub(super) struct Engine {
-    link: Link,
-    judges: Judges,
+    link: NodeClient,
+    connections: Connections,
     prober: Arc<Prober>,
     /// The session in which the checks were assigned. No packet may be sent in any other session.
     session: Arc<AtomicU64>,
-    in_flight: usize,
-    probed_in: mpsc::Sender<Probed>,
-    probed: mpsc::Receiver<Probed>,
+    max_in_flight: usize,
+    results_tx: mpsc::Sender<FinishedProbe>,
+    results_rx: mpsc::Receiver<FinishedProbe>,
     /// Running probes, each with its shard and start time.
     running: HashMap<ModuleId, (u16, Instant)>,
     /// The shards whose checks run here, each with the node whose data server owns it.
-    wants: BTreeMap<u16, NodeId>,
+    shard_owners: BTreeMap<u16, NodeId>,
     checks: Checks,
-    planner: Planner,
+    scheduler: Scheduler,
     /// Forced runs whose results are not committed yet, with their shards. Until the commit, the data server
     /// may request them again.
     forced: HashMap<ModuleId, u16>,
-    leaving: Vec<Leaving>,
+    handovers: Vec<Handover>,
     next_delivery: Instant,
     next_tick: Instant,
-    next_load: Instant,
-    stopping: Option<Instant>,
-    probes: CancellationToken,
-    _probes_end: DropGuard,
+    next_load_report: Instant,
+    shutdown_deadline: Option<Instant>,
+    cancel_probes: CancellationToken,
+    _cancel_guard: DropGuard,
 }
 
 impl Engine {
-    pub(super) fn new(config: &NetworkConfig, link: Link) -> Engine {
+    pub(super) fn new(config: &NetworkConfig, link: NodeClient) -> Engine {
         let session = Arc::new(AtomicU64::new(0));
-        let (gate, mine) = (link.gate(), session.clone());
-        let may = move || gate.session_if_valid() == Some(mine.load(Ordering::Relaxed));
-        let (probed_in, probed) = mpsc::channel(config.in_flight.max(PER_ROUND));
-        let (now, probes) = (Instant::now(), CancellationToken::new());
+        let (lease_guard, assigned_session) = (link.lease_guard(), session.clone());
+        let lease_check =
+            move || lease_guard.session_if_valid() == Some(assigned_session.load(Ordering::Relaxed));
+        let (results_tx, results_rx) = mpsc::channel(config.in_flight.max(MAX_PER_ITERATION));
+        let (now, cancel_probes) = (Instant::now(), CancellationToken::new());
         let me = link.welcome();
         Engine {
-            judges: Judges::new(me.node, &me.name, &config.socket),
+            connections: Connections::new(me.node, &me.name, &config.socket),
             link,
-            prober: Arc::new(Prober::new(config.limits.clone(), Arc::new(may))),
+            prober: Arc::new(Prober::new(config.limits.clone(), Arc::new(lease_check))),
             session,
-            in_flight: config.in_flight.max(1),
-            probed_in,
-            probed,
+            max_in_flight: config.in_flight.max(1),
+            results_tx,
+            results_rx,
             running: HashMap::new(),
-            wants: BTreeMap::new(),
+            shard_owners: BTreeMap::new(),
             checks: Checks::default(),
-            planner: Planner::default(),
+            scheduler: Scheduler::default(),
             forced: HashMap::new(),
-            leaving: Vec::new(),
+            handovers: Vec::new(),
             next_delivery: now,
             next_tick: now,
-            next_load: now + LOAD_EVERY,
-            stopping: None,
-            _probes_end: probes.clone().drop_guard(),
-            probes,
+            next_load_report: now + LOAD_REPORT_INTERVAL,
+            shutdown_deadline: None,
+            _cancel_guard: cancel_probes.clone().drop_guard(),
+            cancel_probes,
         }
     }
 
     /// Runs the loop until `stop` is cancelled and the shutdown has finished.
     pub(super) async fn run(&mut self, stop: &CancellationToken) {
         let progress = self.link.progress();
-        progress.expect_bumps(STALL);
+        progress.set_stall_timeout(STALL_TIMEOUT);
         let mut maps = self.link.map();
         maps.mark_changed();
-        let mut results = Vec::with_capacity(PER_ROUND);
+        let mut results = Vec::with_capacity(MAX_PER_ITERATION);
         loop {
             progress.bump();
-            let until = self.next_at();
+            let until = self.next_wakeup();
             tokio::select! {
                 // The sender lives as long as the link.
                 _ = maps.changed() => {
                     let map = maps.borrow_and_update().clone();
-                    self.obey(&map);
+                    self.apply_shard_map(&map);
                 }
-                (judge, heard) = self.judges.hear() => self.take(judge, heard),
-                _ = self.probed.recv_many(&mut results, PER_ROUND) => {}
-                () = stop.cancelled(), if self.stopping.is_none() => {
-                    self.stopping = Some(Instant::now() + STOP_LIMIT);
-                    let mut all: BTreeMap<NodeId, Vec<u16>> = BTreeMap::new();
-                    for (shard, judge) in &self.wants {
-                        all.entry(*judge).or_default().push(*shard);
+                (owner, event) = self.connections.next_event() => self.handle_event(owner, event),
+                _ = self.results_rx.recv_many(&mut results, MAX_PER_ITERATION) => {}
+                () = stop.cancelled(), if self.shutdown_deadline.is_none() => {
+                    self.shutdown_deadline = Some(Instant::now() + SHUTDOWN_TIMEOUT);
+                    let mut by_owner: BTreeMap<NodeId, Vec<u16>> = BTreeMap::new();
+                    for (shard, owner) in &self.shard_owners {
+                        by_owner.entry(*owner).or_default().push(*shard);
                     }
-                    all.into_iter().for_each(|(judge, shards)| self.leave(judge, shards));
+                    by_owner.into_iter().for_each(|(owner, shards)| self.start_handover(owner, shards));
                 }
                 () = tokio::time::sleep_until(until) => {}
             }
-            self.follow_session();
+            self.handle_session_change();
             for result in results.drain(..) {
-                self.take_result(result);
+                self.handle_result(result);
             }
             self.dispatch();
             self.deliver();
-            self.finish_leaving();
+            self.finish_handovers();
             self.tick();
-            let is_done = self.leaving.is_empty() && self.judges.backlog() == 0;
-            if self.stopping.is_some_and(|limit| is_done || Instant::now() > limit) {
+            let is_done = self.handovers.is_empty() && self.connections.backlog() == 0;
+            if self.shutdown_deadline.is_some_and(|deadline| is_done || Instant::now() > deadline) {
                 return;
             }
         }
     }
 
     /// Returns the time at which the loop must wake up even if no message arrives.
-    fn next_at(&mut self) -> Instant {
+    fn next_wakeup(&mut self) -> Instant {
         let now = Instant::now();
-        let mut until = (now + ROUND).min(self.next_tick);
-        if self.may_begin()
-            && let Some(at) = self.planner.next_at()
+        let mut until = (now + MAX_SLEEP).min(self.next_tick);
+        if self.can_start_probe()
+            && let Some(index) = self.scheduler.next_due_ms()
         {
-            let wait_ms = u64::try_from(at - self.link.cluster_now_ms()).unwrap_or(0);
+            let wait_ms = u64::try_from(index - self.link.cluster_now_ms()).unwrap_or(0);
             until = until.min(now + Duration::from_millis(wait_ms));
         }
-        if self.judges.waiting() > 0 {
+        if self.connections.queued() > 0 {
             until = until.min(self.next_delivery);
         }
-        if !self.leaving.is_empty() {
-            until = until.min(now + DELIVER);
+        if !self.handovers.is_empty() {
+            until = until.min(now + DELIVERY_INTERVAL);
         }
         until
     }
 
-    fn may_begin(&self) -> bool {
-        self.stopping.is_none()
-            && self.running.len() < self.in_flight
-            && self.judges.backlog() < BACKLOG
-            && self.link.gate().session_if_valid() == Some(self.session.load(Ordering::Relaxed))
+    fn can_start_probe(&self) -> bool {
+        self.shutdown_deadline.is_none()
+            && self.running.len() < self.max_in_flight
+            && self.connections.backlog() < MAX_BACKLOG
+            && self.link.lease_guard().session_if_valid() == Some(self.session.load(Ordering::Relaxed))
     }
 
     /// Discards all check assignments when the session changes. A new session means that this node's shards
     /// were reassigned, so the old assignments are invalid.
-    fn follow_session(&mut self) {
-        let session = self.link.gate().lease().session;
+    fn handle_session_change(&mut self) {
+        let session = self.link.lease_guard().lease().session;
         if self.session.swap(session, Ordering::Relaxed) == session {
             return;
         }
         tracing::info!(session, "new session; requesting the check assignments again");
-        (self.checks, self.planner) = (Checks::default(), Planner::default());
+        (self.checks, self.scheduler) = (Checks::default(), Scheduler::default());
         self.forced.clear();
-        self.judges.begin_anew();
+        self.connections.reset();
     }
 
-    fn obey(&mut self, map: &Map) {
-        if self.stopping.is_some() {
+    fn apply_shard_map(&mut self, map: &ClusterMap) {
+        if self.shutdown_deadline.is_some() {
             return;
         }
-        let mine = map.probed(self.link.welcome().node);
-        let wants: BTreeMap<u16, NodeId> =
-            mine.into_iter().map(|(shard, owner)| (shard, owner.node)).collect();
-        if wants == self.wants {
+        let probed_shards = map.probed(self.link.welcome().node);
+        let shard_owners: BTreeMap<u16, NodeId> =
+            probed_shards.into_iter().map(|(shard, owner)| (shard, owner.node)).collect();
+        if shard_owners == self.shard_owners {
             return;
         }
-        for gone in self.wants.keys().filter(|shard| !wants.contains_key(shard)) {
-            for module in self.checks.remove_shard(*gone) {
-                self.planner.remove(module);
+        for removed in self.shard_owners.keys().filter(|shard| !shard_owners.contains_key(shard)) {
+            for module in self.checks.remove_shard(*removed) {
+                self.scheduler.remove(module);
             }
         }
-        self.judges.want(wants.clone());
-        self.forced.retain(|_, shard| wants.contains_key(shard));
-        self.wants = wants;
+        self.connections.subscribe(shard_owners.clone());
+        self.forced.retain(|_, shard| shard_owners.contains_key(shard));
+        self.shard_owners = shard_owners;
     }
 
-    fn take(&mut self, judge: NodeId, heard: Heard) {
-        match heard {
-            Heard::Leaving(shards) => self.leave(judge, shards),
-            Heard::Shards(shards) => {
+    fn handle_event(&mut self, owner: NodeId, event: SourceEvent) {
+        match event {
+            SourceEvent::Leaving(shards) => self.start_handover(owner, shards),
+            SourceEvent::Shards(shards) => {
                 for (shard, agents) in shards {
                     // The data server sent these checks before it learned that another node runs them.
-                    if !self.wants.contains_key(&shard) {
+                    if !self.shard_owners.contains_key(&shard) {
                         continue;
                     }
-                    for gone in self.checks.put_shard(shard, &agents) {
-                        self.planner.remove(gone);
+                    for removed in self.checks.set_shard(shard, &agents) {
+                        self.scheduler.remove(removed);
                     }
-                    agents.iter().for_each(|agent| self.plan(agent));
+                    agents.iter().for_each(|agent| self.schedule_checks(agent));
                 }
-                self.next_load = self.next_load.min(Instant::now() + LOAD_SOON);
+                self.next_load_report = self.next_load_report.min(Instant::now() + EARLY_LOAD_REPORT_DELAY);
             }
-            Heard::Agents(agents) => {
+            SourceEvent::Agents(agents) => {
                 for agent in agents {
-                    if !self.wants.contains_key(&agent.shard) {
+                    if !self.shard_owners.contains_key(&agent.shard) {
                         continue;
                     }
-                    for gone in self.checks.put(&agent) {
-                        self.planner.remove(gone);
+                    for removed in self.checks.set_agent(&agent) {
+                        self.scheduler.remove(removed);
                     }
-                    self.plan(&agent);
+                    self.schedule_checks(&agent);
                 }
             }
-            Heard::Taken(readings) => {
+            SourceEvent::Committed(readings) => {
                 for reading in readings {
-                    if let Reading::Check(Checked { module, forced: true, .. }) = reading {
+                    if let Reading::Check(CheckResult { module, forced: true, .. }) = reading {
                         self.forced.remove(&module);
                     }
                 }
             }
-            Heard::Met | Heard::Lost(_) | Heard::Judges(_) | Heard::Back => {}
+            SourceEvent::Connected
+            | SourceEvent::Disconnected(_)
+            | SourceEvent::Accepting(_)
+            | SourceEvent::Requeued => {}
         }
     }
 
-    fn plan(&mut self, agent: &AgentChecks) {
+    fn schedule_checks(&mut self, agent: &AgentChecks) {
         let now_ms = self.link.cluster_now_ms();
-        for order in &agent.checks {
-            let forced = order.check.forced && !self.forced.contains_key(&order.module);
-            self.planner.set(order.module, order.interval_s, order.last_slot, forced, now_ms);
+        for assignment in &agent.checks {
+            let forced = assignment.check.forced && !self.forced.contains_key(&assignment.module);
+            self.scheduler.set(
+                assignment.module,
+                assignment.interval_s,
+                assignment.last_slot,
+                forced,
+                now_ms,
+            );
         }
     }
 
-    fn leave(&mut self, judge: NodeId, shards: Vec<u16>) {
+    fn start_handover(&mut self, owner: NodeId, shards: Vec<u16>) {
         // Keep the checks of a shard whose new owner may already have sent its assignments.
-        for shard in shards.iter().filter(|shard| self.wants.get(shard) == Some(&judge)) {
+        for shard in shards.iter().filter(|shard| self.shard_owners.get(shard) == Some(&owner)) {
             for module in self.checks.remove_shard(*shard) {
-                self.planner.remove(module);
+                self.scheduler.remove(module);
             }
         }
-        self.leaving.push(Leaving { judge, shards, abandon_at: Instant::now() + ABANDON });
+        self.handovers.push(Handover { owner, shards, abandon_at: Instant::now() + HANDOVER_TIMEOUT });
     }
 
-    fn finish_leaving(&mut self) {
+    fn finish_handovers(&mut self) {
         let now = Instant::now();
-        let running: HashSet<u16> = match self.leaving.is_empty() {
+        let running: HashSet<u16> = match self.handovers.is_empty() {
             true => return,
             false => self.running.values().map(|(shard, _)| *shard).collect(),
         };
-        let judges = &mut self.judges;
-        self.leaving.retain(|leaving| {
-            let stays =
-                now < leaving.abandon_at && leaving.shards.iter().any(|shard| running.contains(shard));
-            if !stays {
-                judges.finish(leaving.judge, &leaving.shards);
+        let connections = &mut self.connections;
+        self.handovers.retain(|handover| {
+            let is_pending =
+                now < handover.abandon_at && handover.shards.iter().any(|shard| running.contains(shard));
+            if !is_pending {
+                connections.finish(handover.owner, &handover.shards);
             }
-            stays
+            is_pending
         });
     }
 
     fn dispatch(&mut self) {
-        let mut begun = Vec::new();
-        while begun.len() < PER_ROUND && self.may_begin() {
-            let Some(due) = self.planner.pop(self.link.cluster_now_ms()) else { break };
-            let Some(held) = self.checks.get(due.module).cloned() else {
-                self.planner.remove(due.module);
+        let mut started = Vec::new();
+        while started.len() < MAX_PER_ITERATION && self.can_start_probe() {
+            let Some(due) = self.scheduler.pop(self.link.cluster_now_ms()) else { break };
+            let Some(assigned) = self.checks.get(due.module).cloned() else {
+                self.scheduler.remove(due.module);
                 continue;
             };
-            self.running.insert(due.module, (held.shard, Instant::now()));
-            begun.push((due, held));
+            self.running.insert(due.module, (assigned.shard, Instant::now()));
+            started.push((due, assigned));
         }
-        for group in together(begun, |(_, held)| held.question()) {
-            let (prober, out, end) = (self.prober.clone(), self.probed_in.clone(), self.probes.clone());
-            tokio::spawn(end.run_until_cancelled_owned(async move {
+        for batch in batch_requests(started, |(_, assigned)| assigned.probe_request()) {
+            let (prober, results_tx, cancel) =
+                (self.prober.clone(), self.results_tx.clone(), self.cancel_probes.clone());
+            tokio::spawn(cancel.run_until_cancelled_owned(async move {
                 // Reserve channel capacity for all results before probing. Otherwise a result that waits for
                 // capacity would delay the rest of the batch.
-                let Ok(mut places) = out.reserve_many(group.len()).await else { return };
-                let questions: Vec<_> = group.iter().map(|(_, held)| held.question()).collect();
-                let give = |at: usize, found| {
-                    let (due, held) = group[at].clone();
-                    if let Some(place) = places.next() {
-                        place.send(Probed { due, held, found });
+                let Ok(mut permits) = results_tx.reserve_many(batch.len()).await else { return };
+                let requests: Vec<_> = batch.iter().map(|(_, assigned)| assigned.probe_request()).collect();
+                let on_result = |index: usize, result| {
+                    let (due, assigned) = batch[index].clone();
+                    if let Some(permit) = permits.next() {
+                        permit.send(FinishedProbe { due, assigned, result });
                     }
                 };
-                prober.run_together(&questions, give).await;
+                prober.run_batch(&requests, on_result).await;
             }));
         }
     }
 
-    fn take_result(&mut self, Probed { due, held, found }: Probed) {
+    fn handle_result(&mut self, FinishedProbe { due, assigned, result }: FinishedProbe) {
         self.running.remove(&due.module);
-        let ProbeResult { outcome, note, elapsed } = found;
+        let ProbeResult { outcome, note, elapsed } = result;
         let now_ms = self.link.cluster_now_ms();
-        self.planner.finished(due, outcome != Outcome::Withdrawn, now_ms);
-        let (found, note) = match outcome {
-            Outcome::Data(value) => (Ok(value), remark(note, elapsed.as_secs(), held.interval_s.into())),
+        self.scheduler.finish(due, outcome != Outcome::Cancelled, now_ms);
+        let (result, note) = match outcome {
+            Outcome::Data(value) => {
+                (Ok(value), result_note(note, elapsed.as_secs(), assigned.interval_s.into()))
+            }
             Outcome::Error(why) => (Err(why), String::new()),
-            Outcome::Withdrawn => return,
+            Outcome::Cancelled => return,
         };
-        if due.forced && self.wants.contains_key(&held.shard) {
-            self.forced.insert(due.module, held.shard);
+        if due.forced && self.shard_owners.contains_key(&assigned.shard) {
+            self.forced.insert(due.module, assigned.shard);
         }
-        let Due { module, slot, forced } = due;
-        self.judges.push(Reading::Check(Checked { module, shard: held.shard, slot, forced, found, note }));
+        let DueCheck { module, slot, forced } = due;
+        self.connections.push(Reading::Check(CheckResult {
+            module,
+            shard: assigned.shard,
+            slot,
+            forced,
+            found: result,
+            note,
+        }));
     }
 
     fn deliver(&mut self) {
         let now = Instant::now();
-        if now >= self.next_delivery || self.judges.waiting() >= DELIVER_AT {
-            self.judges.send();
-            self.next_delivery = now + DELIVER;
+        if now >= self.next_delivery || self.connections.queued() >= DELIVERY_THRESHOLD {
+            self.connections.send();
+            self.next_delivery = now + DELIVERY_INTERVAL;
         }
     }
 
@@ -346,33 +366,35 @@ impl Engine {
         if now < self.next_tick {
             return;
         }
-        self.next_tick = now + TICK;
-        let long = self.running.iter().filter(|(_, (_, begun))| now - *begun > LONG);
-        let long: Vec<(u16, ModuleId)> = long.map(|(module, (shard, _))| (*shard, *module)).collect();
-        self.judges.under_way(&long);
+        self.next_tick = now + TICK_INTERVAL;
+        let long_running =
+            self.running.iter().filter(|(_, (_, started))| now - *started > LONG_RUNNING_THRESHOLD);
+        let long_running: Vec<(u16, ModuleId)> =
+            long_running.map(|(module, (shard, _))| (*shard, *module)).collect();
+        self.connections.report_in_progress(&long_running);
         let progress = self.link.progress();
-        progress.set_unfit(self.judges.trouble());
-        let overdue_ms = self.planner.next_at().map_or(0, |due| self.link.cluster_now_ms() - due);
+        progress.set_health_error(self.connections.unhealthy_reason());
+        let overdue_ms = self.scheduler.next_due_ms().map_or(0, |due| self.link.cluster_now_ms() - due);
         progress.update_metrics(|metrics| {
-            metrics.threads = u32::try_from(self.in_flight).ok();
-            metrics.queued = u64::try_from(self.running.len() + self.judges.backlog()).ok();
+            metrics.threads = u32::try_from(self.max_in_flight).ok();
+            metrics.queued = u64::try_from(self.running.len() + self.connections.backlog()).ok();
             metrics.lag_ms = Some(u64::try_from(overdue_ms).unwrap_or(0));
         });
-        if now >= self.next_load {
-            self.next_load = now + LOAD_EVERY;
-            progress.load(self.checks.loads(self.wants.keys().copied()));
+        if now >= self.next_load_report {
+            self.next_load_report = now + LOAD_REPORT_INTERVAL;
+            progress.report_load(self.checks.loads(self.shard_owners.keys().copied()));
         }
     }
 }
 
 /// Returns the note shown on the module's page for a check that produced a value. Adds a warning if the check
 /// took longer than its interval.
-fn remark(note: String, took_s: u64, interval_s: u64) -> String {
-    if took_s <= interval_s {
+fn result_note(note: String, elapsed_s: u64, interval_s: u64) -> String {
+    if elapsed_s <= interval_s {
         return note;
     }
     // Round down to tens of seconds, so that the note does not change with every run.
-    let about_s = if took_s < 10 { took_s } else { took_s / 10 * 10 };
+    let about_s = if elapsed_s < 10 { elapsed_s } else { elapsed_s / 10 * 10 };
     let slow = format!("takes longer than its interval: about {about_s} s, the interval is {interval_s} s");
     if note.is_empty() { slow } else { format!("{note}; {slow}") }
 }
@@ -382,9 +404,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_check_says_so() {
-        assert_eq!(remark(String::new(), 5, 5), "");
-        assert_eq!(remark("no answer".into(), 5, 5), "no answer");
-        assert!(remark(String::new(), 47, 5).contains("longer than its interval: about 40 s"));
+    fn notes_check_that_exceeds_its_interval() {
+        assert_eq!(result_note(String::new(), 5, 5), "");
+        assert_eq!(result_note("no answer".into(), 5, 5), "no answer");
+        assert!(result_note(String::new(), 47, 5).contains("longer than its interval: about 40 s"));
     }
 }

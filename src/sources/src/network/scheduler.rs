@@ -7,7 +7,7 @@ use std::collections::{BinaryHeap, HashMap};
 
 /// A check that is due to run now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Due {
+pub struct DueCheck {
     /// The module to check.
     pub module: ModuleId,
     /// The slot that the run belongs to, in Unix seconds.
@@ -29,27 +29,27 @@ struct Entry {
 
 /// The schedule of all checks of the assigned shards. All times are cluster time.
 #[derive(Clone, Debug, Default)]
-pub struct Planner {
+pub struct Scheduler {
     entries: HashMap<ModuleId, Entry>,
     /// Min-heap of (due time in Unix milliseconds, module, slot, version).
     heap: BinaryHeap<Reverse<(i64, ModuleId, i64, u32)>>,
-    versions: u32,
+    last_version: u32,
 }
 
 /// Delay in milliseconds before retrying a check that sent nothing because the lease had expired.
-const AGAIN_MS: i64 = 500;
+const RETRY_DELAY_MS: i64 = 500;
 
-impl Planner {
+impl Scheduler {
     /// Adds a check or updates its schedule. A running check continues, and its next slot follows the new
     /// interval.
     pub fn set(&mut self, module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_ms: i64) {
         if let Some(entry) = self.entries.get_mut(&module) {
-            let same = entry.interval_s == interval_s;
+            let same_interval = entry.interval_s == interval_s;
             entry.interval_s = interval_s;
             entry.last_slot = entry.last_slot.max(last_slot);
-            let news = forced && !entry.forced;
+            let newly_forced = forced && !entry.forced;
             entry.forced |= forced;
-            if entry.running || (same && !news) {
+            if entry.running || (same_interval && !newly_forced) {
                 return;
             }
         } else {
@@ -65,7 +65,7 @@ impl Planner {
     }
 
     /// Returns the time at which the next check is due, in Unix milliseconds.
-    pub fn next_at(&mut self) -> Option<i64> {
+    pub fn next_due_ms(&mut self) -> Option<i64> {
         while let Some(Reverse((at, module, _, version))) = self.heap.peek() {
             if self.entries.get(module).is_some_and(|e| e.version == *version && !e.running) {
                 return Some(*at);
@@ -76,8 +76,8 @@ impl Planner {
     }
 
     /// Returns the next check that is due. It counts as running until [`finish`](Self::finish) is called.
-    pub fn pop(&mut self, now_ms: i64) -> Option<Due> {
-        if self.next_at()? > now_ms {
+    pub fn pop(&mut self, now_ms: i64) -> Option<DueCheck> {
+        if self.next_due_ms()? > now_ms {
             return None;
         }
         let Reverse((_, module, slot, _)) = self.heap.pop()?;
@@ -85,12 +85,16 @@ impl Planner {
         entry.running = true;
         // A delayed check runs for the latest slot, because earlier slots can no longer be measured.
         let newest = schedule::current_slot(module, entry.interval_s, now_ms.div_euclid(1000));
-        Some(Due { module, slot: if entry.forced { slot } else { slot.max(newest) }, forced: entry.forced })
+        Some(DueCheck {
+            module,
+            slot: if entry.forced { slot } else { slot.max(newest) },
+            forced: entry.forced,
+        })
     }
 
     /// Marks a check as finished and schedules its next run. `ran` is false if the check was cancelled
     /// without a result.
-    pub fn finished(&mut self, due: Due, ran: bool, now_ms: i64) {
+    pub fn finish(&mut self, due: DueCheck, ran: bool, now_ms: i64) {
         let Some(entry) = self.entries.get_mut(&due.module) else { return };
         if !entry.running {
             return;
@@ -100,7 +104,7 @@ impl Planner {
             entry.last_slot = entry.last_slot.max(due.slot);
             entry.forced &= !due.forced;
         }
-        let earliest = if ran { now_ms } else { now_ms + AGAIN_MS };
+        let earliest = if ran { now_ms } else { now_ms + RETRY_DELAY_MS };
         self.push(due.module, now_ms, earliest);
     }
 
@@ -123,9 +127,9 @@ impl Planner {
         let Some(entry) = self.entries.get_mut(&module) else { return };
         // Versions are unique across all entries, so the old item of a module that was removed and added
         // again is stale too.
-        self.versions = self.versions.wrapping_add(1);
-        entry.version = self.versions;
-        let (slot, at) = schedule::due(module, entry.interval_s, entry.last_slot, entry.forced, now_ms);
+        self.last_version = self.last_version.wrapping_add(1);
+        entry.version = self.last_version;
+        let (slot, at) = schedule::next_run(module, entry.interval_s, entry.last_slot, entry.forced, now_ms);
         self.heap.push(Reverse((at.max(earliest_ms), module, slot, entry.version)));
         // Stale items are normally dropped when they reach the top. Purge them early if they make up most of
         // the heap.
@@ -145,17 +149,17 @@ mod tests {
     const NOW: i64 = 1_700_000_000_000;
 
     #[test]
-    fn each_slot_runs_once_and_in_time() {
-        let mut planner = Planner::default();
+    fn runs_each_slot_once_and_on_time() {
+        let mut scheduler = Scheduler::default();
         for id in 1..=50 {
-            planner.set(ModuleId(id), 10, NOW / 1000, false, NOW);
+            scheduler.set(ModuleId(id), 10, NOW / 1000, false, NOW);
         }
         let mut runs: HashMap<ModuleId, Vec<i64>> = HashMap::new();
         for now in (NOW..NOW + 60_000).step_by(10) {
-            while let Some(due) = planner.pop(now) {
+            while let Some(due) = scheduler.pop(now) {
                 assert!(now - due.slot * 1000 < 20, "late");
                 runs.entry(due.module).or_default().push(due.slot);
-                planner.finished(due, true, now + 5);
+                scheduler.finish(due, true, now + 5);
             }
         }
         assert_eq!(runs.len(), 50);
@@ -163,58 +167,58 @@ mod tests {
     }
 
     #[test]
-    fn overdue_ones_are_spread_and_keep_their_first_answer() {
-        let mut planner = Planner::default();
+    fn spreads_overdue_checks_and_keeps_their_due_times() {
+        let mut scheduler = Scheduler::default();
         for id in 1..=400 {
-            planner.set(ModuleId(id), 300, NOW / 1000 - 1000, false, NOW);
+            scheduler.set(ModuleId(id), 300, NOW / 1000 - 1000, false, NOW);
         }
-        let at_once = std::iter::from_fn(|| planner.pop(NOW)).count();
-        assert!(at_once < 20, "{at_once}");
+        let immediate = std::iter::from_fn(|| scheduler.pop(NOW)).count();
+        assert!(immediate < 20, "{immediate}");
         for id in 1..=400 {
-            planner.set(ModuleId(id), 300, NOW / 1000 - 1000, false, NOW + 2_000);
+            scheduler.set(ModuleId(id), 300, NOW / 1000 - 1000, false, NOW + 2_000);
         }
-        assert_eq!(std::iter::from_fn(|| planner.pop(NOW + 5_000)).count() + at_once, 400);
+        assert_eq!(std::iter::from_fn(|| scheduler.pop(NOW + 5_000)).count() + immediate, 400);
     }
 
     #[test]
-    fn forced_runs_at_once_and_a_running_one_runs_again() {
-        let mut planner = Planner::default();
+    fn forced_check_runs_immediately_and_is_rescheduled() {
+        let mut scheduler = Scheduler::default();
         let module = ModuleId(3);
-        planner.set(module, 3_600, NOW / 1000, false, NOW);
-        assert_eq!(planner.pop(NOW + 1_000), None);
-        planner.set(module, 3_600, 0, true, NOW + 1_000);
-        let due = planner.pop(NOW + 1_000).unwrap();
+        scheduler.set(module, 3_600, NOW / 1000, false, NOW);
+        assert_eq!(scheduler.pop(NOW + 1_000), None);
+        scheduler.set(module, 3_600, 0, true, NOW + 1_000);
+        let due = scheduler.pop(NOW + 1_000).unwrap();
         assert_eq!((due.slot, due.forced), (NOW / 1000 + 1, true));
-        assert_eq!(planner.pop(NOW + 2_000), None);
-        planner.finished(due, true, NOW + 2_000);
-        assert!(planner.next_at().unwrap() > NOW + 2_000);
+        assert_eq!(scheduler.pop(NOW + 2_000), None);
+        scheduler.finish(due, true, NOW + 2_000);
+        assert!(scheduler.next_due_ms().unwrap() > NOW + 2_000);
     }
 
     #[test]
-    fn what_sent_nothing_waits_a_moment_and_keeps_its_slot() {
-        let mut planner = Planner::default();
+    fn cancelled_check_is_retried_for_same_slot() {
+        let mut scheduler = Scheduler::default();
         let module = ModuleId(3);
         let slot = schedule::next_slot(module, 60, NOW / 1000);
-        planner.set(module, 60, NOW / 1000, false, NOW);
-        let due = planner.pop(slot * 1000).unwrap();
-        planner.finished(due, false, slot * 1000);
-        assert_eq!(planner.pop(slot * 1000 + 100), None);
-        assert_eq!(planner.pop(slot * 1000 + AGAIN_MS).unwrap().slot, slot);
+        scheduler.set(module, 60, NOW / 1000, false, NOW);
+        let due = scheduler.pop(slot * 1000).unwrap();
+        scheduler.finish(due, false, slot * 1000);
+        assert_eq!(scheduler.pop(slot * 1000 + 100), None);
+        assert_eq!(scheduler.pop(slot * 1000 + RETRY_DELAY_MS).unwrap().slot, slot);
     }
 
     #[test]
-    fn removed_and_changed_ones_leave_nothing_behind() {
-        let mut planner = Planner::default();
+    fn removed_and_changed_checks_do_not_leak_heap_items() {
+        let mut scheduler = Scheduler::default();
         for round in 0..5_000 {
-            planner.set(ModuleId(1), 60 + round % 2, 0, false, NOW);
-            planner.set(ModuleId(2), 60, 0, false, NOW);
-            planner.remove(ModuleId(2));
+            scheduler.set(ModuleId(1), 60 + round % 2, 0, false, NOW);
+            scheduler.set(ModuleId(2), 60, 0, false, NOW);
+            scheduler.remove(ModuleId(2));
         }
-        assert!(planner.heap.len() <= 1025, "{}", planner.heap.len());
-        let due = planner.pop(NOW + 10_000).unwrap();
-        assert_eq!((due.module, planner.pop(NOW + 10_000)), (ModuleId(1), None));
-        planner.remove(ModuleId(1));
-        planner.finished(due, true, NOW + 10_000);
-        assert!(planner.is_empty() && planner.next_at().is_none());
+        assert!(scheduler.heap.len() <= 1025, "{}", scheduler.heap.len());
+        let due = scheduler.pop(NOW + 10_000).unwrap();
+        assert_eq!((due.module, scheduler.pop(NOW + 10_000)), (ModuleId(1), None));
+        scheduler.remove(ModuleId(1));
+        scheduler.finish(due, true, NOW + 10_000);
+        assert!(scheduler.is_empty() && scheduler.next_due_ms().is_none());
     }
 }

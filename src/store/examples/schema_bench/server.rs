@@ -1,7 +1,7 @@
 //! Private MariaDB server with durable settings and a 1 GiB buffer pool. It is stopped and its files are
 //! removed on drop.
 
-use elpis_store::testdb::LASTING;
+use elpis_store::testdb::DURABLE_SETTINGS;
 use elpis_store::{Endpoint, Secret};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -24,8 +24,8 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a server in a new directory under `base_dir`.
-    pub(crate) fn start(place: &str) -> Server {
-        let dir = tempfile::Builder::new().prefix("elpis-schema-bench").tempdir_in(place).unwrap().keep();
+    pub(crate) fn start(base_dir: &str) -> Server {
+        let dir = tempfile::Builder::new().prefix("elpis-schema-bench").tempdir_in(base_dir).unwrap().keep();
         let installed = Command::new("mariadb-install-db")
             .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"])
             .args(["--user=root".to_owned(), format!("--datadir={}/data", dir.display())])
@@ -68,11 +68,11 @@ impl Server {
     /// Returns the on-disk size of a table, including all partitions, in MiB.
     pub(crate) fn table_mib(&self, table: &str) -> u64 {
         let files = std::fs::read_dir(self.dir.join("data/bench")).unwrap().filter_map(Result::ok);
-        let ours = files.filter(|file| {
+        let table_files = files.filter(|file| {
             let name = file.file_name().to_string_lossy().into_owned();
             name.strip_prefix(table).is_some_and(|rest| rest == ".ibd" || rest.starts_with("#P#"))
         });
-        ours.map(|file| file.metadata().unwrap().len()).sum::<u64>() >> 20
+        table_files.map(|file| file.metadata().unwrap().len()).sum::<u64>() >> 20
     }
 }
 
@@ -91,15 +91,15 @@ fn spawn(dir: &std::path::Path) -> Child {
         .arg(format!("--datadir={}/data", dir.display()))
         .arg(format!("--socket={}/s", dir.display()))
         .arg(format!("--pid-file={}/pid", dir.display()))
-        .args(LASTING)
+        .args(DURABLE_SETTINGS)
         .args(SETTINGS)
         .stderr(log)
         .spawn()
         .unwrap();
-    let begin = Instant::now();
+    let start = Instant::now();
     while std::os::unix::net::UnixStream::connect(dir.join("s")).is_err() {
         assert!(
-            begin.elapsed() < Duration::from_secs(60),
+            start.elapsed() < Duration::from_secs(60),
             "mariadbd did not start; see the log in {}",
             dir.display()
         );

@@ -1,23 +1,23 @@
 //! The notification log: what was sent to which channel, and its delivery status.
 
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use crate::columns::Reader;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{MessageKind, Store, StoreError};
-use elpis_monitor::alert::News;
+use crate::{NotificationKind, Store, StoreError};
+use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::channel::Target;
 use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlRow;
 use std::collections::HashMap;
 
 /// Maximum number of rows in one result.
-const MOST: u32 = 5_000;
+const MAX_ROWS: u32 = 5_000;
 /// Notifications about an agent that stopped reporting are listed as one if they were queued within this many
 /// milliseconds.
-const SAME_SILENCE_MS: i64 = 60_000;
+const MERGE_WINDOW_MS: i64 = 60_000;
 
-macro_rules! message_select {
+macro_rules! notification_select {
     () => {
         "SELECT m.id, COALESCE(a.name, ''), COALESCE(a.target, ''), m.kind, m.id_agent, m.id_agent_module, m.state, m.queued_ms, m.due_ms, m.sent_ms, \
          m.tries, m.repeated, m.result, m.news FROM tmessage m LEFT JOIN talert_actions a ON a.id=m.id_alert_action "
@@ -25,8 +25,8 @@ macro_rules! message_select {
 }
 
 statements! {
-    SENT = concat!(message_select!(), "WHERE m.id<? AND (?='' OR m.state=?) ORDER BY m.id DESC LIMIT ?");
-    OF_MODULES = concat!(message_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    LIST_NOTIFICATIONS = concat!(notification_select!(), "WHERE m.id<? AND (?='' OR m.state=?) ORDER BY m.id DESC LIMIT ?");
+    LIST_FOR_MODULES = concat!(notification_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         ON v.id=m.id_agent_module ORDER BY m.id DESC LIMIT ?");
     /// Notifications that have failed, need review, or have been undelivered for long enough to count as a
     /// problem.
@@ -38,7 +38,7 @@ statements! {
 
 /// Filter for the notification log.
 #[derive(Clone, Debug, Default)]
-pub struct MessageFilter {
+pub struct NotificationFilter {
     /// Only notifications about these modules; empty = all.
     pub modules: Vec<ModuleId>,
     /// Only notifications in this state; empty = all.
@@ -51,15 +51,15 @@ pub struct MessageFilter {
 
 /// An entry of the notification log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageRow {
+pub struct NotificationRow {
     /// Notification ID.
     pub id: u64,
     /// Name of the channel; empty if the channel was deleted.
-    pub way: String,
+    pub channel: String,
     /// The recipients' email addresses. Empty for other channel types, because a URL may be a secret.
     pub to: String,
     /// Trigger, resolve or test.
-    pub kind: MessageKind,
+    pub kind: NotificationKind,
     /// Agent ID; 0 = none.
     pub agent: AgentId,
     /// Module ID; 0 = none.
@@ -73,134 +73,147 @@ pub struct MessageRow {
     /// When the receiver accepted the notification, in Unix milliseconds; 0 = not yet.
     pub sent_ms: i64,
     /// Number of delivery attempts.
-    pub tries: u32,
+    pub attempts: u32,
     /// Whether the notification may have been delivered twice.
     pub repeated: bool,
     /// Human-readable delivery result.
     pub result: String,
     /// Details of the alert.
-    pub news: News,
+    pub payload: AlertPayload,
     /// Number of modules that this row represents. Notifications about the modules of an agent that stopped
     /// reporting are listed as one.
-    pub modules: u32,
+    pub module_count: u32,
 }
 
 /// Summary of one channel's undelivered notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Undelivered {
+pub struct UndeliveredSummary {
     /// Name of the channel.
-    pub way: String,
+    pub channel: String,
     /// Number of undelivered notifications.
-    pub messages: i64,
+    pub count: i64,
     /// Human-readable reason.
-    pub why: String,
+    pub reason: String,
 }
 
-fn message(row: &MySqlRow) -> Result<MessageRow, sqlx::Error> {
+fn parse_row(row: &MySqlRow) -> Result<NotificationRow, sqlx::Error> {
     let mut r = Reader::new(row);
-    Ok(MessageRow {
+    Ok(NotificationRow {
         id: r.take()?,
-        way: r.take()?,
+        channel: r.take()?,
         to: Some(r.take()?)
             .filter(|to: &String| matches!(Target::parse(to, ""), Ok(Target::Email(_))))
             .unwrap_or_default(),
-        kind: MessageKind::read(&r.take::<String>()?),
+        kind: NotificationKind::from_stored(&r.take::<String>()?),
         agent: AgentId(r.take()?),
         module: ModuleId(r.take()?),
         state: r.take()?,
         queued_ms: r.take()?,
         due_ms: r.take()?,
         sent_ms: r.take()?,
-        tries: r.take()?,
+        attempts: r.take()?,
         repeated: r.flag()?,
         result: r.take()?,
-        news: serde_json::from_str(&r.take::<String>()?).unwrap_or_default(),
-        modules: 1,
+        payload: serde_json::from_str(&r.take::<String>()?).unwrap_or_default(),
+        module_count: 1,
     })
 }
 
 /// Merges the notifications about the modules of an agent that stopped reporting into one row for each rule
 /// and channel. `rows` is ordered newest first. The merged row has the lowest of their IDs, so that the next
 /// page begins after all of them.
-fn fold_silent_agents(rows: Vec<MessageRow>) -> Vec<MessageRow> {
-    let mut folded: Vec<MessageRow> = Vec::with_capacity(rows.len());
+fn merge_unreporting_agents(rows: Vec<NotificationRow>) -> Vec<NotificationRow> {
+    let mut merged: Vec<NotificationRow> = Vec::with_capacity(rows.len());
     let mut indexes: HashMap<_, usize> = HashMap::new();
     for row in rows {
         let key = (
             row.agent,
-            row.news.rule.clone(),
-            row.way.clone(),
+            row.payload.rule.clone(),
+            row.channel.clone(),
             row.kind.as_str(),
             row.state.clone(),
             row.sent_ms,
         );
         let same =
-            indexes.get(&key).filter(|_| row.news.agent_silent).and_then(|index| folded.get_mut(*index));
+            indexes.get(&key).filter(|_| row.payload.agent_silent).and_then(|index| merged.get_mut(*index));
         match same.filter(|same| {
-            (same.queued_ms - row.queued_ms).abs() <= SAME_SILENCE_MS && same.module != row.module
+            (same.queued_ms - row.queued_ms).abs() <= MERGE_WINDOW_MS && same.module != row.module
         }) {
-            Some(same) => *same = MessageRow { modules: same.modules + 1, ..row },
+            Some(same) => *same = NotificationRow { module_count: same.module_count + 1, ..row },
             None => {
-                indexes.extend(row.news.agent_silent.then_some((key, folded.len())));
-                folded.push(row);
+                indexes.extend(row.payload.agent_silent.then_some((key, merged.len())));
+                merged.push(row);
             }
         }
     }
-    folded.sort_by_key(|row| std::cmp::Reverse(row.id));
-    folded
+    merged.sort_by_key(|row| std::cmp::Reverse(row.id));
+    merged
 }
 
 /// Time after which an undelivered notification counts as a problem, in milliseconds.
 const STUCK_MS: i64 = 5 * 60_000;
 /// How long a failed notification is reported as a problem, in milliseconds.
-const SHOWN_MS: i64 = 24 * 3_600_000;
+const FAILURE_VISIBLE_MS: i64 = 24 * 3_600_000;
 
 impl Store {
     /// Returns the notifications that match the filter, newest first.
-    pub async fn messages(&self, f: &MessageFilter) -> Result<Vec<MessageRow>, StoreError> {
-        let limit = f.limit.clamp(1, MOST);
-        let mut rows = self.message_rows(f, limit).await?;
-        if rows.len() == limit as usize && limit < MOST && rows.iter().any(|row| row.news.agent_silent) {
+    pub async fn notifications(
+        &self,
+        filter: &NotificationFilter,
+    ) -> Result<Vec<NotificationRow>, StoreError> {
+        let limit = filter.limit.clamp(1, MAX_ROWS);
+        let mut rows = self.notification_rows(filter, limit).await?;
+        if rows.len() == limit as usize && limit < MAX_ROWS && rows.iter().any(|row| row.payload.agent_silent)
+        {
             // Merging may leave fewer rows than the page holds, so read more.
-            rows = self.message_rows(f, MOST).await?;
+            rows = self.notification_rows(filter, MAX_ROWS).await?;
         }
-        let mut rows = fold_silent_agents(rows);
+        let mut rows = merge_unreporting_agents(rows);
         rows.truncate(limit as usize);
         Ok(rows)
     }
 
-    async fn message_rows(&self, f: &MessageFilter, limit: u32) -> Result<Vec<MessageRow>, StoreError> {
+    async fn notification_rows(
+        &self,
+        filter: &NotificationFilter,
+        limit: u32,
+    ) -> Result<Vec<NotificationRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading notifications", |c| {
-            let rows = if f.modules.is_empty() {
-                let query =
-                    sqlx::query(SENT).bind(f.before.unwrap_or(u64::MAX)).bind(&f.state).bind(&f.state);
+            let rows = if filter.modules.is_empty() {
+                let query = sqlx::query(LIST_NOTIFICATIONS)
+                    .bind(filter.before.unwrap_or(u64::MAX))
+                    .bind(&filter.state)
+                    .bind(&filter.state);
                 query.bind(limit).fetch_all(&mut *c).await
             } else {
-                let ids: Vec<u32> = f.modules.iter().map(|module| module.0).collect();
+                let ids: Vec<u32> = filter.modules.iter().map(|module| module.0).collect();
                 let ids = serde_json::Value::from(ids).to_string();
-                sqlx::query(OF_MODULES).bind(ids).bind(limit).fetch_all(&mut *c).await
+                sqlx::query(LIST_FOR_MODULES).bind(ids).bind(limit).fetch_all(&mut *c).await
             };
             let rows = match rows {
-                Err(error) if is_older(&error) => Vec::new(),
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
-            Ok(rows.iter().map(message).collect::<Result<_, _>>()?)
+            Ok(rows.iter().map(parse_row).collect::<Result<_, _>>()?)
         })
     }
 
     /// Returns, for each channel, the notifications that have failed, need review, or have been undelivered
     /// for five minutes. `now` is the server clock.
-    pub async fn undelivered(&self, now: i64) -> Result<Vec<Undelivered>, StoreError> {
+    pub async fn undelivered(&self, now: i64) -> Result<Vec<UndeliveredSummary>, StoreError> {
         let mut conn = self.acquire().await?;
         let now_ms = now * 1000;
         run!(conn, "reading undelivered notifications", |c| {
-            let query = sqlx::query_as(STUCK).bind(now_ms - SHOWN_MS).bind(now_ms - STUCK_MS);
+            let query = sqlx::query_as(STUCK).bind(now_ms - FAILURE_VISIBLE_MS).bind(now_ms - STUCK_MS);
             let rows: Vec<(String, i64, String)> = match query.fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Vec::new(),
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
-            Ok(rows.into_iter().map(|(way, messages, why)| Undelivered { way, messages, why }).collect())
+            Ok(rows
+                .into_iter()
+                .map(|(channel, count, reason)| UndeliveredSummary { channel, count, reason })
+                .collect())
         })
     }
 }

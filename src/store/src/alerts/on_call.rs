@@ -1,25 +1,30 @@
 //! Determines which member of an on-call rotation is on call.
 
-use super::Way;
-use elpis_monitor::alert::Rota;
+use super::NotificationChannel;
+use elpis_monitor::alert::Rotation;
 
 /// The current shift of an on-call rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn<'a> {
+pub struct OnCallShift<'a> {
     /// The member who is on call, or the next enabled member if that channel is disabled.
-    pub way: &'a Way,
+    pub channel: &'a NotificationChannel,
     /// Start of the next shift, in local Unix seconds.
     pub until: i64,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> OnCallShift<'a> {
     /// Returns the shift of `rotation_channel` at `local_s`, in local Unix seconds. `None` = the channel is
     /// not a rotation, or none of its members exists and is enabled.
-    pub fn at(ways: &'a [Way], of: &Way, local_s: i64) -> Option<Turn<'a>> {
-        let rota = Rota::typed(&of.to)?.ok()?;
-        let named = |name: &str| ways.iter().find(|way| way.name.to_lowercase() == name.to_lowercase());
-        let way = rota.on_call(local_s).filter_map(named).find(|way| !way.disabled)?;
-        Some(Turn { way, until: rota.turn_ends(local_s) })
+    pub fn at(
+        channels: &'a [NotificationChannel],
+        rotation_channel: &NotificationChannel,
+        local_s: i64,
+    ) -> Option<OnCallShift<'a>> {
+        let rotation = Rotation::from_stored(&rotation_channel.target)?.ok()?;
+        let find_by_name =
+            |name: &str| channels.iter().find(|channel| channel.name.to_lowercase() == name.to_lowercase());
+        let channel = rotation.on_call(local_s).filter_map(find_by_name).find(|channel| !channel.disabled)?;
+        Some(OnCallShift { channel, until: rotation.shift_end(local_s) })
     }
 }
 
@@ -28,24 +33,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_can_stands_in() {
-        let way = |id, name: &str, to: &str| Way { id, name: name.into(), to: to.into(), ..Way::default() };
-        let mut ways = [
-            way(1, "On call", "daily 09:00: kim, Robin, gone"),
-            way(2, "Kim", "kim@example.org"),
-            way(3, "Robin", "robin@example.org"),
+    fn skips_missing_and_disabled_members() {
+        let channel = |id, name: &str, to: &str| NotificationChannel {
+            id,
+            name: name.into(),
+            target: to.into(),
+            ..NotificationChannel::default()
+        };
+        let mut channels = [
+            channel(1, "On call", "daily 09:00: kim, Robin, gone"),
+            channel(2, "Kim", "kim@example.org"),
+            channel(3, "Robin", "robin@example.org"),
         ];
-        let on_call = |ways: &[Way], day: i64| {
-            Turn::at(ways, &ways[0], day * 86_400 + 10 * 3600).map(|turn| (turn.way.id, turn.until))
+        let on_call = |channels: &[NotificationChannel], day: i64| {
+            OnCallShift::at(channels, &channels[0], day * 86_400 + 10 * 3600)
+                .map(|shift| (shift.channel.id, shift.until))
         };
         let until = |day: i64| (day + 1) * 86_400 + 9 * 3600;
-        let mut turns: Vec<u32> = (0..3).filter_map(|day| on_call(&ways, day)).map(|turn| turn.0).collect();
-        turns.sort_unstable();
-        assert!(turns == [2, 2, 3] || turns == [2, 3, 3], "{turns:?}");
-        assert_eq!(Turn::at(&ways, &ways[1], 0), None);
-        ways[1].disabled = true;
-        assert!((0..3).all(|day| on_call(&ways, day) == Some((3, until(day)))));
-        ways[2].disabled = true;
-        assert_eq!(on_call(&ways, 0), None);
+        let mut shifts: Vec<u32> =
+            (0..3).filter_map(|day| on_call(&channels, day)).map(|shift| shift.0).collect();
+        shifts.sort_unstable();
+        assert!(shifts == [2, 2, 3] || shifts == [2, 3, 3], "{shifts:?}");
+        assert_eq!(OnCallShift::at(&channels, &channels[1], 0), None);
+        channels[1].disabled = true;
+        assert!((0..3).all(|day| on_call(&channels, day) == Some((3, until(day)))));
+        channels[2].disabled = true;
+        assert_eq!(on_call(&channels, 0), None);
     }
 }

@@ -6,38 +6,38 @@
 //! state may have been delivered.
 
 use super::resolves::copy_to_other_channels;
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
-use crate::bulk::cut;
+use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, MessageKind, Secret, Store, StoreError, Writer};
-use elpis_monitor::alert::News;
+use crate::{CommitError, NotificationKind, Secret, Store, StoreError, Writer};
+use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::{AgentId, ModuleId};
 use serde_json::json;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::BTreeMap;
 
 /// Maximum group wait, in milliseconds.
-const GATHERS_MS: i64 = 3_600_000;
+const MAX_GROUP_WAIT_MS: i64 = 3_600_000;
 /// Maximum number of notifications claimed at once.
-const CLAIMED: u32 = 5_000;
+const MAX_CLAIMED: u32 = 5_000;
 
 statements! {
-    WAYS = "SELECT id, name, target, service, secret, otherwise, disabled FROM talert_actions ORDER BY name";
-    LIMITS = "SELECT id_alert_action, per_minute, hours FROM talert_action_limits";
+    CHANNELS = "SELECT id, name, target, service, secret, otherwise, disabled FROM talert_actions ORDER BY name";
+    CHANNEL_LIMITS = "SELECT id_alert_action, per_minute, hours FROM talert_action_limits";
     /// A channel's `expect` setting is the row `expect:ID` of the delivery settings.
-    EXPECTED = "SELECT CAST(SUBSTRING(token, 8) AS UNSIGNED), value FROM tdelivery WHERE token LIKE 'expect:%'";
+    EXPECTED_RESPONSES = "SELECT CAST(SUBSTRING(token, 8) AS UNSIGNED), value FROM tdelivery WHERE token LIKE 'expect:%'";
     /// A postponed trigger is sent only if its problem is still open. A postponed resolve still goes to the
     /// channels that received the trigger.
     POSTPONE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tmessage m ON m.id=v.id \
         SET m.due_ms=?, m.gather=1, m.later=IF(m.kind='fired', 1, 0)";
     /// Requeues the notifications that the previous worker was sending when it stopped.
-    FOUND = "UPDATE tmessage SET repeated=IF(state='handing', 1, repeated), state='queued' WHERE state IN ('claimed', 'handing')";
+    REQUEUE_INTERRUPTED = "UPDATE tmessage SET repeated=IF(state='handing', 1, repeated), state='queued' WHERE state IN ('claimed', 'handing')";
     /// Notifications that are no longer needed: delayed triggers of resolved or acknowledged problems, and
     /// resolves whose trigger the channel never received.
-    NEEDLESS = "SELECT m.id, IF(m.kind='recovered', 2, p.id_agent_module IS NULL) FROM tmessage m LEFT JOIN (talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template \
+    OBSOLETE = "SELECT m.id, IF(m.kind='recovered', 2, p.id_agent_module IS NULL) FROM tmessage m LEFT JOIN (talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template \
         AND t.disabled=0) ON w.id_agent_module=m.id_agent_module AND w.id_alert_template=m.id_alert_template \
         AND w.internal_counter>0 AND w.standby=0 AND w.disabled=0 AND w.begin=m.reference \
         LEFT JOIN tproblem p ON p.id_agent_module=m.id_agent_module AND (p.until=0 OR p.until>?) \
@@ -50,7 +50,7 @@ statements! {
         AND f.id_alert_template=m.id_alert_template AND f.kind='fired' AND f.reference=m.reference \
         AND (f.state='sent' OR f.repeated=1) \
         AND CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED)=m.id_alert_action))) LIMIT ?";
-    DROP = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', o TINYINT PATH '$.o')) v \
+    CANCEL = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', o TINYINT PATH '$.o')) v \
         STRAIGHT_JOIN tmessage m ON m.id=v.id SET m.state='dropped', \
         m.result=ELT(v.o+1, 'somebody had acknowledged it by then', 'it was over by then', 'nobody was told of its begin')";
     /// Due notifications, and those not yet due that can be grouped with them. Busy channels are skipped, so
@@ -70,18 +70,18 @@ statements! {
         AND o.id_alert_template=m.id_alert_template AND o.id_alert_action=m.id_alert_action AND o.id<m.id AND o.state='queued' \
         AND o.letter>0 AND o.due_ms>?) ORDER BY m.due_ms>?, id LIMIT ?";
     /// A trigger for a rotation records the member who is on call in its payload, as `member`. Its resolve goes there.
-    TAKE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', l BIGINT UNSIGNED PATH '$.l')) v \
+    CLAIM = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', l BIGINT UNSIGNED PATH '$.l')) v \
         STRAIGHT_JOIN tmessage m ON m.id=v.id SET m.state=?, m.letter=v.l, m.tries=m.tries+1, \
         m.tried_ms=IF(m.tried_ms=0, ?, m.tried_ms), m.news=IF(m.kind='fired' AND m.id_alert_action<>? AND JSON_VALID(m.news), \
         JSON_SET(m.news, '$.member', ?), m.news)";
-    SETTLE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', st VARCHAR(10) PATH '$.s', \
+    RECORD_RESULTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', st VARCHAR(10) PATH '$.s', \
         at BIGINT PATH '$.a', re TINYINT UNSIGNED PATH '$.r', w VARCHAR(500) PATH '$.w', rest TEXT PATH '$.t')) v \
         STRAIGHT_JOIN tmessage m \
         ON m.id=v.id SET m.state=v.st, m.due_ms=IF(v.st='queued', v.at, m.due_ms), m.sent_ms=IF(v.st='sent', v.at, m.sent_ms), \
         m.repeated=GREATEST(m.repeated, v.re), m.result=v.w, m.rest=v.rest";
     /// Copies notifications to a fallback channel, with the later queued notifications of the same alert.
     /// Idempotent.
-    OTHERWISE = "INSERT IGNORE INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, \
+    COPY_TO_FALLBACK = "INSERT IGNORE INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, \
         reference, times_fired, queued_ms, due_ms, gather, news) SELECT m.id_agent_module, m.id_agent, m.id_alert_template, \
         v.w, m.kind, m.reference, m.times_fired, ?, ?, 1, IF(JSON_VALID(m.news), JSON_REMOVE(m.news, '$.member'), m.news) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS \
@@ -99,19 +99,19 @@ statements! {
 
 /// A notification channel (`talert_actions`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Way {
+pub struct NotificationChannel {
     /// Channel ID.
     pub id: u32,
     /// Channel name.
     pub name: String,
     /// The target, such as email addresses or a URL.
-    pub to: String,
+    pub target: String,
     /// The type of service behind the URL.
     pub service: String,
     /// The service's credential, or the signing key.
     pub secret: Secret,
     /// ID of the fallback channel, which is used when this channel fails; 0 = none.
-    pub otherwise: u32,
+    pub fallback: u32,
     /// Whether the channel is disabled and sends nothing.
     pub disabled: bool,
     /// Maximum number of notifications per minute; 0 = no limit.
@@ -126,16 +126,16 @@ pub struct Way {
 
 /// A notification that is waiting in the outbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outgoing {
+pub struct QueuedNotification {
     /// Notification ID.
     pub id: u64,
     /// ID of the channel that the notification was queued for.
-    pub way: u32,
+    pub channel: u32,
     /// ID of the channel that delivers the notification. For an on-call rotation this is the member who is on
     /// call; otherwise it equals `channel`.
-    pub by: u32,
+    pub delivery_channel: u32,
     /// Trigger, resolve or test.
-    pub kind: MessageKind,
+    pub kind: NotificationKind,
     /// Agent ID; 0 = none.
     pub agent: AgentId,
     /// Module ID; 0 = none.
@@ -149,131 +149,150 @@ pub struct Outgoing {
     /// When the notification is scheduled to be sent, in Unix milliseconds.
     pub due_ms: i64,
     /// Time of the first delivery attempt, in Unix milliseconds; 0 = none yet.
-    pub tried_ms: i64,
+    pub first_attempt_ms: i64,
     /// Whether the notification may be grouped with others.
-    pub gather: bool,
+    pub can_group: bool,
     /// ID of the first notification of the group in which this one was last attempted; 0 = never attempted.
-    pub letter: u64,
+    pub group_id: u64,
     /// Number of delivery attempts.
-    pub tries: u32,
+    pub attempts: u32,
     /// Whether the notification may already have been delivered.
     pub repeated: bool,
     /// Email addresses that have not accepted the notification yet; empty = all.
-    pub rest: String,
+    pub pending_recipients: String,
     /// Token of the acknowledgement link. Anyone who has the link can acknowledge the problem.
     pub token: String,
     /// Details of the alert.
-    pub news: News,
+    pub payload: AlertPayload,
     /// For a resolve: when its trigger was delivered, in Unix milliseconds; 0 = not yet.
-    pub heard_ms: i64,
+    pub trigger_sent_ms: i64,
     /// For a resolve to a rotation: the member who received the last trigger. Earlier releases did not record it.
     pub member: Option<u32>,
 }
 
 /// The delivery result of a group of notifications that were sent together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Handed {
+pub struct DeliveryResult {
     /// Notification IDs.
     pub ids: Vec<u64>,
     /// The new state of the notifications.
-    pub fate: Fate,
+    pub state: DeliveryState,
     /// Human-readable result.
     pub result: String,
     /// Email addresses that have not accepted the notification yet; empty = all.
-    pub rest: String,
+    pub pending_recipients: String,
 }
 
 /// The state of a notification after a delivery attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum DeliveryState {
     /// The receiver accepted the notification at this time, in Unix milliseconds.
     Sent(i64),
     /// Delivery will be retried at this time, in Unix milliseconds. The flag is `true` if the notification
     /// may already have been delivered.
-    Again(i64, bool),
+    Retry(i64, bool),
     /// Delivery failed permanently.
     Failed,
     /// The notification may have been delivered and must not be delivered twice, so an operator has to
     /// decide.
-    Held,
+    NeedsReview,
 }
 
-fn outgoing(row: &MySqlRow) -> Result<Outgoing, sqlx::Error> {
+fn parse_queued(row: &MySqlRow) -> Result<QueuedNotification, sqlx::Error> {
     let mut r = Reader::new(row);
-    let (id, way) = (r.take()?, r.take()?);
-    Ok(Outgoing {
+    let (id, channel) = (r.take()?, r.take()?);
+    Ok(QueuedNotification {
         id,
-        way,
-        by: way,
-        kind: MessageKind::read(&r.take::<String>()?),
+        channel,
+        delivery_channel: channel,
+        kind: NotificationKind::from_stored(&r.take::<String>()?),
         agent: AgentId(r.take()?),
         module: ModuleId(r.take()?),
         rule: r.take()?,
         reference: r.take()?,
         queued_ms: r.take()?,
         due_ms: r.take()?,
-        tried_ms: r.take()?,
-        gather: r.flag()?,
-        letter: r.take()?,
-        tries: r.take()?,
+        first_attempt_ms: r.take()?,
+        can_group: r.flag()?,
+        group_id: r.take()?,
+        attempts: r.take()?,
         repeated: r.flag()?,
-        rest: r.take()?,
+        pending_recipients: r.take()?,
         token: r.take()?,
-        news: serde_json::from_str(&r.take::<String>()?).unwrap_or_default(),
-        heard_ms: r.take()?,
+        payload: serde_json::from_str(&r.take::<String>()?).unwrap_or_default(),
+        trigger_sent_ms: r.take()?,
         member: r.take::<Option<u64>>()?.and_then(|id| id.try_into().ok()),
     })
 }
 
-pub(crate) fn way(row: &MySqlRow) -> Result<Way, sqlx::Error> {
+pub(crate) fn parse_channel(row: &MySqlRow) -> Result<NotificationChannel, sqlx::Error> {
     let mut r = Reader::new(row);
-    let (id, name, to, service) = (r.take()?, r.take()?, r.take()?, r.take()?);
+    let (id, name, target, service) = (r.take()?, r.take()?, r.take()?, r.take()?);
     let secret = Secret::new(r.take::<String>()?);
-    let (otherwise, disabled) = (r.take()?, r.flag()?);
-    Ok(Way { id, name, to, service, secret, otherwise, disabled, ..Way::default() })
+    let (fallback, disabled) = (r.take()?, r.flag()?);
+    Ok(NotificationChannel {
+        id,
+        name,
+        target,
+        service,
+        secret,
+        fallback,
+        disabled,
+        ..NotificationChannel::default()
+    })
 }
 
 /// Reads the channel settings that are stored outside `talert_actions`.
-pub(crate) async fn limits(c: &mut MySqlConnection, ways: &mut [Way]) -> Result<(), sqlx::Error> {
-    let limits: Vec<(u32, u32, String)> = match sqlx::query_as(LIMITS).fetch_all(&mut *c).await {
-        Err(error) if is_older(&error) => Vec::new(),
-        limits => limits?,
+pub(crate) async fn load_channel_options(
+    c: &mut MySqlConnection,
+    channels: &mut [NotificationChannel],
+) -> Result<(), sqlx::Error> {
+    let rows: Vec<(u32, u32, String)> = match sqlx::query_as(CHANNEL_LIMITS).fetch_all(&mut *c).await {
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
+        rows => rows?,
     };
-    for (id, per_minute, hours) in limits {
-        if let Some(way) = ways.iter_mut().find(|way| way.id == id) {
-            (way.per_minute, way.hours) = (per_minute, hours);
+    for (id, per_minute, hours) in rows {
+        if let Some(channel) = channels.iter_mut().find(|channel| channel.id == id) {
+            (channel.per_minute, channel.hours) = (per_minute, hours);
         }
     }
-    let mut expected: BTreeMap<u64, String> = match sqlx::query_as(EXPECTED).fetch_all(&mut *c).await {
-        Err(error) if is_older(&error) => BTreeMap::new(),
-        rows => rows?.into_iter().collect(),
-    };
+    let mut expected: BTreeMap<u64, String> =
+        match sqlx::query_as(EXPECTED_RESPONSES).fetch_all(&mut *c).await {
+            Err(error) if is_schema_outdated(&error) => BTreeMap::new(),
+            rows => rows?.into_iter().collect(),
+        };
     let intervals = super::rules::min_intervals(c).await?;
-    for way in ways {
-        way.expect = expected.remove(&way.id.into()).unwrap_or_default();
-        way.min_interval_s = intervals.get(&way.id).copied().unwrap_or(0);
+    for channel in channels {
+        channel.expect = expected.remove(&channel.id.into()).unwrap_or_default();
+        channel.min_interval_s = intervals.get(&channel.id).copied().unwrap_or(0);
     }
     Ok(())
 }
 
 impl Store {
     /// Returns all channels, ordered by name.
-    pub async fn ways(&self) -> Result<Vec<Way>, StoreError> {
+    pub async fn channels(&self) -> Result<Vec<NotificationChannel>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading notification channels", |c| {
-            let rows = match sqlx::query(WAYS).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Vec::new(),
+            let rows = match sqlx::query(CHANNELS).fetch_all(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
-            let mut ways: Vec<Way> = rows.iter().map(way).collect::<Result<_, _>>()?;
-            limits(c, &mut ways).await?;
-            Ok(ways)
+            let mut channels: Vec<NotificationChannel> =
+                rows.iter().map(parse_channel).collect::<Result<_, _>>()?;
+            load_channel_options(c, &mut channels).await?;
+            Ok(channels)
         })
     }
 
     /// Postpones these notifications until `until_ms`. Those that are still needed then are sent as one
     /// group.
-    pub async fn postpone_messages(&self, w: &Writer, ids: &[u64], until_ms: i64) -> Result<(), CommitError> {
+    pub async fn postpone_notifications(
+        &self,
+        w: &Writer,
+        ids: &[u64],
+        until_ms: i64,
+    ) -> Result<(), CommitError> {
         let ids = serde_json::Value::from(ids.to_vec()).to_string();
         Ok(fenced!(self, w, "postponing notifications", |c| {
             sqlx::query(POSTPONE).bind(&ids).bind(until_ms).execute(&mut *c).await?;
@@ -282,126 +301,136 @@ impl Store {
     }
 
     /// Requeues the notifications that a worker was sending when it stopped. Returns their number.
-    pub async fn find_messages(&self, w: &Writer) -> Result<u64, CommitError> {
+    pub async fn requeue_interrupted_notifications(&self, w: &Writer) -> Result<u64, CommitError> {
         Ok(fenced!(self, w, "requeueing interrupted notifications", |c| {
-            match sqlx::query(FOUND).execute(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(0),
-                found => Ok(found?.rows_affected()),
+            match sqlx::query(REQUEUE_INTERRUPTED).execute(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Ok(0),
+                result => Ok(result?.rows_affected()),
             }
         })?)
     }
 
     /// Returns the due notifications and those that can be grouped with them, except for the channels in
     /// `busy`. Notifications that are no longer needed are cancelled first.
-    pub async fn due_messages(
+    pub async fn due_notifications(
         &self,
         w: &Writer,
         now_ms: i64,
         busy: &[u32],
-    ) -> Result<Vec<Outgoing>, CommitError> {
-        let needless = self.needless_messages(now_ms).await.map_err(CommitError::NotDone)?;
-        if !needless.is_empty() {
-            let rows: Vec<_> = needless.iter().map(|(id, why)| json!({ "i": id, "o": why })).collect();
+    ) -> Result<Vec<QueuedNotification>, CommitError> {
+        let obsolete = self.obsolete_notifications(now_ms).await.map_err(CommitError::NotCommitted)?;
+        if !obsolete.is_empty() {
+            let rows: Vec<_> = obsolete.iter().map(|(id, reason)| json!({ "i": id, "o": reason })).collect();
             let rows = serde_json::Value::from(rows).to_string();
             fenced!(self, w, "cancelling notifications", |c| {
                 copy_to_other_channels(c, &rows).await?;
-                sqlx::query(DROP).bind(&rows).execute(&mut *c).await?;
+                sqlx::query(CANCEL).bind(&rows).execute(&mut *c).await?;
                 Ok(())
             })?;
         }
-        self.waiting_messages(now_ms, busy).await.map_err(CommitError::NotDone)
+        self.queued_notifications(now_ms, busy).await.map_err(CommitError::NotCommitted)
     }
 
     /// Returns the IDs of notifications that are no longer needed, each with the reason code that `CANCEL`
     /// expects. This is a plain read because the worker polls four times a second, and data servers must not
     /// wait for its locks.
-    async fn needless_messages(&self, now_ms: i64) -> Result<Vec<(u64, i64)>, StoreError> {
+    async fn obsolete_notifications(&self, now_ms: i64) -> Result<Vec<(u64, i64)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading notifications", |c| {
-            let query = sqlx::query_as(NEEDLESS).bind(now_ms.div_euclid(1000)).bind(now_ms).bind(CLAIMED);
+            let query = sqlx::query_as(OBSOLETE).bind(now_ms.div_euclid(1000)).bind(now_ms).bind(MAX_CLAIMED);
             match query.fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(Vec::new()),
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),
             }
         })
     }
 
-    async fn waiting_messages(&self, now_ms: i64, busy: &[u32]) -> Result<Vec<Outgoing>, StoreError> {
+    async fn queued_notifications(
+        &self,
+        now_ms: i64,
+        busy: &[u32],
+    ) -> Result<Vec<QueuedNotification>, StoreError> {
         let mut conn = self.acquire().await?;
         let busy = serde_json::Value::from(busy.to_vec()).to_string();
         run!(conn, "reading notifications", |c| {
-            let query = sqlx::query(DUE).bind(&busy).bind(now_ms).bind(now_ms + GATHERS_MS);
-            let query = query.bind(now_ms).bind(now_ms).bind(CLAIMED);
+            let query = sqlx::query(DUE).bind(&busy).bind(now_ms).bind(now_ms + MAX_GROUP_WAIT_MS);
+            let query = query.bind(now_ms).bind(now_ms).bind(MAX_CLAIMED);
             let rows = match query.fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Vec::new(),
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
-            let mut waiting: Vec<Outgoing> = rows.iter().map(outgoing).collect::<Result<_, _>>()?;
-            waiting.sort_unstable_by_key(|message| message.id);
+            let mut waiting: Vec<QueuedNotification> =
+                rows.iter().map(parse_queued).collect::<Result<_, _>>()?;
+            waiting.sort_unstable_by_key(|notification| notification.id);
             Ok(waiting)
         })
     }
 
     /// Claims groups of notifications that are sent through `channel`. `may_arrive` is `true` if the delivery
     /// attempt starts next.
-    pub async fn take_messages(
+    pub async fn claim_notifications(
         &self,
         w: &Writer,
         channel: u32,
-        letters: &[Vec<u64>],
+        groups: &[Vec<u64>],
         may_arrive: bool,
         now_ms: i64,
     ) -> Result<(), CommitError> {
         let state = if may_arrive { "handing" } else { "claimed" };
-        let row = |letter: &Vec<u64>| {
-            let first = letter.first().copied().unwrap_or(0);
-            letter.iter().map(move |id| json!({ "i": id, "l": first })).collect::<Vec<_>>()
+        let row = |group: &Vec<u64>| {
+            let first = group.first().copied().unwrap_or(0);
+            group.iter().map(move |id| json!({ "i": id, "l": first })).collect::<Vec<_>>()
         };
-        let rows = serde_json::Value::from(letters.iter().flat_map(row).collect::<Vec<_>>()).to_string();
+        let rows = serde_json::Value::from(groups.iter().flat_map(row).collect::<Vec<_>>()).to_string();
         Ok(fenced!(self, w, "claiming notifications", |c| {
             copy_to_other_channels(c, &rows).await?;
-            let query = sqlx::query(TAKE).bind(&rows).bind(state).bind(now_ms);
+            let query = sqlx::query(CLAIM).bind(&rows).bind(state).bind(now_ms);
             query.bind(channel).bind(channel).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
     /// Records the results of delivery attempts.
-    pub async fn settle_messages(&self, w: &Writer, handed: &[Handed]) -> Result<(), CommitError> {
-        let row = |handed: &Handed| {
-            let (state, at, repeated) = match handed.fate {
-                Fate::Sent(at) => ("sent", at, false),
-                Fate::Again(at, repeated) => ("queued", at, repeated),
-                Fate::Failed => ("failed", 0, false),
-                Fate::Held => ("held", 0, true),
+    pub async fn record_delivery_results(
+        &self,
+        w: &Writer,
+        outcome: &[DeliveryResult],
+    ) -> Result<(), CommitError> {
+        let row = |outcome: &DeliveryResult| {
+            let (state, at, repeated) = match outcome.state {
+                DeliveryState::Sent(at) => ("sent", at, false),
+                DeliveryState::Retry(at, repeated) => ("queued", at, repeated),
+                DeliveryState::Failed => ("failed", 0, false),
+                DeliveryState::NeedsReview => ("held", 0, true),
             };
-            let result = cut(&handed.result, 500).to_owned();
+            let result = truncate(&outcome.result, 500).to_owned();
             let row = move |id: &u64| {
                 json!({
-                    "i": id, "s": state, "a": at, "r": u8::from(repeated), "w": result, "t": handed.rest,
+                    "i": id, "s": state, "a": at, "r": u8::from(repeated), "w": result, "t": outcome.pending_recipients,
                 })
             };
-            handed.ids.iter().map(row).collect::<Vec<_>>()
+            outcome.ids.iter().map(row).collect::<Vec<_>>()
         };
-        let rows = serde_json::Value::from(handed.iter().flat_map(row).collect::<Vec<_>>()).to_string();
+        let rows = serde_json::Value::from(outcome.iter().flat_map(row).collect::<Vec<_>>()).to_string();
         Ok(fenced!(self, w, "recording delivery results", |c| {
-            sqlx::query(SETTLE).bind(&rows).execute(&mut *c).await?;
+            sqlx::query(RECORD_RESULTS).bind(&rows).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
     /// Also queues notifications for a fallback channel. Each pair is a notification ID and the fallback
     /// channel's ID.
-    pub async fn redirect_messages(
+    pub async fn queue_for_fallback(
         &self,
         w: &Writer,
-        messages: &[(u64, u32)],
+        notifications: &[(u64, u32)],
         now_ms: i64,
     ) -> Result<(), CommitError> {
-        let rows: Vec<_> = messages.iter().map(|(id, way)| json!({ "i": id, "w": way })).collect();
+        let rows: Vec<_> =
+            notifications.iter().map(|(id, channel)| json!({ "i": id, "w": channel })).collect();
         let rows = serde_json::Value::from(rows).to_string();
         Ok(fenced!(self, w, "queueing notifications for fallback channels", |c| {
-            sqlx::query(OTHERWISE).bind(now_ms).bind(now_ms).bind(&rows).execute(&mut *c).await?;
+            sqlx::query(COPY_TO_FALLBACK).bind(now_ms).bind(now_ms).bind(&rows).execute(&mut *c).await?;
             sqlx::query(ESCALATE_NOW).bind(&rows).bind(now_ms).execute(&mut *c).await?;
             Ok(())
         })?)

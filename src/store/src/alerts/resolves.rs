@@ -1,6 +1,6 @@
 //! Resolves that the data servers cannot queue: for deleted modules and rules, and for fallback channels.
 
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
 use crate::pool::run;
 use crate::statements::statements;
@@ -64,10 +64,10 @@ statements! {
 /// objects with the notification's ID in `i`.
 pub(super) async fn copy_to_other_channels(
     c: &mut MySqlConnection,
-    messages: &str,
+    notifications: &str,
 ) -> Result<(), sqlx::Error> {
-    sqlx::query(COPY_RESOLVES).bind(messages).execute(&mut *c).await?;
-    sqlx::query(COPY_TO_MEMBERS).bind(messages).execute(&mut *c).await?;
+    sqlx::query(COPY_RESOLVES).bind(notifications).execute(&mut *c).await?;
+    sqlx::query(COPY_TO_MEMBERS).bind(notifications).execute(&mut *c).await?;
     Ok(())
 }
 
@@ -78,7 +78,7 @@ impl Store {
     /// The deleting transaction cannot do this, because a data server may still store a trigger until it
     /// learns of the deletion.
     pub async fn resolve_orphaned_alerts(&self, w: &Writer, now_ms: i64) -> Result<usize, CommitError> {
-        let orphans = self.orphaned_alerts().await.map_err(CommitError::NotDone)?;
+        let orphans = self.orphaned_alerts().await.map_err(CommitError::NotCommitted)?;
         if orphans.is_empty() {
             return Ok(0);
         }
@@ -96,7 +96,7 @@ impl Store {
         run!(conn, "reading alerts of deleted objects", |c| {
             let rows: Vec<(u32, u32, i64, u32, i64, i64)> =
                 match sqlx::query_as(ORPHANS).bind(MAX_ORPHANS).fetch_all(&mut *c).await {
-                    Err(error) if is_older(&error) => Vec::new(),
+                    Err(error) if is_schema_outdated(&error) => Vec::new(),
                     rows => rows?,
                 };
             let row = |(module, rule, begin, firings, recovery, deleted)| {

@@ -1,24 +1,26 @@
 //! The statements of a batch, executed in the same order by all writers.
 
-use super::{AgentSeen, Batch, ModuleSeen, Row, Stop, known_key};
+use super::{AgentUpdate, Batch, ModuleUpdate, Row, TxAbort, map_duplicate_key};
 use crate::StoreError;
-use crate::bulk::{cut, finite};
+use crate::bulk::{finite, truncate};
 use crate::statements::statements;
 use crate::states::Contact;
-use elpis_monitor::{AgentId, Counts, Event, ModuleId, ModuleState, Value};
+use elpis_monitor::{AgentId, Event, ModuleId, ModuleState, StatusCounts, Value};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, BTreeSet};
 
 mod tables;
 mod validation;
-use tables::{BASES, CONTACTS, COUNTS, EVENTS, FIRST_NUMBERS, NUMBERS, REPORTS, STATES, TEXTS, UNFORCE};
+use tables::{
+    BASES, CLEAR_FORCED, CONTACTS, COUNTS, EVENTS, NUMBERS, NUMBERS_WITHOUT_ORDINAL, REPORTS, STATES, TEXTS,
+};
 #[cfg(feature = "testdb")]
-pub(crate) use tables::{texts, texts_of_jobs, texts_of_operators, texts_of_results};
+pub(crate) use tables::{job_statements, operator_statements, result_statements, sql_texts};
 
 statements! {
-    LEDGER = "INSERT INTO trun_ledger (writer, incarnation, number, session, utimestamp, executions, first_slot, \
+    INSERT_RUNS = "INSERT INTO trun_ledger (writer, incarnation, number, session, utimestamp, executions, first_slot, \
         last_slot, packed) VALUES (?,?,?,?,?,?,?,?,?)";
-    REPORTED = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    COUNT_EXISTING_AGENTS = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
     /// The list is first in the join and sorted by key, so the rows are locked in key order.
     AGENTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
@@ -32,7 +34,7 @@ statements! {
         a.address=COALESCE(v.ad, a.address), a.id_parent=COALESCE(v.pa, a.id_parent), \
         a.timezone_offset=COALESCE(v.tz, a.timezone_offset), a.disabled=COALESCE(v.di, a.disabled)";
     /// A cheaper form of [`AGENTS`] for when only the contact times changed, as with nearly every report.
-    HEARD = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
+    CONTACT_TIMES = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
         lr BIGINT PATH '$.r')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         SET a.last_contact=GREATEST(a.last_contact, v.lc), a.last_remote_contact=GREATEST(a.last_remote_contact, v.lr)";
     MODULES = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', de TEXT PATH '$.d', \
@@ -51,14 +53,14 @@ statements! {
         di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         JOIN tagent_module m ON m.id_agent=a.id_agent AND m.id_module=2 AND m.delete_pending=0 AND m.cron_interval='' \
         WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
-    TELL = "INSERT INTO tchange (shard, kind, id, utimestamp) SELECT a.shard, 1, a.id_agent, UNIX_TIMESTAMP() \
+    RECORD_CHANGES = "INSERT INTO tchange (shard, kind, id, utimestamp) SELECT a.shard, 1, a.id_agent, UNIX_TIMESTAMP() \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', iv INT UNSIGNED PATH '$.n', \
         di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
     VALIDATE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
         STRAIGHT_JOIN tevent e FORCE INDEX (module_status) ON e.id_agent_module=v.id AND e.status=0 \
         SET e.status=1, e.ack_utimestamp=v.t";
-    HEARD_AGAIN = "UPDATE tevent SET status=1, ack_utimestamp=? WHERE id_agent=? AND id_agent_module=0 AND status=0 \
+    VALIDATE_NO_DATA = "UPDATE tevent SET status=1, ack_utimestamp=? WHERE id_agent=? AND id_agent_module=0 AND status=0 \
         AND event_type='going_unknown'";
 }
 
@@ -72,23 +74,23 @@ pub(super) struct Prepared<'a> {
     bases: Vec<(ModuleId, f64, i64)>,
     states: Vec<StateRow<'a>>,
     contacts: Vec<(AgentId, u8, &'a Contact, &'a [u8])>,
-    counts: Vec<(AgentId, Counts)>,
+    counts: Vec<(AgentId, StatusCounts)>,
     /// The agent updates: the statement, its JSON argument and the number of agents.
     agents: Option<(&'static str, String, usize)>,
     reschedules: bool,
     modules: Option<String>,
-    unforce: Vec<ModuleId>,
+    clear_forced: Vec<ModuleId>,
     /// The run history rows: writer name and executions.
-    runs: Vec<(String, crate::run_history::Packed)>,
-    missed: &'a crate::agent_info::Missed,
+    runs: Vec<(String, crate::run_history::PackedRuns)>,
+    missed_infos: &'a crate::agent_info::MissedInfos,
 }
 
 impl<'a> Prepared<'a> {
     pub(super) fn new(
         b: &'a Batch,
-        ledger: bool,
-        packs: bool,
-        missed: &'a crate::agent_info::Missed,
+        list_runs: bool,
+        pack_values: bool,
+        missed_infos: &'a crate::agent_info::MissedInfos,
     ) -> Prepared<'a> {
         let mut reports: Vec<_> = b.reports.iter().collect();
         reports.sort();
@@ -103,14 +105,14 @@ impl<'a> Prepared<'a> {
         let key = |row: &Row| (row.module, row.utimestamp, row.n);
         numbers.sort_by_key(|(row, _)| key(row));
         texts.sort_by_key(|(row, _)| key(row));
-        let mut counts: BTreeMap<AgentId, Counts> = BTreeMap::new();
+        let mut counts: BTreeMap<AgentId, StatusCounts> = BTreeMap::new();
         for (agent, change) in &b.counts {
             counts.entry(*agent).or_default().merge(*change);
         }
         counts.retain(|_, change| !change.is_zero());
-        let mut unforce = b.clear_forced.clone();
-        unforce.sort_unstable();
-        unforce.dedup();
+        let mut clear_forced = b.clear_forced.clone();
+        clear_forced.sort_unstable();
+        clear_forced.dedup();
         Prepared {
             b,
             now: b.now(),
@@ -118,20 +120,20 @@ impl<'a> Prepared<'a> {
             numbers,
             texts,
             bases: b.states.bases.iter().map(|(module, (raw, time))| (*module, *raw, *time)).collect(),
-            states: b.states.rows(packs),
-            contacts: b.states.contacts(packs),
+            states: b.states.rows(pack_values),
+            contacts: b.states.contacts(pack_values),
             counts: counts.into_iter().collect(),
             agents: (!b.agents.is_empty()).then(|| agents_json(&b.agents)),
             reschedules: b.agents.iter().any(|a| a.interval_s.is_some() || a.disabled.is_some()),
             modules: (!b.modules.is_empty()).then(|| modules_json(&b.modules)),
-            unforce,
-            runs: runs(b, ledger),
-            missed,
+            clear_forced,
+            runs: runs(b, list_runs),
+            missed_infos,
         }
     }
 
-    pub(super) async fn write(&self, c: &mut MySqlConnection) -> Result<(), Stop> {
-        let flat = |_: &_| 64;
+    pub(super) async fn write(&self, c: &mut MySqlConnection) -> Result<(), TxAbort> {
+        let fixed_size = |_: &_| 64;
         let now = self.now;
         REPORTS
             .run(
@@ -144,11 +146,11 @@ impl<'a> Prepared<'a> {
                 },
             )
             .await
-            .map_err(known_key)?;
-        crate::agent_info::repeats(c, &self.b.repeats).await?;
-        self.ledger(c).await?;
+            .map_err(map_duplicate_key)?;
+        crate::agent_info::record_untimed_reports(c, &self.b.untimed_reports).await?;
+        self.write_run_history(c).await?;
         let has_ordinals = self.numbers.iter().any(|(row, _)| row.n > 0);
-        let numbers = if has_ordinals { NUMBERS } else { FIRST_NUMBERS };
+        let numbers = if has_ordinals { NUMBERS } else { NUMBERS_WITHOUT_ORDINAL };
         numbers
             .run(
                 c,
@@ -173,20 +175,20 @@ impl<'a> Prepared<'a> {
                     q.add(row.module.0);
                     q.add(row.utimestamp);
                     q.add(row.n);
-                    q.add(cut(text, MAX_TEXT));
+                    q.add(truncate(text, MAX_TEXT_CHARS));
                 },
             )
             .await?;
-        crate::late_samples::drop_needless(c, &self.b.needless).await?;
+        crate::late_samples::delete_redundant(c, &self.b.redundant_samples).await?;
         BASES
-            .run(c, &self.bases, flat, |q, (module, value, time)| {
+            .run(c, &self.bases, fixed_size, |q, (module, value, time)| {
                 q.add(module.0);
                 q.add(finite(*value));
                 q.add(*time);
             })
             .await?;
         states(c, &self.states).await?;
-        let running_by = cut(self.b.writer.node(), 100);
+        let running_by = truncate(self.b.writer.node(), 100);
         CONTACTS
             .run(
                 c,
@@ -196,7 +198,7 @@ impl<'a> Prepared<'a> {
                     q.add(agent.0);
                     q.add(*kind);
                     q.add(contact.utimestamp);
-                    q.add(contact.by.as_deref().map_or(running_by, |by| cut(by, 100)));
+                    q.add(contact.by.as_deref().map_or(running_by, |by| truncate(by, 100)));
                     q.add(*bytes);
                 },
             )
@@ -205,10 +207,11 @@ impl<'a> Prepared<'a> {
         if let Some((statement, json, agents)) = &self.agents {
             if self.reschedules {
                 sqlx::query(RESCHEDULE).bind(now).bind(json).execute(&mut *c).await?;
-                sqlx::query(TELL).bind(json).execute(&mut *c).await?;
+                sqlx::query(RECORD_CHANGES).bind(json).execute(&mut *c).await?;
             }
             let found = sqlx::query(*statement).bind(json).execute(&mut *c).await?.rows_affected();
-            if !self.b.reports.is_empty() && found < *agents as u64 && !self.are_reported_there(c).await? {
+            if !self.b.reports.is_empty() && found < *agents as u64 && !self.reporting_agents_exist(c).await?
+            {
                 // The agent was deleted, and the change has not been read yet. The report must create the
                 // agent again.
                 return Err(StoreError::NotFound("agent for one of the reports".to_owned()).into());
@@ -217,8 +220,8 @@ impl<'a> Prepared<'a> {
         if let Some(json) = &self.modules {
             sqlx::query(MODULES).bind(json).execute(&mut *c).await?;
         }
-        crate::agent_info::write(c, &self.b.infos, self.missed).await?;
-        UNFORCE.run(c, &self.unforce, |_| 8, |q, module| q.add(module.0)).await?;
+        crate::agent_info::write(c, &self.b.agent_infos, self.missed_infos).await?;
+        CLEAR_FORCED.run(c, &self.clear_forced, |_| 8, |q, module| q.add(module.0)).await?;
         crate::create::schedule(c, &self.b.schedules).await?;
         events(c, &self.b.events).await?;
         crate::alerts::write(c, &self.b.alerts).await?;
@@ -226,18 +229,18 @@ impl<'a> Prepared<'a> {
     }
 
     /// Returns whether all agents that sent reports still exist.
-    async fn are_reported_there(&self, c: &mut MySqlConnection) -> Result<bool, Stop> {
-        let reported = self.b.agents.iter().filter(|seen| !seen.of_check).map(|seen| seen.agent.0);
+    async fn reporting_agents_exist(&self, c: &mut MySqlConnection) -> Result<bool, TxAbort> {
+        let reported = self.b.agents.iter().filter(|update| !update.from_check).map(|update| update.agent.0);
         let reported: BTreeSet<u32> = reported.collect();
         let list = serde_json::json!(reported).to_string();
-        let there: i64 = sqlx::query_scalar(REPORTED).bind(list).fetch_one(&mut *c).await?;
-        Ok(usize::try_from(there).is_ok_and(|there| there == reported.len()))
+        let existing: i64 = sqlx::query_scalar(COUNT_EXISTING_AGENTS).bind(list).fetch_one(&mut *c).await?;
+        Ok(usize::try_from(existing).is_ok_and(|existing| existing == reported.len()))
     }
 
-    async fn ledger(&self, c: &mut MySqlConnection) -> Result<(), Stop> {
+    async fn write_run_history(&self, c: &mut MySqlConnection) -> Result<(), TxAbort> {
         let Some(flush) = &self.b.flush else { return Ok(()) };
         for (writer, packed) in &self.runs {
-            sqlx::query(LEDGER)
+            sqlx::query(INSERT_RUNS)
                 .bind(writer)
                 .bind(self.b.writer.incarnation)
                 .bind(flush.number)
@@ -249,7 +252,7 @@ impl<'a> Prepared<'a> {
                 .bind(packed.bytes.as_slice())
                 .execute(&mut *c)
                 .await
-                .map_err(known_key)?;
+                .map_err(map_duplicate_key)?;
         }
         Ok(())
     }
@@ -257,17 +260,17 @@ impl<'a> Prepared<'a> {
 
 /// Returns the run history rows: the writer's own runs, then those that servers on other nodes ran for it.
 /// Each name includes the writer's name, which keeps it unique.
-fn runs(b: &Batch, list: bool) -> Vec<(String, crate::run_history::Packed)> {
+fn runs(b: &Batch, list_runs: bool) -> Vec<(String, crate::run_history::PackedRuns)> {
     let Some(flush) = &b.flush else { return Vec::new() };
-    let own = (b.writer.name.clone(), crate::run_history::Packed::new(&flush.executions, list));
-    let others = b.runs_elsewhere.iter().map(|(node, executions)| {
-        (format!("{node}/for {}", b.writer.name), crate::run_history::Packed::new(executions, list))
+    let own = (b.writer.name.clone(), crate::run_history::PackedRuns::new(&flush.executions, list_runs));
+    let others = b.remote_runs.iter().map(|(node, executions)| {
+        (format!("{node}/for {}", b.writer.name), crate::run_history::PackedRuns::new(executions, list_runs))
     });
     std::iter::once(own).chain(others).collect()
 }
 
 /// Maximum length of a stored text value, in characters.
-const MAX_TEXT: usize = 1 << 20;
+const MAX_TEXT_CHARS: usize = 1 << 20;
 
 /// A module state with its module and agent.
 pub(crate) type StateRow<'a> = (ModuleId, AgentId, &'a ModuleState);
@@ -282,7 +285,7 @@ pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> 
             |q, (module, agent, s)| {
                 q.add(module.0);
                 q.add(agent.0);
-                q.add(cut(&s.data, MAX_TEXT));
+                q.add(truncate(&s.data, MAX_TEXT_CHARS));
                 for status in [s.status, s.known_status, s.last_status, s.last_known_status] {
                     q.add(status as u8);
                 }
@@ -299,7 +302,7 @@ pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> 
                 q.add(s.last_status_change);
                 q.add(s.last_unknown_update);
                 q.add(s.warning_count);
-                q.add(cut(&s.last_error, 500));
+                q.add(truncate(&s.last_error, 500));
                 q.add(s.last_slot);
             },
         )
@@ -307,8 +310,11 @@ pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> 
 }
 
 /// Applies counter deltas, which must be sorted by key.
-pub(crate) async fn counts(c: &mut MySqlConnection, counts: &[(AgentId, Counts)]) -> Result<(), sqlx::Error> {
-    let small = |n: i64| i32::try_from(n).unwrap_or(if n < 0 { i32::MIN } else { i32::MAX });
+pub(crate) async fn counts(
+    c: &mut MySqlConnection,
+    counts: &[(AgentId, StatusCounts)],
+) -> Result<(), sqlx::Error> {
+    let saturate = |n: i64| i32::try_from(n).unwrap_or(if n < 0 { i32::MIN } else { i32::MAX });
     COUNTS
         .run(
             c,
@@ -324,7 +330,7 @@ pub(crate) async fn counts(c: &mut MySqlConnection, counts: &[(AgentId, Counts)]
                     change.not_init,
                     change.fired,
                 ] {
-                    q.add(small(n));
+                    q.add(saturate(n));
                 }
             },
         )
@@ -334,15 +340,15 @@ pub(crate) async fn counts(c: &mut MySqlConnection, counts: &[(AgentId, Counts)]
 /// Inserts events in order. An event that validates earlier events also validates those before it in the same
 /// batch.
 pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<(), sqlx::Error> {
-    let validation::Validations { of_events, modules, agents } = validation::validations(events);
+    let validation::Validations { by_event, modules, agents } = validation::validations(events);
     for (agent, time) in agents {
-        sqlx::query(HEARD_AGAIN).bind(time).bind(agent.0).execute(&mut *c).await?;
+        sqlx::query(VALIDATE_NO_DATA).bind(time).bind(agent.0).execute(&mut *c).await?;
     }
     if !modules.is_empty() {
         let modules: Vec<(u32, i64)> = modules.into_iter().map(|(module, time)| (module.0, time)).collect();
         sqlx::query(VALIDATE).bind(serde_json::json!(modules).to_string()).execute(&mut *c).await?;
     }
-    let rows: Vec<(&Event, Option<i64>)> = events.iter().zip(of_events).collect();
+    let rows: Vec<(&Event, Option<i64>)> = events.iter().zip(by_event).collect();
     EVENTS
         .run(
             c,
@@ -357,33 +363,34 @@ pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<
                 q.add(validated_at.unwrap_or(0));
                 q.add(e.event_type.name());
                 q.add(e.severity as u8);
-                q.add(cut(&e.text, 2000));
-                q.add(cut(&e.data, 2000));
+                q.add(truncate(&e.text, 2000));
+                q.add(truncate(&e.data, 2000));
                 q.add(e.status as u8);
             },
         )
         .await
 }
 
-fn agents_json(agents: &[AgentSeen]) -> (&'static str, String, usize) {
-    let mut merged: BTreeMap<AgentId, AgentSeen> = BTreeMap::new();
+fn agents_json(agents: &[AgentUpdate]) -> (&'static str, String, usize) {
+    let mut merged: BTreeMap<AgentId, AgentUpdate> = BTreeMap::new();
     for seen in agents {
-        let entry =
-            merged.entry(seen.agent).or_insert_with(|| AgentSeen { agent: seen.agent, ..Default::default() });
-        let later = |a: &mut i64, b: i64| *a = (*a).max(b);
-        later(&mut entry.last_contact, seen.last_contact);
-        later(&mut entry.last_remote_contact, seen.last_remote_contact);
+        let entry = merged
+            .entry(seen.agent)
+            .or_insert_with(|| AgentUpdate { agent: seen.agent, ..Default::default() });
+        let keep_latest = |a: &mut i64, b: i64| *a = (*a).max(b);
+        keep_latest(&mut entry.last_contact, seen.last_contact);
+        keep_latest(&mut entry.last_remote_contact, seen.last_remote_contact);
         macro_rules! take { ($($field:ident),*) => { $(if seen.$field.is_some() { entry.$field.clone_from(&seen.$field); })* } }
         take!(agent_version, os, os_version, interval_s, address, parent, timezone_offset_h, disabled);
     }
-    if merged.values().all(AgentSeen::is_only_heard) {
-        let times = |a: &AgentSeen| {
+    if merged.values().all(AgentUpdate::is_contact_only) {
+        let times = |a: &AgentUpdate| {
             format!(r#"{{"i":{},"c":{},"r":{}}}"#, a.agent.0, a.last_contact, a.last_remote_contact)
         };
         let list: Vec<String> = merged.values().map(times).collect();
-        return (HEARD, format!("[{}]", list.join(",")), list.len());
+        return (CONTACT_TIMES, format!("[{}]", list.join(",")), list.len());
     }
-    let text = |value: &Option<String>| value.as_deref().map(|text| cut(text, 255).to_owned());
+    let text = |value: &Option<String>| value.as_deref().map(|text| truncate(text, 255).to_owned());
     let list: Vec<serde_json::Value> = merged
         .values()
         .map(|a| {
@@ -398,17 +405,17 @@ fn agents_json(agents: &[AgentSeen]) -> (&'static str, String, usize) {
     (AGENTS, serde_json::Value::Array(list).to_string(), agents)
 }
 
-fn modules_json(modules: &[ModuleSeen]) -> String {
-    let mut merged: BTreeMap<ModuleId, ModuleSeen> = BTreeMap::new();
-    for seen in modules {
-        merged.entry(seen.module).or_default().merge(seen);
+fn modules_json(modules: &[ModuleUpdate]) -> String {
+    let mut merged: BTreeMap<ModuleId, ModuleUpdate> = BTreeMap::new();
+    for update in modules {
+        merged.entry(update.module).or_default().merge(update);
     }
-    let text = |value: &Option<String>| value.as_deref().map(|text| cut(text, 16_000).to_owned());
+    let text = |value: &Option<String>| value.as_deref().map(|text| truncate(text, 16_000).to_owned());
     let list: Vec<serde_json::Value> = merged
         .iter()
         .map(|(id, m)| {
             let (d, e) = (text(&m.description), text(&m.extended_info));
-            let [wl, wu, cl, cu] = m.limits;
+            let [wl, wu, cl, cu] = m.thresholds;
             serde_json::json!({
                 "i": id.0, "d": d, "e": e, "n": m.interval_s, "wl": wl, "wu": wu, "cl": cl, "cu": cu,
             })

@@ -1,16 +1,16 @@
 //! Commands that add agents manually and change their settings.
 
-use super::checks::named;
-use super::lookup::{self, no_loop};
+use super::checks::default_agent;
+use super::lookup::{self, ensure_no_cycle};
 use super::modules::AGENTS;
-use super::{Act, Applied, Change, Command, Touched, json_ids, tell};
-use crate::batch::{Stop, write};
+use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, record_change};
+use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::{LOCK, insert_agent};
 use crate::statements::statements;
 use crate::{StoreError, agent_overrides};
-use elpis_monitor::setting::{AGENT, IN_FILES, change};
-use elpis_monitor::{Agent, AgentId, AgentOwn, AgentSettings, ModuleId, Wanted, plain_name};
+use elpis_monitor::setting::{AGENT_SETTINGS, REPORTED_SETTINGS, apply_changes};
+use elpis_monitor::{Agent, AgentId, AgentOverrides, AgentSettings, ModuleId, SettingValues, normalize_name};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ use std::collections::HashMap;
 /// The setting whose override is stored in a column of its own (`fixed_ip`).
 const ADDRESS: &str = "address";
 /// Maximum number of agents that one command may change.
-const MOST: usize = 10_000;
+const MAX_AGENTS: usize = 10_000;
 
 statements! {
     GROUPS = "SELECT id_group, name FROM tgroup";
@@ -34,7 +34,7 @@ statements! {
 }
 
 /// Reads an agent and locks its row.
-pub(super) async fn locked(c: &mut MySqlConnection, agent: AgentId) -> Result<Agent, Stop> {
+pub(super) async fn lock_agent(c: &mut MySqlConnection, agent: AgentId) -> Result<Agent, TxAbort> {
     let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
     let row = row.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?;
     Ok(columns::agent(&mut Reader::new(&row))?.0)
@@ -46,13 +46,13 @@ pub struct AddAgent {
     /// Agent name.
     pub name: String,
     /// The agent's other settings.
-    pub wanted: Wanted,
+    pub values: SettingValues,
 }
 
 impl Command for AddAgent {
     /// The agent's ID, and whether the agent was created.
-    type Done = (AgentId, bool);
-    const DOING: &'static str = "adding an agent";
+    type Output = (AgentId, bool);
+    const DESCRIPTION: &'static str = "adding an agent";
 
     fn check(&self) -> Result<(), StoreError> {
         let name = self.name.trim();
@@ -70,57 +70,57 @@ impl Command for AddAgent {
         Ok(())
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Done>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
         if let Some(id) = lookup::exact_agent(c, &self.name).await? {
-            return Ok(Applied { done: (id, false), touched: Vec::new() });
+            return Ok(Applied { output: (id, false), affected: Vec::new() });
         }
         // The agent has never reported.
-        let agent = Agent { address: String::new(), last_contact: 0, ..named(&self.name, now) };
+        let agent = Agent { address: String::new(), last_contact: 0, ..default_agent(&self.name, now) };
         let id = insert_agent(c, &agent, "the console", now).await?;
-        if !self.wanted.is_empty() {
-            set(c, &[Change::new(id, self.wanted.clone())], now).await?;
+        if !self.values.is_empty() {
+            update_agents(c, &[SettingsUpdate::new(id, self.values.clone())], now).await?;
         }
-        Ok(Applied::one((id, true), Touched::new(Act::Added, "agent", id.0, &self.name)))
+        Ok(Applied::single((id, true), AuditChange::new(AuditAction::Added, "agent", id.0, &self.name)))
     }
 }
 
 /// Changes the settings of agents atomically.
 #[derive(Clone, Debug)]
-pub struct SetAgents(pub Vec<Change<AgentId>>);
+pub struct SetAgents(pub Vec<SettingsUpdate<AgentId>>);
 
 impl Command for SetAgents {
-    type Done = ();
-    const DOING: &'static str = "changing agents";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing agents";
 
     fn check(&self) -> Result<(), StoreError> {
         match self.0.len() {
-            n if n > MOST => {
+            n if n > MAX_AGENTS => {
                 let text =
-                    format!("cannot change {n} agents at once, the limit is {MOST}; split the request");
+                    format!("cannot change {n} agents at once, the limit is {MAX_AGENTS}; split the request");
                 Err(StoreError::Invalid(text))
             }
             _ => Ok(()),
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
-        Ok(Applied { done: (), touched: set(c, &self.0, now).await? })
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        Ok(Applied { output: (), affected: update_agents(c, &self.0, now).await? })
     }
 }
 
 /// Applies the updates and returns the agents that changed.
-pub(super) async fn set(
+pub(super) async fn update_agents(
     c: &mut MySqlConnection,
-    changes: &[Change<AgentId>],
+    changes: &[SettingsUpdate<AgentId>],
     now: i64,
-) -> Result<Vec<Touched>, Stop> {
+) -> Result<Vec<AuditChange>, TxAbort> {
     let ids = json_ids(changes.iter().map(|change| change.id.0));
     let rows = sqlx::query(AGENTS).bind(&ids).fetch_all(&mut *c).await?;
-    let stand: Vec<Agent> = rows
+    let current: Vec<Agent> = rows
         .iter()
         .map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| agent))
         .collect::<Result<_, _>>()?;
-    if let ([only], true) = (changes, stand.is_empty()) {
+    if let ([only], true) = (changes, current.is_empty()) {
         return Err(
             StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into()
         );
@@ -128,41 +128,42 @@ pub(super) async fn set(
     let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
     let groups: HashMap<u32, String> = groups.into_iter().collect();
     let parents: Vec<(u32, String)> = sqlx::query_as(PARENTS)
-        .bind(json_ids(stand.iter().map(|agent| agent.parent.0)))
+        .bind(json_ids(current.iter().map(|agent| agent.parent.0)))
         .fetch_all(&mut *c)
         .await?;
     let parents: HashMap<u32, String> = parents.into_iter().collect();
-    let mut owns = agent_overrides::of(c, &ids).await?;
-    let by_id: HashMap<AgentId, &Change<AgentId>> =
+    let mut overrides = agent_overrides::load_by_ids(c, &ids).await?;
+    let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
-    let (mut agents, mut touched, mut owned) = (Vec::new(), Vec::new(), Vec::new());
-    let mut named: HashMap<String, (AgentId, String)> = HashMap::new();
-    for agent in stand {
-        let Some(wanted) = by_id.get(&agent.id) else { continue };
+    let (mut agents, mut affected, mut changed_overrides) = (Vec::new(), Vec::new(), Vec::new());
+    let mut resolved_parents: HashMap<String, (AgentId, String)> = HashMap::new();
+    for agent in current {
+        let Some(update) = by_id.get(&agent.id) else { continue };
         let before = AgentSettings {
             group: groups.get(&agent.group.0).cloned().unwrap_or_default(),
             parent: parents.get(&agent.parent.0).cloned().unwrap_or_default(),
-            own: owns.remove(&agent.id).unwrap_or_default(),
+            overrides: overrides.remove(&agent.id).unwrap_or_default(),
             agent,
         };
-        let what = format!("agent {}", before.agent.alias);
-        let value = |name: &str| AGENT.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
-        wanted.still_stands(&what, value)?;
-        let (given_back, typed) = wanted.split(&["interval", "parent"]);
+        let subject = format!("agent {}", before.agent.alias);
+        let value =
+            |name: &str| AGENT_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
+        update.ensure_unchanged(&subject, value)?;
+        let (cleared, values) = update.split(&["interval", "parent"]);
         let mut after = before.clone();
-        let mut changed =
-            change(AGENT, &mut after, &typed).map_err(|why| StoreError::Invalid(format!("{what}: {why}")))?;
+        let mut changed = apply_changes(AGENT_SETTINGS, &mut after, &values)
+            .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
         if after.parent != before.parent && !after.parent.is_empty() {
             // Record the parent's canonical name instead of the input, because an undo compares against it.
-            if !named.contains_key(&after.parent) {
+            if !resolved_parents.contains_key(&after.parent) {
                 let id = lookup::agent(c, &after.parent).await?;
                 let (_, name) = sqlx::query_as::<_, (u32, String)>(PARENTS)
                     .bind(json_ids(std::iter::once(id.0)))
                     .fetch_one(&mut *c)
                     .await?;
-                named.insert(after.parent.clone(), (id, name));
+                resolved_parents.insert(after.parent.clone(), (id, name));
             }
-            if let Some((id, name)) = named.get(&after.parent) {
+            if let Some((id, name)) = resolved_parents.get(&after.parent) {
                 (after.agent.parent, after.parent) = (*id, name.clone());
             }
             changed
@@ -171,11 +172,11 @@ pub(super) async fn set(
                 .for_each(|one| one.values.1.clone_from(&after.parent));
             changed.retain(|one| one.values.0 != one.values.1);
         }
-        let mut kept = keep(&mut after.own, &changed, &given_back);
-        if given_back.iter().any(|name| name == ADDRESS) {
+        let mut new_overrides = update_overrides(&mut after.overrides, &changed, &cleared);
+        if cleared.iter().any(|name| name == ADDRESS) {
             after.agent.fixed_ip = false;
         } else if after.agent.fixed_ip && !before.agent.fixed_ip {
-            kept.push(ADDRESS.to_owned());
+            new_overrides.push(ADDRESS.to_owned());
         }
         if after == before {
             continue;
@@ -187,76 +188,87 @@ pub(super) async fn set(
             if after.parent.is_empty() {
                 after.agent.parent = AgentId(0);
             }
-            no_loop(c, lookup::PARENT, (after.agent.id.0, after.agent.parent.0), &what).await?;
+            ensure_no_cycle(c, lookup::AGENT_PARENT, (after.agent.id.0, after.agent.parent.0), &subject)
+                .await?;
         }
-        if after.own.safe_mode != before.own.safe_mode {
-            let add = "add it first";
-            has_module(c, after.agent.id, &after.own.safe_mode, (&what, add)).await?;
+        if after.overrides.safe_mode != before.overrides.safe_mode {
+            let add_hint = "add it first";
+            ensure_module_exists(c, after.agent.id, &after.overrides.safe_mode, (&subject, add_hint)).await?;
         }
-        let counts = |a: &AgentSettings| (a.agent.parent, a.own.cascade_module.clone());
-        if !after.parent.is_empty() && counts(&after) != counts(&before) {
-            let whose = format!("{what}: its parent {}", after.parent);
-            let other = "set cascade_module to one of the parent's modules, or leave it empty for any module";
-            has_module(c, after.agent.parent, &after.own.cascade_module, (&whose, other)).await?;
+        let cascade_source = |a: &AgentSettings| (a.agent.parent, a.overrides.cascade_module.clone());
+        if !after.parent.is_empty() && cascade_source(&after) != cascade_source(&before) {
+            let module_owner = format!("{subject}: its parent {}", after.parent);
+            let cascade_hint =
+                "set cascade_module to one of the parent's modules, or leave it empty for any module";
+            ensure_module_exists(
+                c,
+                after.agent.parent,
+                &after.overrides.cascade_module,
+                (&module_owner, cascade_hint),
+            )
+            .await?;
         }
-        if after.own != before.own {
-            owned.push((after.agent.id, after.own));
+        if after.overrides != before.overrides {
+            changed_overrides.push((after.agent.id, after.overrides));
         }
-        let line = Touched::new(Act::Changed, "agent", after.agent.id.0, &before.agent.alias).with(changed);
-        touched.push(Touched { kept, ..line });
+        let audit_change =
+            AuditChange::new(AuditAction::Changed, "agent", after.agent.id.0, &before.agent.alias)
+                .with_changes(changed);
+        affected.push(AuditChange { overrides: new_overrides, ..audit_change });
         agents.push(after.agent);
     }
     if !agents.is_empty() {
-        let json = Value::Array(agents.iter().map(row).collect()).to_string();
+        let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
         // Must run before the update, because it reads the old values.
         sqlx::query(write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
         sqlx::query(UPDATE).bind(&json).execute(&mut *c).await?;
-        agent_overrides::write(c, &owned).await?;
-        tell(c, agents.iter()).await?;
+        agent_overrides::write(c, &changed_overrides).await?;
+        record_change(c, agents.iter()).await?;
     }
-    Ok(touched)
+    Ok(affected)
 }
 
 /// Fails if the agent has no module with this name. An agent without any modules is accepted, because it gets
 /// them later.
-async fn has_module(
+async fn ensure_module_exists(
     c: &mut MySqlConnection,
     agent: AgentId,
     name: &str,
-    (whose, what_to_do): (&str, &str),
-) -> Result<(), Stop> {
+    (module_owner, hint): (&str, &str),
+) -> Result<(), TxAbort> {
     if name.is_empty() {
         return Ok(());
     }
     let modules = lookup::modules(c, agent).await?;
-    let is_there = modules.iter().any(|(_, one)| plain_name(one) == plain_name(name));
-    match modules.is_empty() || is_there {
+    let exists = modules.iter().any(|(_, one)| normalize_name(one) == normalize_name(name));
+    match modules.is_empty() || exists {
         true => Ok(()),
-        false => Err(StoreError::Invalid(format!("{whose} has no module {name:?}; {what_to_do}")).into()),
+        false => Err(StoreError::Invalid(format!("{module_owner} has no module {name:?}; {hint}")).into()),
     }
 }
 
 /// Turns changed settings that the next report would overwrite into overrides, and removes the `cleared`
 /// ones. Returns the new overrides.
-fn keep(
-    own: &mut AgentOwn,
-    changed: &[elpis_monitor::setting::Changed],
-    given_back: &[String],
+fn update_overrides(
+    overrides: &mut AgentOverrides,
+    changed: &[elpis_monitor::setting::SettingChange],
+    cleared: &[String],
 ) -> Vec<String> {
-    let itself = ModuleId(0);
-    own.kept.retain(|(of, name)| *of != itself || !given_back.contains(name));
-    let mut kept = Vec::new();
-    for one in changed.iter().filter(|one| IN_FILES.contains(&one.name) && one.name != "description") {
-        if !own.keeps(itself, one.name) && !given_back.iter().any(|name| name == one.name) {
-            own.keep(itself, one.name);
-            kept.push(one.name.to_owned());
+    let agent_level = ModuleId(0);
+    overrides.pinned.retain(|(module, name)| *module != agent_level || !cleared.contains(name));
+    let mut new_overrides = Vec::new();
+    for one in changed.iter().filter(|one| REPORTED_SETTINGS.contains(&one.name) && one.name != "description")
+    {
+        if !overrides.is_pinned(agent_level, one.name) && !cleared.iter().any(|name| name == one.name) {
+            overrides.pin(agent_level, one.name);
+            new_overrides.push(one.name.to_owned());
         }
     }
-    kept
+    new_overrides
 }
 
 /// Serializes an agent for `UPDATE` and for the statement that reschedules slots.
-fn row(a: &Agent) -> Value {
+fn to_json(a: &Agent) -> Value {
     json!({
         "i": a.id.0, "al": a.alias, "gr": a.group.0, "pa": a.parent.0, "co": a.comments, "ad": a.address,
         "fi": u8::from(a.fixed_ip), "n": a.interval_s, "mo": a.mode as u8, "d": u8::from(a.disabled),

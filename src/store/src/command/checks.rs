@@ -1,8 +1,8 @@
 //! Commands that add network checks, copy them, and run one immediately.
 
-use super::delete::{standing, touch};
-use super::{Act, Applied, Command, Touched, lookup};
-use crate::batch::Stop;
+use super::delete::{existing_module, touch_agent};
+use super::{Applied, AuditAction, AuditChange, Command, lookup};
+use crate::batch::TxAbort;
 use crate::create::{COUNT_ROW, add_modules, insert_agent};
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 statements! {
     FORCE = "UPDATE tagent_module SET flag=1 WHERE id_agent_module=? AND delete_pending=0";
-    CHECKS_OF = concat!("SELECT ", crate::columns::module_columns!(), " FROM tagent_module m WHERE m.id_agent=? \
+    AGENT_CHECKS = concat!("SELECT ", crate::columns::module_columns!(), " FROM tagent_module m WHERE m.id_agent=? \
         AND m.id_module=2 AND m.delete_pending=0 ORDER BY m.id_agent_module");
 }
 
@@ -32,13 +32,13 @@ pub struct AddChecks<'a>(pub &'a [NewCheck]);
 
 impl AddChecks<'_> {
     /// Maximum number of checks in one transaction.
-    pub const MOST: usize = 500;
+    pub const MAX_CHECKS: usize = 500;
 }
 
 impl Command for AddChecks<'_> {
     /// The stored modules in request order, each with whether it was created.
-    type Done = Vec<(Module, bool)>;
-    const DOING: &'static str = "adding checks";
+    type Output = Vec<(Module, bool)>;
+    const DESCRIPTION: &'static str = "adding checks";
 
     fn check(&self) -> Result<(), StoreError> {
         for check in self.0 {
@@ -59,7 +59,7 @@ impl Command for AddChecks<'_> {
         Ok(())
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Done>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
         let checks = self.0;
         // Group by agent, in name order.
         let mut by_agent: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -70,7 +70,7 @@ impl Command for AddChecks<'_> {
         // Lock agents first, then counters and rows in ID order, like every other writer.
         let mut agents: BTreeMap<AgentId, (String, Vec<usize>)> = BTreeMap::new();
         for (name, list) in by_agent {
-            let id = insert_agent(c, &named(&name, now), "the console", now).await?;
+            let id = insert_agent(c, &default_agent(&name, now), "the console", now).await?;
             agents.entry(id).or_insert_with(|| (name, Vec::new())).1.extend(list);
         }
         // Lock all counters before the first agent's row, in the same order as a batch.
@@ -78,43 +78,46 @@ impl Command for AddChecks<'_> {
             sqlx::query(COUNT_ROW).bind(id.0).execute(&mut *c).await?;
         }
         let mut added: Vec<Option<(Module, bool)>> = vec![None; checks.len()];
-        let mut touched = Vec::new();
+        let mut affected = Vec::new();
         for (id, (agent, list)) in agents {
             let modules: Vec<Module> = list.iter().map(|i| checks[*i].module.clone()).collect();
             for (i, (module, new)) in list.into_iter().zip(add_modules(c, id, &modules, now).await?) {
                 if !new && !is_same(&module, &checks[i].module) {
-                    return Err(taken(&module).into());
+                    return Err(name_conflict(&module).into());
                 }
                 if new {
-                    touched.push(Touched::new(Act::Added, "module", module.id.0, &module.name).of(&agent));
+                    affected.push(
+                        AuditChange::new(AuditAction::Added, "module", module.id.0, &module.name)
+                            .with_agent(&agent),
+                    );
                 }
                 added[i] = Some((module, new));
             }
         }
-        Ok(Applied { done: added.into_iter().flatten().collect(), touched })
+        Ok(Applied { output: added.into_iter().flatten().collect(), affected })
     }
 }
 
 /// Returns whether an existing check has the requested type and settings.
-fn is_same(stands: &Module, asked: &Module) -> bool {
-    let plain = |module: &Module| module.check.clone().map(|check| Check { forced: false, ..check });
-    stands.module_type == asked.module_type && plain(stands) == plain(asked)
+fn is_same(existing: &Module, requested: &Module) -> bool {
+    let unforced = |module: &Module| module.check.clone().map(|check| Check { forced: false, ..check });
+    existing.module_type == requested.module_type && unforced(existing) == unforced(requested)
 }
 
-fn taken(stands: &Module) -> StoreError {
-    let what = match &stands.check {
+fn name_conflict(existing: &Module) -> StoreError {
+    let origin = match &existing.check {
         Some(check) => format!("a check of {}", check.target),
         None => "reported by the agent".to_owned(),
     };
-    StoreError::Taken(format!(
-        "the check was not added: the agent already has a module {:?} (ID {}, {what}); choose another \
+    StoreError::Conflict(format!(
+        "the check was not added: the agent already has a module {:?} (ID {}, {origin}); choose another \
          name for the check, or delete that module first",
-        stands.name, stands.id
+        existing.name, existing.id
     ))
 }
 
 /// Returns a default agent with this name, for agents that are created for a check or by an operator.
-pub(super) fn named(name: &str, now: i64) -> Agent {
+pub(super) fn default_agent(name: &str, now: i64) -> Agent {
     Agent {
         name: name.to_owned(),
         alias: name.to_owned(),
@@ -139,14 +142,14 @@ pub struct CopyChecks {
 
 impl Command for CopyChecks {
     /// Number of checks created.
-    type Done = usize;
-    const DOING: &'static str = "copying checks";
+    type Output = usize;
+    const DESCRIPTION: &'static str = "copying checks";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<usize>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<usize>, TxAbort> {
         let (from, to) = (lookup::agent(c, &self.from).await?, lookup::agent(c, &self.to).await?);
-        let from = super::agents::locked(c, from).await?;
-        let to = super::agents::locked(c, to).await?;
-        let rows = sqlx::query(CHECKS_OF).bind(from.id.0).fetch_all(&mut *c).await?;
+        let from = super::agents::lock_agent(c, from).await?;
+        let to = super::agents::lock_agent(c, to).await?;
+        let rows = sqlx::query(AGENT_CHECKS).bind(from.id.0).fetch_all(&mut *c).await?;
         let mut checks = Vec::new();
         for row in &rows {
             let mut module = crate::columns::module(&mut crate::columns::Reader::new(row))?;
@@ -162,12 +165,15 @@ impl Command for CopyChecks {
         if checks.is_empty() {
             return Err(StoreError::Invalid(format!("agent {} has no checks to copy", from.alias)).into());
         }
-        let made = add_modules(c, to.id, &checks, now).await?;
-        let new = made.iter().filter(|(_, new)| *new);
-        let touched: Vec<Touched> = new
-            .map(|(module, _)| Touched::new(Act::Added, "module", module.id.0, &module.name).of(&to.alias))
+        let stored = add_modules(c, to.id, &checks, now).await?;
+        let new = stored.iter().filter(|(_, new)| *new);
+        let affected: Vec<AuditChange> = new
+            .map(|(module, _)| {
+                AuditChange::new(AuditAction::Added, "module", module.id.0, &module.name)
+                    .with_agent(&to.alias)
+            })
             .collect();
-        Ok(Applied { done: touched.len(), touched })
+        Ok(Applied { output: affected.len(), affected })
     }
 }
 
@@ -176,20 +182,23 @@ impl Command for CopyChecks {
 pub struct RunCheck(pub ModuleId);
 
 impl Command for RunCheck {
-    type Done = ();
-    const DOING: &'static str = "forcing a check run";
+    type Output = ();
+    const DESCRIPTION: &'static str = "forcing a check run";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let module = self.0;
-        let stands = standing(c, module).await?;
-        if stands.kind != u16::from(ServerKind::Network.number()) {
+        let existing = existing_module(c, module).await?;
+        if existing.kind != u16::from(ServerKind::Network.number()) {
             let text =
                 format!("module {module} is not a network check: its agent reports it on its own schedule");
             return Err(StoreError::Invalid(text).into());
         }
         // Every writer locks the agent's row before the rows of its modules.
-        let alias = touch(c, stands.agent).await?;
+        let alias = touch_agent(c, existing.agent).await?;
         sqlx::query(FORCE).bind(module.0).execute(&mut *c).await?;
-        Ok(Applied::one((), Touched::new(Act::Run, "module", module.0, &stands.name).of(&alias)))
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Run, "module", module.0, &existing.name).with_agent(&alias),
+        ))
     }
 }

@@ -2,36 +2,36 @@
 //! pages and users treat like any other module.
 
 use super::delete::DeleteModule;
-use super::{Act, Applied, Command, Touched, lookup};
+use super::{Applied, AuditAction, AuditChange, Command, lookup};
 use crate::StoreError;
-use crate::alerts::{Compound, compounds};
-use crate::batch::Stop;
+use crate::alerts::{CompoundAlert, compounds};
+use crate::batch::TxAbort;
 use crate::bulk::{Binder, Bulk};
 use crate::create::add_modules;
 use crate::statements::statements;
-use elpis_monitor::alert::{Named, Operation, elements_typed};
-use elpis_monitor::setting::{Setting, Typed, change, line};
-use elpis_monitor::{AgentId, Module, ModuleId, ModuleType, Wanted, plain_name};
+use elpis_monitor::alert::{CompoundOperator, NamedModule, parse_elements};
+use elpis_monitor::setting::{FieldType, Setting, apply_changes, parse_line};
+use elpis_monitor::{AgentId, Module, ModuleId, ModuleType, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
     INSERT_COMPOUND = "INSERT INTO talert_compound (name, id_agent_module) VALUES (?, ?)";
     COMPOUND_ID = "SELECT id FROM talert_compound WHERE id_agent_module=?";
-    DROP_ELEMENTS = "DELETE FROM talert_compound_elements WHERE id_alert_compound=?";
+    DELETE_ELEMENTS = "DELETE FROM talert_compound_elements WHERE id_alert_compound=?";
     // Deletes every compound alert whose module was deleted, even if it was deleted like an ordinary module.
-    DROP_COMPOUNDS = "DELETE c, e FROM talert_compound c LEFT JOIN talert_compound_elements e ON e.id_alert_compound=c.id \
+    DELETE_ORPHANED_COMPOUNDS = "DELETE c, e FROM talert_compound c LEFT JOIN talert_compound_elements e ON e.id_alert_compound=c.id \
         LEFT JOIN tagent_module m ON m.id_agent_module=c.id_agent_module AND m.delete_pending=0 WHERE m.id_agent_module IS NULL";
 }
 
-pub(super) const ELEMENTS: Bulk = Bulk {
+pub(super) const INSERT_ELEMENTS: Bulk = Bulk {
     head: "INSERT INTO talert_compound_elements (id_alert_compound, position, operation, id_agent_module) VALUES ",
     row: "(?,?,?,?)",
     tail: "",
-    repeatable: false,
+    idempotent: false,
 };
 
 /// Settings of compound alerts.
-pub static COMPOUND: &[Setting<Compound>] = &[
+pub static COMPOUND_SETTINGS: &[Setting<CompoundAlert>] = &[
     setting!(
         "agent",
         "Agent",
@@ -42,13 +42,13 @@ pub static COMPOUND: &[Setting<Compound>] = &[
     setting!(
         "when",
         "Condition",
-        Typed::Text,
+        FieldType::Text,
         "Modules that must be critical or have no data, such as \"ping on web-1 and ping on web-2\". \
          Combine them with and, or, xor and not; the condition is evaluated from left to right",
         |c| c.when.clone(),
-        |c, typed| {
-            elements_typed(typed)?;
-            c.when = line(typed, 4_000)?;
+        |c, input| {
+            parse_elements(input)?;
+            c.when = parse_line(input, 4_000)?;
         }
     ),
 ];
@@ -59,20 +59,20 @@ pub struct PutCompound {
     /// Name of the compound alert.
     pub name: String,
     /// The settings to apply.
-    pub wanted: Wanted,
+    pub values: SettingValues,
 }
 
-fn invalid(text: String) -> Stop {
+fn invalid(text: String) -> TxAbort {
     StoreError::Invalid(text).into()
 }
 
 impl Command for PutCompound {
     /// The compound alert's module.
-    type Done = ModuleId;
-    const DOING: &'static str = "changing a compound alert";
+    type Output = ModuleId;
+    const DESCRIPTION: &'static str = "changing a compound alert";
 
     fn check(&self) -> Result<(), StoreError> {
-        match line(&self.name, 100) {
+        match parse_line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
             _ => Err(StoreError::Invalid(format!(
                 "{:?} is not a valid alert name: use 1 to 100 characters",
@@ -81,13 +81,13 @@ impl Command for PutCompound {
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<ModuleId>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<ModuleId>, TxAbort> {
         let name = self.name.trim();
-        sqlx::query(DROP_COMPOUNDS).execute(&mut *c).await?;
+        sqlx::query(DELETE_ORPHANED_COMPOUNDS).execute(&mut *c).await?;
         let all = compounds(c).await?;
-        let stands = all.iter().find(|one| plain_name(&one.name) == plain_name(name));
-        let mut after = stands.cloned().unwrap_or_default();
-        let mut changed = change(COMPOUND, &mut after, &self.wanted)
+        let existing = all.iter().find(|one| normalize_name(&one.name) == normalize_name(name));
+        let mut after = existing.cloned().unwrap_or_default();
+        let mut changed = apply_changes(COMPOUND_SETTINGS, &mut after, &self.values)
             .map_err(|why| invalid(format!("compound alert {name}: {why}")))?;
         if after.agent.is_empty() || after.when.is_empty() {
             return Err(invalid(format!(
@@ -95,91 +95,109 @@ impl Command for PutCompound {
                  condition (`when`)"
             )));
         }
-        if let Some(stands) = stands.filter(|stands| stands.agent != after.agent) {
-            if lookup::agent(c, &after.agent).await? != stands.owner {
+        if let Some(existing) = existing.filter(|existing| existing.agent != after.agent) {
+            if lookup::agent(c, &after.agent).await? != existing.agent_id {
                 return Err(invalid(format!(
                     "compound alert {name} belongs to agent {}; to move it, delete it and create it on \
                      the other agent",
-                    stands.agent
+                    existing.agent
                 )));
             }
             // The same agent, referred to by another name.
-            after.agent.clone_from(&stands.agent);
+            after.agent.clone_from(&existing.agent);
             changed.retain(|one| one.name != "agent");
         }
-        if let Some(stands) = stands.filter(|_| changed.is_empty()) {
-            return Ok(Applied { done: stands.module, touched: Vec::new() });
+        if let Some(existing) = existing.filter(|_| changed.is_empty()) {
+            return Ok(Applied { output: existing.module, affected: Vec::new() });
         }
-        let agent = match stands {
-            Some(stands) => stands.owner,
+        let agent = match existing {
+            Some(existing) => existing.agent_id,
             None => lookup::agent(c, &after.agent).await?,
         };
         let mut elements = Vec::new();
-        for (operation, named) in elements_typed(&after.when).map_err(invalid)? {
-            elements.push((operation, module_named(c, agent, &named).await?));
+        for (operation, reference) in parse_elements(&after.when).map_err(invalid)? {
+            elements.push((operation, resolve_module(c, agent, &reference).await?));
         }
-        let module = match stands {
-            Some(stands) => stands.module,
-            None => make(c, agent, name, now).await?,
+        let module = match existing {
+            Some(existing) => existing.module,
+            None => create_compound(c, agent, name, now).await?,
         };
-        if leads_back(&all, module, elements.iter().map(|(_, module)| *module).collect()) {
+        if creates_cycle(&all, module, elements.iter().map(|(_, module)| *module).collect()) {
             return Err(invalid(format!("compound alert {name} would depend on itself")));
         }
         let id: u32 = sqlx::query_scalar(COMPOUND_ID).bind(module.0).fetch_one(&mut *c).await?;
-        sqlx::query(DROP_ELEMENTS).bind(id).execute(&mut *c).await?;
+        sqlx::query(DELETE_ELEMENTS).bind(id).execute(&mut *c).await?;
         let rows: Vec<_> = (1_u32..).zip(elements).collect();
-        let bind = |q: &mut Binder, (position, (operation, module)): &(u32, (Operation, ModuleId))| {
+        let bind = |q: &mut Binder, (position, (operation, module)): &(u32, (CompoundOperator, ModuleId))| {
             q.add(id);
             q.add(*position);
             q.add(format!("{operation:?}").to_uppercase());
             q.add(module.0);
         };
-        ELEMENTS.run(c, &rows, |_| 32, bind).await?;
-        let act = if stands.is_some() { Act::Changed } else { Act::Added };
-        Ok(Applied::one(module, Touched::new(act, "compound", module.0, name).of(&after.agent).with(changed)))
+        INSERT_ELEMENTS.run(c, &rows, |_| 32, bind).await?;
+        let action = if existing.is_some() { AuditAction::Changed } else { AuditAction::Added };
+        Ok(Applied::single(
+            module,
+            AuditChange::new(action, "compound", module.0, name)
+                .with_agent(&after.agent)
+                .with_changes(changed),
+        ))
     }
 }
 
-async fn make(c: &mut MySqlConnection, agent: AgentId, name: &str, now: i64) -> Result<ModuleId, Stop> {
+async fn create_compound(
+    c: &mut MySqlConnection,
+    agent: AgentId,
+    name: &str,
+    now: i64,
+) -> Result<ModuleId, TxAbort> {
     let new = Module::with_defaults(agent, name, ModuleType::GENERIC_PROC);
     match add_modules(c, agent, &[new], now).await?.first() {
         Some((module, true)) => {
             sqlx::query(INSERT_COMPOUND).bind(name).bind(module.id.0).execute(&mut *c).await?;
             Ok(module.id)
         }
-        _ => Err(StoreError::Taken(format!(
+        _ => Err(StoreError::Conflict(format!(
             "the agent already has a module {name:?}; choose another name for the alert"
         ))
         .into()),
     }
 }
 
-async fn module_named(c: &mut MySqlConnection, own: AgentId, named: &Named) -> Result<ModuleId, Stop> {
-    let agent = if named.agent.is_empty() { own } else { lookup::agent(c, &named.agent).await? };
+async fn resolve_module(
+    c: &mut MySqlConnection,
+    default_agent_id: AgentId,
+    reference: &NamedModule,
+) -> Result<ModuleId, TxAbort> {
+    let agent = if reference.agent.is_empty() {
+        default_agent_id
+    } else {
+        lookup::agent(c, &reference.agent).await?
+    };
     let modules = lookup::modules(c, agent).await?;
-    let found = modules.iter().find(|(_, name)| plain_name(name) == plain_name(&named.module));
+    let found = modules.iter().find(|(_, name)| normalize_name(name) == normalize_name(&reference.module));
     found.map(|(id, _)| ModuleId(*id)).ok_or_else(|| {
-        let of = if named.agent.is_empty() { "the alert's agent" } else { &named.agent };
+        let agent_name = if reference.agent.is_empty() { "the alert's agent" } else { &reference.agent };
         StoreError::NotFound(format!(
-            "module {:?} on {of}; `elpis module list` lists all modules",
-            named.module
+            "module {:?} on {agent_name}; `elpis module list` lists all modules",
+            reference.module
         ))
         .into()
     })
 }
 
 /// Returns whether `module` is among the elements in `queue`, directly or through other compound alerts.
-fn leads_back(all: &[Compound], module: ModuleId, mut next: Vec<ModuleId>) -> bool {
-    let mut at = 0;
-    while let Some(one) = next.get(at).copied() {
+fn creates_cycle(all: &[CompoundAlert], module: ModuleId, mut queue: Vec<ModuleId>) -> bool {
+    let mut index = 0;
+    while let Some(one) = queue.get(index).copied() {
         if one == module {
             return true;
         }
-        at += 1;
-        let below =
+        index += 1;
+        let elements =
             all.iter().filter(|compound| compound.module == one).flat_map(|compound| &compound.elements);
-        let new: Vec<ModuleId> = below.filter(|one| !next.contains(one)).copied().collect();
-        next.extend(new);
+        let new: Vec<ModuleId> = elements.filter(|one| !queue.contains(one)).copied().collect();
+        queue.extend(new);
     }
     false
 }
@@ -189,12 +207,12 @@ fn leads_back(all: &[Compound], module: ModuleId, mut next: Vec<ModuleId>) -> bo
 pub struct DeleteCompound(pub String);
 
 impl Command for DeleteCompound {
-    type Done = ();
-    const DOING: &'static str = "deleting a compound alert";
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting a compound alert";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let all = compounds(c).await?;
-        let found = all.iter().find(|one| plain_name(&one.name) == plain_name(&self.0));
+        let found = all.iter().find(|one| normalize_name(&one.name) == normalize_name(&self.0));
         let found = found.ok_or_else(|| {
             StoreError::NotFound(format!(
                 "compound alert {:?}; `elpis alert compound list` lists them",
@@ -202,10 +220,11 @@ impl Command for DeleteCompound {
             ))
         })?;
         DeleteModule(found.module).apply(c, now).await?;
-        sqlx::query(DROP_COMPOUNDS).execute(&mut *c).await?;
-        Ok(Applied::one(
+        sqlx::query(DELETE_ORPHANED_COMPOUNDS).execute(&mut *c).await?;
+        Ok(Applied::single(
             (),
-            Touched::new(Act::Deleted, "compound", found.module.0, &found.name).of(&found.agent),
+            AuditChange::new(AuditAction::Deleted, "compound", found.module.0, &found.name)
+                .with_agent(&found.agent),
         ))
     }
 }

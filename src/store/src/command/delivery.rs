@@ -2,16 +2,16 @@
 
 mod validate;
 
-use super::{Act, Applied, Command, Touched, channels, notifications};
-use crate::agent_info::is_older;
-use crate::batch::Stop;
+use super::{Applied, AuditAction, AuditChange, Command, channels, notifications};
+use crate::agent_info::is_schema_outdated;
+use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
-use elpis_monitor::Wanted;
-use elpis_monitor::alert::Relay;
+use elpis_monitor::SettingValues;
+use elpis_monitor::alert::SmtpRelay;
 use elpis_monitor::channel::{Mailbox, ascii_host, parse_url};
-use elpis_monitor::setting::{Changed, Setting, Typed, change, line, long};
+use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, check_length, parse_line};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 
@@ -23,9 +23,9 @@ statements! {
 
 /// The delivery settings. An empty field is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Delivery {
+pub struct DeliverySettings {
     /// Comma-separated URLs of SMTP servers.
-    pub relays: String,
+    pub smtp_servers: String,
     /// The SMTP user name.
     pub user: String,
     /// The SMTP password.
@@ -45,7 +45,7 @@ pub struct Delivery {
     /// The OAuth scope.
     pub oauth_scope: String,
     /// The console's URL, for links.
-    pub console: String,
+    pub console_url: String,
     /// The URL that is requested every minute while the cluster is working.
     pub heartbeat: String,
     /// PEM certificates that outgoing connections trust in addition to the system's.
@@ -61,8 +61,8 @@ pub struct Delivery {
 }
 
 /// Parses an optional URL.
-pub(super) fn web_address(typed: &str) -> Result<String, String> {
-    let url = line(typed, 500)?;
+pub(super) fn parse_optional_url(input: &str) -> Result<String, String> {
+    let url = parse_line(input, 500)?;
     if !url.is_empty() {
         parse_url(&url)?;
     }
@@ -71,17 +71,17 @@ pub(super) fn web_address(typed: &str) -> Result<String, String> {
 
 /// The delivery settings, named as in `tdelivery`. Stored values are read with the same parsers, so checks
 /// that an earlier release did not have belong in [`validate`].
-pub static DELIVERY: &[Setting<Delivery>] = &[
+pub static DELIVERY_SETTINGS: &[Setting<DeliverySettings>] = &[
     setting!(
         "relay",
         "SMTP servers",
-        Typed::Text,
+        FieldType::Text,
         "SMTP server, such as smtp://mail.example.org:587 or smtps://mail.example.org. Separate several with commas: \
          if one fails, the next is tried",
-        |d| d.relays.clone(),
-        |d, typed| {
-            Relay::list(typed)?;
-            d.relays = line(typed, 1000)?;
+        |d| d.smtp_servers.clone(),
+        |d, input| {
+            SmtpRelay::parse_list(input)?;
+            d.smtp_servers = parse_line(input, 1000)?;
         }
     ),
     setting!(
@@ -94,20 +94,20 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
     setting!(
         "relay_password",
         "SMTP password",
-        Typed::Secret,
+        FieldType::Secret,
         "Password of the SMTP user; not needed with OAuth",
         |d| d.password.expose().to_owned(),
-        |d, typed| d.password = Secret::new(line(typed, 200)?)
+        |d, input| d.password = Secret::new(parse_line(input, 200)?)
     ),
     setting!(
         "sender",
         "Sender",
-        Typed::Text,
+        FieldType::Text,
         "From address, such as Monitoring <alerts@example.org>. Defaults to the SMTP user if that is an email address, \
          and otherwise to elpis@ and the first recipient's domain",
         |d| d.sender.clone(),
-        |d, typed| {
-            d.sender = line(typed, 400)?;
+        |d, input| {
+            d.sender = parse_line(input, 400)?;
             if !d.sender.is_empty() {
                 Mailbox::parse(&d.sender)?;
             }
@@ -116,11 +116,11 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
     setting!(
         "ehlo_name",
         "EHLO name",
-        Typed::Text,
+        FieldType::Text,
         "Host name that Elpis sends to the SMTP server in the EHLO command. Defaults to the node's \
          host name, completed with the sender's domain",
         |d| d.ehlo_name.clone(),
-        |d, typed| d.ehlo_name = match typed.trim() {
+        |d, input| d.ehlo_name = match input.trim() {
             "" => String::new(),
             name => ascii_host(name).ok_or("enter a host name, such as elpis.example.org")?,
         }
@@ -128,12 +128,12 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
     setting!(
         "oauth_token_url",
         "OAuth token URL",
-        Typed::Text,
+        FieldType::Text,
         "Enables OAuth 2.0 for SMTP. Microsoft 365: \
          https://login.microsoftonline.com/TENANT/oauth2/v2.0/token; Google: \
          https://oauth2.googleapis.com/token",
         |d| d.oauth_token_url.clone(),
-        |d, typed| d.oauth_token_url = validate::token_url(typed)?
+        |d, input| d.oauth_token_url = validate::token_url(input)?
     ),
     setting!(
         "oauth_client_id",
@@ -145,18 +145,18 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
     setting!(
         "oauth_client_secret",
         "OAuth client secret",
-        Typed::Secret,
+        FieldType::Secret,
         "Secret of the registered application",
         |d| d.oauth_client_secret.expose().to_owned(),
-        |d, typed| d.oauth_client_secret = Secret::new(line(typed, 500)?)
+        |d, input| d.oauth_client_secret = Secret::new(parse_line(input, 500)?)
     ),
     setting!(
         "oauth_refresh_token",
         "OAuth refresh token",
-        Typed::Secret,
+        FieldType::Secret,
         "Refresh token of the SMTP user, which Google requires. Leave it empty for Microsoft 365 application permissions",
         |d| d.oauth_refresh_token.expose().to_owned(),
-        |d, typed| d.oauth_refresh_token = Secret::new(line(typed, 4000)?)
+        |d, input| d.oauth_refresh_token = Secret::new(parse_line(input, 4000)?)
     ),
     setting!(
         "oauth_scope",
@@ -168,66 +168,66 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
     setting!(
         "console_address",
         "Console URL",
-        Typed::Text,
+        FieldType::Text,
         "Base URL of the links in notifications, such as https://elpis.example.org. Defaults to the virtual IP, or else \
          to the address of a node",
-        |d| d.console.clone(),
-        |d, typed| d.console = web_address(typed)?
+        |d| d.console_url.clone(),
+        |d, input| d.console_url = parse_optional_url(input)?
     ),
     setting!(
         "heartbeat",
         "Heartbeat URL",
-        Typed::Text,
+        FieldType::Text,
         "URL of an external service that is requested every minute, so that it can alert you when the whole cluster is down",
         |d| d.heartbeat.clone(),
-        |d, typed| d.heartbeat = web_address(typed)?
+        |d, input| d.heartbeat = parse_optional_url(input)?
     ),
     setting!(
         "ca_certificates",
         "CA certificates",
-        Typed::Lines,
+        FieldType::Multiline,
         "Private certificate authorities, or self-signed server certificates, in PEM format. Outgoing connections trust \
          them in addition to the public authorities",
         |d| d.ca_certificates.clone(),
-        |d, typed| d.ca_certificates =
-            long(typed.replace("\r\n", "\n").trim_start_matches('\u{feff}').trim(), 16_000)?
+        |d, input| d.ca_certificates =
+            check_length(input.replace("\r\n", "\n").trim_start_matches('\u{feff}').trim(), 16_000)?
     ),
     setting!(
         "proxy",
         "HTTP proxy",
-        Typed::Text,
+        FieldType::Text,
         "Proxy for all outgoing HTTP and HTTPS requests, such as http://proxy.example.org:3128; empty = connect directly",
         |d| d.proxy.clone(),
-        |d, typed| d.proxy = validate::proxy(typed)?
+        |d, input| d.proxy = validate::proxy(input)?
     ),
     setting!("proxy_user", "Proxy user", ..=200, "User name for the proxy; empty = no authentication", |d| d
         .proxy_user),
     setting!(
         "proxy_password",
         "Proxy password",
-        Typed::Secret,
+        FieldType::Secret,
         "Password of the proxy user",
         |d| d.proxy_password.expose().to_owned(),
-        |d, typed| d.proxy_password = Secret::new(line(typed, 200)?)
+        |d, input| d.proxy_password = Secret::new(parse_line(input, 200)?)
     ),
     setting!(
         "no_proxy",
         "Proxy exceptions",
-        Typed::Text,
+        FieldType::Text,
         "Hosts, domains and networks that are reached directly, such as chat.example.org, .internal, 10.0.0.0/8",
         |d| d.no_proxy.clone(),
-        |d, typed| d.no_proxy = validate::no_proxy(typed)?
+        |d, input| d.no_proxy = validate::no_proxy(input)?
     ),
 ];
 
-pub(super) async fn read(c: &mut MySqlConnection) -> Result<Delivery, sqlx::Error> {
+pub(super) async fn read(c: &mut MySqlConnection) -> Result<DeliverySettings, sqlx::Error> {
     let rows: Vec<(String, String)> = match sqlx::query_as(READ_DELIVERY).fetch_all(&mut *c).await {
-        Err(error) if is_older(&error) => Vec::new(),
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
         rows => rows?,
     };
-    let mut delivery = Delivery::default();
+    let mut delivery = DeliverySettings::default();
     for (token, value) in rows {
-        if let Some(setting) = DELIVERY.iter().find(|one| one.name == token)
+        if let Some(setting) = DELIVERY_SETTINGS.iter().find(|candidate| candidate.name == token)
             && let Err(why) = (setting.set)(&mut delivery, &value)
         {
             tracing::warn!(%token, %why, "a stored delivery setting is invalid and ignored");
@@ -238,7 +238,7 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<Delivery, sqlx::Erro
 
 impl Store {
     /// Returns the delivery settings.
-    pub async fn delivery(&self) -> Result<Delivery, StoreError> {
+    pub async fn delivery_settings(&self) -> Result<DeliverySettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the delivery settings", |c| Ok(read(c).await?))
     }
@@ -246,39 +246,45 @@ impl Store {
 
 /// Changes the delivery settings.
 #[derive(Clone, Debug)]
-pub struct SetDelivery(pub Wanted);
+pub struct SetDelivery(pub SettingValues);
 
 impl Command for SetDelivery {
-    type Done = ();
-    const DOING: &'static str = "changing the delivery settings";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing the delivery settings";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
-        let touched = set(c, &self.0).await?;
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let affected = update_delivery(c, &self.0).await?;
         let affects_sending = self.0.keys().any(|name| name != "console_address" && name != "heartbeat");
-        if touched.is_some() && affects_sending {
-            let channels = channels::all(c).await?;
-            notifications::resume(c, &channels, |_| true, now).await?;
+        if affected.is_some() && affects_sending {
+            let channels = channels::lock_channels(c).await?;
+            notifications::resume_delivery(c, &channels, |_| true, now).await?;
         }
-        Ok(Applied { done: (), touched: touched.into_iter().collect() })
+        Ok(Applied { output: (), affected: affected.into_iter().collect() })
     }
 }
 
-pub(super) async fn set(c: &mut MySqlConnection, wanted: &Wanted) -> Result<Option<Touched>, Stop> {
+pub(super) async fn update_delivery(
+    c: &mut MySqlConnection,
+    values: &SettingValues,
+) -> Result<Option<AuditChange>, TxAbort> {
     let mut delivery = read(c).await?;
-    let mut changed = change(DELIVERY, &mut delivery, wanted).map_err(StoreError::Invalid)?;
+    let mut changed = apply_changes(DELIVERY_SETTINGS, &mut delivery, values).map_err(StoreError::Invalid)?;
     if changed.is_empty() {
         return Ok(None);
     }
     validate::changes(&delivery, &changed).map_err(StoreError::Invalid)?;
-    let rows = DELIVERY.iter().filter(|one| changed.iter().any(|changed| changed.name == one.name));
-    let rows: Vec<_> = rows.map(|one| json!({ "t": one.name, "v": (one.get)(&delivery) })).collect();
+    let rows =
+        DELIVERY_SETTINGS.iter().filter(|setting| changed.iter().any(|changed| changed.name == setting.name));
+    let rows: Vec<_> =
+        rows.map(|setting| json!({ "t": setting.name, "v": (setting.get)(&delivery) })).collect();
     sqlx::query(SET_DELIVERY).bind(serde_json::Value::from(rows).to_string()).execute(&mut *c).await?;
-    for Changed { values: (before, after), .. } in
-        changed.iter_mut().filter(|one| one.name == "ca_certificates")
+    for SettingChange { values: (before, after), .. } in
+        changed.iter_mut().filter(|setting| setting.name == "ca_certificates")
     {
         (*before, *after) = (validate::describe_certificates(before), validate::describe_certificates(after));
     }
     Ok(Some(
-        Touched::new(Act::Changed, "settings", 0, "of notification delivery").with(channels::public(changed)),
+        AuditChange::new(AuditAction::Changed, "settings", 0, "of notification delivery")
+            .with_changes(channels::redact_changes(changed)),
     ))
 }

@@ -1,28 +1,28 @@
 //! The command that sets the status of events and adds notes to them.
 
-use super::{Act, Applied, Command, Touched};
+use super::{Applied, AuditAction, AuditChange, Command};
 use crate::StoreError;
-use crate::batch::Stop;
+use crate::batch::TxAbort;
 use crate::statements::statements;
-use elpis_monitor::setting::long;
+use elpis_monitor::setting::check_length;
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of events in one command.
-const MOST: usize = 10_000;
+const MAX_EVENTS: usize = 10_000;
 
 statements! {
-    EVENTS_THERE = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
+    COUNT_EXISTING = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tevent e ON e.id_event=v.id";
-    MARK_EVENTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tevent e \
+    SET_STATUS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tevent e \
         ON e.id_event=v.id SET e.status=?, e.ack_utimestamp=?";
-    NOTE_EVENTS = "INSERT INTO tevent_note (id_event, utimestamp, id_user, note) SELECT v.id, ?, ?, ? \
+    ADD_NOTES = "INSERT INTO tevent_note (id_event, utimestamp, id_user, note) SELECT v.id, ?, ?, ? \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v";
 }
 
 /// The workflow status of an event. The discriminants are the stored values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
-pub enum EventState {
+pub enum EventStatus {
     /// Not reviewed yet.
     New = 0,
     /// No further action is needed.
@@ -32,76 +32,81 @@ pub enum EventState {
     InProcess = 2,
 }
 
-impl EventState {
+impl EventStatus {
     /// All statuses, with the names that users enter.
-    pub const WORDS: [(&str, EventState); 3] = [
-        ("validated", EventState::Validated),
-        ("in_process", EventState::InProcess),
-        ("new", EventState::New),
+    pub const NAMES: [(&str, EventStatus); 3] = [
+        ("validated", EventStatus::Validated),
+        ("in_process", EventStatus::InProcess),
+        ("new", EventStatus::New),
     ];
 
     /// Parses a status name.
     ///
     /// # Errors
     /// If the name is not in [`EventStatus::NAMES`].
-    pub fn typed(word: &str) -> Result<EventState, String> {
-        let known = EventState::WORDS.iter().find(|(known, _)| *known == word);
-        let odd = || format!("{word:?} is not a valid event status; use validated, in_process or new");
-        known.map(|(_, state)| *state).ok_or_else(odd)
+    pub fn parse(name: &str) -> Result<EventStatus, String> {
+        let known = EventStatus::NAMES.iter().find(|(known, _)| *known == name);
+        let invalid = || format!("{name:?} is not a valid event status; use validated, in_process or new");
+        known.map(|(_, state)| *state).ok_or_else(invalid)
     }
 }
 
 /// Sets the status of events, adds a note to them, or both.
 #[derive(Clone, Debug, Default)]
-pub struct MarkEvents {
+pub struct UpdateEvents {
     /// Event IDs.
     pub ids: Vec<u64>,
     /// The new status; `None` = only add a note.
-    pub state: Option<EventState>,
+    pub state: Option<EventStatus>,
     /// The user who makes the change.
     pub user: String,
     /// The note to add; empty = none.
     pub note: String,
 }
 
-impl Command for MarkEvents {
-    type Done = ();
-    const DOING: &'static str = "updating events";
+impl Command for UpdateEvents {
+    type Output = ();
+    const DESCRIPTION: &'static str = "updating events";
 
     fn check(&self) -> Result<(), StoreError> {
-        if self.ids.is_empty() || self.ids.len() > MOST {
-            return Err(StoreError::Invalid(format!("specify 1 to {MOST} events")));
+        if self.ids.is_empty() || self.ids.len() > MAX_EVENTS {
+            return Err(StoreError::Invalid(format!("specify 1 to {MAX_EVENTS} events")));
         }
         if self.state.is_none() && self.note.trim().is_empty() {
             return Err(StoreError::Invalid("specify a status or a note for the events".to_owned()));
         }
-        long(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::Invalid(format!("note: {why}")))
+        check_length(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::Invalid(format!("note: {why}")))
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let mut ids = self.ids.clone();
         ids.sort_unstable();
         ids.dedup();
         let list = serde_json::Value::from(ids.clone()).to_string();
-        let there: i64 = sqlx::query_scalar(EVENTS_THERE).bind(&list).fetch_one(&mut *c).await?;
-        if usize::try_from(there) != Ok(ids.len()) {
+        let existing: i64 = sqlx::query_scalar(COUNT_EXISTING).bind(&list).fetch_one(&mut *c).await?;
+        if usize::try_from(existing) != Ok(ids.len()) {
             let text = "event with one of these IDs that can still be updated; old events are deleted or archived \
              to the history database";
             return Err(StoreError::NotFound(text.to_owned()).into());
         }
         if let Some(state) = self.state {
-            let at = if state == EventState::New { 0 } else { now };
-            sqlx::query(MARK_EVENTS).bind(&list).bind(state as u8).bind(at).execute(&mut *c).await?;
+            let acknowledged_at = if state == EventStatus::New { 0 } else { now };
+            sqlx::query(SET_STATUS)
+                .bind(&list)
+                .bind(state as u8)
+                .bind(acknowledged_at)
+                .execute(&mut *c)
+                .await?;
         }
         let note = self.note.trim();
         if !note.is_empty() {
-            let query = sqlx::query(NOTE_EVENTS).bind(now).bind(&self.user).bind(note).bind(&list);
+            let query = sqlx::query(ADD_NOTES).bind(now).bind(&self.user).bind(note).bind(&list);
             query.execute(&mut *c).await?;
         }
-        let touched = |id: &u64| {
+        let audit_change = |id: &u64| {
             let number = u32::try_from(*id).unwrap_or(0);
-            Touched::new(Act::Changed, "event", number, &format!("event {id}"))
+            AuditChange::new(AuditAction::Changed, "event", number, &format!("event {id}"))
         };
-        Ok(Applied { done: (), touched: ids.iter().map(touched).collect() })
+        Ok(Applied { output: (), affected: ids.iter().map(audit_change).collect() })
     }
 }

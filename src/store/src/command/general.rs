@@ -1,16 +1,18 @@
 //! General settings, which apply to all agents on every node. They are rows of `tconfig`.
 
-use super::delivery::web_address;
-use super::{Act, Applied, Change, Command, Touched};
-use crate::agent_info::is_older;
-use crate::batch::Stop;
+use super::delivery::parse_optional_url;
+use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate};
+use crate::agent_info::is_schema_outdated;
+use crate::batch::TxAbort;
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
-use elpis_monitor::Settings;
-use elpis_monitor::alert::{calendar, shown_calendar};
-use elpis_monitor::setting::{Setting, Typed, change, flag, line, whole, yes_no};
+use elpis_monitor::GlobalSettings;
+use elpis_monitor::alert::{format_calendar, parse_calendar};
+use elpis_monitor::setting::{
+    FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
+};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 
@@ -31,13 +33,13 @@ statements! {
 
 /// The general settings.
 #[derive(Clone, Debug, PartialEq)]
-pub struct General {
+pub struct GeneralSettings {
     /// Settings for evaluating samples.
-    pub rules: Settings,
+    pub monitoring: GlobalSettings,
     /// The password that agents must send to the Tentacle servers; empty = none.
     pub agents_password: Secret,
     /// Settings for the backup job.
-    pub backups: Backups,
+    pub backups: BackupSettings,
     /// The secret key for S3-compatible storage. Like `sftp_key`, it is stored in a table that fewer database
     /// accounts may read.
     pub s3_secret_key: Secret,
@@ -47,19 +49,19 @@ pub struct General {
     pub graph_resolution: u32,
 }
 
-const GRAPH_RESOLUTION: u32 = 3;
-const POINTS: u32 = 50;
+const DEFAULT_GRAPH_RESOLUTION: u32 = 3;
+const POINTS_PER_RESOLUTION: u32 = 50;
 
 /// The backup destination and interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Backups {
+pub struct BackupSettings {
     /// A directory on the node that creates the backups, `s3://BUCKET/FOLDER` or `sftp://USER@HOST/FOLDER`;
     /// empty = no scheduled backups.
-    pub folder: String,
+    pub destination: String,
     /// Interval between backups, in hours.
-    pub hours: u32,
+    pub interval_hours: u32,
     /// The operator's public key for encrypting backups.
-    pub key: String,
+    pub public_key: String,
     /// URL of the S3-compatible storage; empty = Amazon S3 in the configured region.
     pub s3_endpoint: String,
     /// S3 region; empty = `us-east-1`.
@@ -70,21 +72,21 @@ pub struct Backups {
     pub sftp_host_key: String,
 }
 
-impl Backups {
+impl BackupSettings {
     /// Returns the age in seconds at which the latest backup is overdue. It allows for a backup's duration
     /// and for one failure.
-    pub fn late_after_s(&self) -> i64 {
-        let every_s = i64::from(self.hours) * 3600;
-        every_s + every_s / 4 + 3600
+    pub fn overdue_after_s(&self) -> i64 {
+        let interval_s = i64::from(self.interval_hours) * 3600;
+        interval_s + interval_s / 4 + 3600
     }
 }
 
-impl Default for Backups {
+impl Default for BackupSettings {
     fn default() -> Self {
-        Backups {
-            folder: String::new(),
-            hours: 24,
-            key: String::new(),
+        BackupSettings {
+            destination: String::new(),
+            interval_hours: 24,
+            public_key: String::new(),
             s3_endpoint: String::new(),
             s3_region: String::new(),
             s3_access_key: String::new(),
@@ -99,12 +101,12 @@ macro_rules! text {
         setting!(
             $name,
             $label,
-            Typed::Text,
+            FieldType::Text,
             "_module_ and _data_ are replaced by the module's name and value; empty = the default text",
-            |g| g.rules.$field.clone(),
+            |g| g.monitoring.$field.clone(),
             |g, typed| {
-                g.rules.$field = match line(typed, 500)? {
-                    text if text.is_empty() => Settings::default().$field,
+                g.monitoring.$field = match parse_line(typed, 500)? {
+                    text if text.is_empty() => GlobalSettings::default().$field,
                     text => text,
                 };
             }
@@ -113,45 +115,51 @@ macro_rules! text {
 }
 macro_rules! yes_or_no {
     ($name:literal, $label:literal, $field:ident, $help:literal) => {
-        setting!($name, $label, Typed::Flag, $help, |g| yes_no(g.rules.$field), |g, typed| g.rules.$field =
-            flag(typed)?)
+        setting!(
+            $name,
+            $label,
+            FieldType::Boolean,
+            $help,
+            |g| format_bool(g.monitoring.$field),
+            |g, typed| g.monitoring.$field = parse_bool(typed)?
+        )
     };
 }
 
 /// The general settings, named as in `tconfig`.
-pub static GENERAL: &[Setting<General>] = &[
+pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
     setting!(
         "timezone",
         "Time zone",
         ..=100,
         "Applies to schedules and to times without a zone, in input and in reports, such as \
          Europe/Berlin; empty = each node's local time zone",
-        |g| g.rules.timezone
+        |g| g.monitoring.timezone
     ),
     setting!(
         "special_days",
         "Holidays",
-        Typed::Text,
+        FieldType::Text,
         "Dates that alert rules treat as another weekday, such as 12-25 sunday, 2027-05-17 sunday. A \
          date without a year applies every year",
-        |g| shown_calendar(&g.rules.calendar),
-        |g, typed| g.rules.calendar = calendar(&line(typed, 5000)?)?
+        |g| format_calendar(&g.monitoring.calendar),
+        |g, input| g.monitoring.calendar = parse_calendar(&parse_line(input, 5000)?)?
     ),
     setting!(
         PASSWORD,
         "Agent password",
-        Typed::Secret,
+        FieldType::Secret,
         "Password that agents must send (server_pwd). A node that has its own password file uses that \
          instead; empty = no password",
         |g| g.agents_password.expose().to_owned(),
-        |g, typed| g.agents_password = Secret::new(line(typed, 200)?)
+        |g, input| g.agents_password = Secret::new(parse_line(input, 200)?)
     ),
     setting!(
         "unknown_interval",
         "No-data timeout",
         1..=100,
         "Number of intervals without a value after which a module becomes unknown",
-        |g| g.rules.unknown_interval
+        |g| g.monitoring.unknown_interval
     ),
     yes_or_no!(
         "unknown_events",
@@ -176,46 +184,46 @@ pub static GENERAL: &[Setting<General>] = &[
         "Module limit per agent",
         0..=65_535,
         "Reports create no more modules for an agent that has this many. Existing modules keep working. 0 = no limit",
-        |g| g.rules.max_modules_per_agent
+        |g| g.monitoring.max_modules_per_agent
     ),
     setting!(
         "max_new_agents_per_hour",
         "New agents per hour",
         0..=10_000_000,
         "How many agents reports may create within an hour, in the whole cluster. 0 = no limit",
-        |g| g.rules.max_new_agents_per_hour
+        |g| g.monitoring.max_new_agents_per_hour
     ),
     setting!(
         "backup_folder",
         "Backup destination",
-        Typed::Text,
+        FieldType::Text,
         "An absolute path at which every node reaches the same disk or network share, \
          s3://BUCKET/FOLDER, or sftp://USER@HOST/FOLDER; empty = no automatic backups",
-        |g| g.backups.folder.clone(),
-        |g, typed| {
-            let folder = line(typed, 500)?;
+        |g| g.backups.destination.clone(),
+        |g, input| {
+            let folder = parse_line(input, 500)?;
             match (folder.strip_prefix("s3://"), folder.strip_prefix("sftp://")) {
-                (Some(bucket), _) => is_bucket(bucket)?,
-                (_, Some(server)) => is_server(server)?,
+                (Some(bucket), _) => validate_s3_path(bucket)?,
+                (_, Some(server)) => validate_sftp_path(server)?,
                 _ if folder.is_empty() || folder.starts_with('/') => {}
                 _ => {
                     return Err(format!(
-                        "{typed:?} is not a valid backup destination; use an absolute path (starting \
+                        "{input:?} is not a valid backup destination; use an absolute path (starting \
                          with /), s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER"
                     ));
                 }
             }
-            g.backups.folder = folder;
+            g.backups.destination = folder;
         }
     ),
     setting!(
         "s3_endpoint",
         "S3 endpoint",
-        Typed::Text,
+        FieldType::Text,
         "URL of the S3-compatible storage, such as https://s3.example.org; empty = Amazon S3 in the \
          configured region",
         |g| g.backups.s3_endpoint.clone(),
-        |g, typed| g.backups.s3_endpoint = web_address(typed)?
+        |g, input| g.backups.s3_endpoint = parse_optional_url(input)?
     ),
     setting!(
         "s3_region",
@@ -235,31 +243,31 @@ pub static GENERAL: &[Setting<General>] = &[
     setting!(
         S3_SECRET_KEY,
         "S3 secret key",
-        Typed::Secret,
+        FieldType::Secret,
         "The secret that belongs to the S3 access key",
         |g| g.s3_secret_key.expose().to_owned(),
-        |g, typed| g.s3_secret_key = Secret::new(line(typed, 500)?)
+        |g, input| g.s3_secret_key = Secret::new(parse_line(input, 500)?)
     ),
     setting!(
         SFTP_KEY,
         "SFTP private key",
-        Typed::Secret,
+        FieldType::Secret,
         "Private key without a passphrase, as generated by ssh-keygen",
         |g| g.sftp_key.expose().to_owned(),
-        |g, typed| g.sftp_key = Secret::new(private_key(typed)?)
+        |g, input| g.sftp_key = Secret::new(parse_private_key(input)?)
     ),
     setting!(
         "sftp_host_key",
         "SFTP host key",
-        Typed::Text,
+        FieldType::Text,
         "Public key that identifies the SFTP server: a line of `ssh-keyscan HOST`, such as ssh-ed25519 \
          AAAA…",
         |g| g.backups.sftp_host_key.clone(),
-        |g, typed| {
-            let key = line(typed, 2000)?;
+        |g, input| {
+            let key = parse_line(input, 2000)?;
             if !key.is_empty() && !key.split_whitespace().any(|word| word.starts_with("AAAA")) {
                 return Err(format!(
-                    "{typed:?} is not a valid host key; `ssh-keyscan HOST` prints the server's keys"
+                    "{input:?} is not a valid host key; `ssh-keyscan HOST` prints the server's keys"
                 ));
             }
             g.backups.sftp_host_key = key;
@@ -270,30 +278,30 @@ pub static GENERAL: &[Setting<General>] = &[
         "Backup interval",
         Hours 1..=168,
         "Hours between backups, 1 to 168",
-        |g| g.backups.hours
+        |g| g.backups.interval_hours
     ),
     setting!(
         "backup_key",
         "Backup encryption key",
-        Typed::Text,
+        FieldType::Text,
         "Public key (age1...) whose private key decrypts backups if the cluster is lost; `elpis backup \
          key` generates the pair",
-        |g| g.backups.key.clone(),
-        |g, typed| {
-            let key = line(typed, 100)?;
+        |g| g.backups.public_key.clone(),
+        |g, input| {
+            let key = parse_line(input, 100)?;
             if !key.is_empty() && !key.starts_with("age1") {
-                return Err(format!("{typed:?} is not a valid public key; it must begin with age1"));
+                return Err(format!("{input:?} is not a valid public key; it must begin with age1"));
             }
-            g.backups.key = key;
+            g.backups.public_key = key;
         }
     ),
     setting!(
         "graph_precision",
         "Decimal places",
-        Typed::Number,
+        FieldType::Number,
         "Number of decimal places for values in events",
-        |g| g.rules.graph_precision.to_string(),
-        |g, typed| g.rules.graph_precision = whole(typed, 0, 5)? as usize
+        |g| g.monitoring.graph_precision.to_string(),
+        |g, input| g.monitoring.graph_precision = parse_u32(input, 0, 5)? as usize
     ),
     setting!(
         "graph_res",
@@ -316,17 +324,18 @@ pub static GENERAL: &[Setting<General>] = &[
 ];
 
 /// Validates `BUCKET/FOLDER` against the S3 naming rules.
-fn is_bucket(text: &str) -> Result<(), String> {
+fn validate_s3_path(text: &str) -> Result<(), String> {
     let (bucket, folder) = text.split_once('/').unwrap_or((text, ""));
-    let named = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
-    if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(named) {
+    let is_bucket_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
+    if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(is_bucket_char) {
         return Err(format!(
             "{bucket:?} is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and \
              hyphens"
         ));
     }
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let is_folder = |part: &str| !part.is_empty() && part.chars().all(plain) && part != "." && part != "..";
+    let is_folder_char = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let is_folder =
+        |part: &str| !part.is_empty() && part.chars().all(is_folder_char) && part != "." && part != "..";
     match folder.trim_end_matches('/') {
         "" => Ok(()),
         folder if folder.split('/').all(is_folder) => Ok(()),
@@ -338,15 +347,15 @@ fn is_bucket(text: &str) -> Result<(), String> {
 }
 
 /// Validates `USER@HOST:PORT/FOLDER`.
-fn is_server(text: &str) -> Result<(), String> {
+fn validate_sftp_path(text: &str) -> Result<(), String> {
     let parts = text.split_once('/').and_then(|(server, folder)| Some((server.split_once('@')?, folder)));
-    let plain = |text: &str, more: &str| {
+    let is_valid = |text: &str, extra_chars: &str| {
         !text.is_empty()
             && !text.starts_with('-')
-            && text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c))
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || extra_chars.contains(c))
     };
     match parts {
-        Some(((user, host), _)) if plain(user, "-_.") && plain(host, "-.:[]") => Ok(()),
+        Some(((user, host), _)) if is_valid(user, "-_.") && is_valid(host, "-.:[]") => Ok(()),
         _ => Err(format!(
             "\"sftp://{text}\" is not a valid SFTP URL; use sftp://USER@HOST/FOLDER, without a password"
         )),
@@ -355,8 +364,8 @@ fn is_server(text: &str) -> Result<(), String> {
 
 /// Parses a private key. Restores the line breaks that a single-line input field removes, because the key is
 /// invalid without them.
-fn private_key(typed: &str) -> Result<String, String> {
-    let text = typed.trim();
+fn parse_private_key(input: &str) -> Result<String, String> {
+    let text = input.trim();
     let parts: Vec<&str> = text.split("-----").collect();
     match parts[..] {
         [""] => Ok(String::new()),
@@ -372,19 +381,19 @@ fn private_key(typed: &str) -> Result<String, String> {
     }
 }
 
-async fn read(c: &mut MySqlConnection) -> Result<General, sqlx::Error> {
-    let rules = settings(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?);
+async fn read(c: &mut MySqlConnection) -> Result<GeneralSettings, sqlx::Error> {
+    let monitoring = settings(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?);
     let password: Option<String> = sqlx::query_scalar(AGENTS_PASSWORD).fetch_optional(&mut *c).await?;
     let secrets: Vec<(String, String)> = match sqlx::query_as(BACKUP_SECRETS).fetch_all(&mut *c).await {
         // During a rolling update, the table may not exist yet.
-        Err(error) if is_older(&error) => Vec::new(),
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
         secrets => secrets?,
     };
     let secret = |name: &str| {
         Secret::new(secrets.iter().find(|(token, _)| token == name).map_or("", |(_, value)| value.as_str()))
     };
-    Ok(General {
-        rules,
+    Ok(GeneralSettings {
+        monitoring,
         agents_password: Secret::new(password.unwrap_or_default()),
         backups: backups(c).await?,
         s3_secret_key: secret(S3_SECRET_KEY),
@@ -396,21 +405,21 @@ async fn read(c: &mut MySqlConnection) -> Result<General, sqlx::Error> {
 async fn graph_resolution(c: &mut MySqlConnection) -> Result<u32, sqlx::Error> {
     let stored: Option<String> = sqlx::query_scalar(GRAPH_RES).fetch_optional(&mut *c).await?;
     let known = stored.and_then(|value| value.trim().parse().ok()).filter(|value| (1..=20).contains(value));
-    Ok(known.unwrap_or(GRAPH_RESOLUTION))
+    Ok(known.unwrap_or(DEFAULT_GRAPH_RESOLUTION))
 }
 
-async fn backups(c: &mut MySqlConnection) -> Result<Backups, sqlx::Error> {
+async fn backups(c: &mut MySqlConnection) -> Result<BackupSettings, sqlx::Error> {
     let rows: Vec<(String, String)> = sqlx::query_as(BACKUPS).fetch_all(&mut *c).await?;
-    let mut backups = Backups::default();
+    let mut backups = BackupSettings::default();
     for (token, value) in rows {
         match token.as_str() {
-            "backup_folder" => backups.folder = value,
-            "backup_key" => backups.key = value,
+            "backup_folder" => backups.destination = value,
+            "backup_key" => backups.public_key = value,
             "s3_endpoint" => backups.s3_endpoint = value,
             "s3_region" => backups.s3_region = value,
             "s3_access_key" => backups.s3_access_key = value,
             "sftp_host_key" => backups.sftp_host_key = value,
-            _ => backups.hours = value.parse().unwrap_or(backups.hours),
+            _ => backups.interval_hours = value.parse().unwrap_or(backups.interval_hours),
         }
     }
     Ok(backups)
@@ -418,7 +427,7 @@ async fn backups(c: &mut MySqlConnection) -> Result<Backups, sqlx::Error> {
 
 impl Store {
     /// Returns the general settings.
-    pub async fn general(&self) -> Result<General, StoreError> {
+    pub async fn general_settings(&self) -> Result<GeneralSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading general settings", |c| Ok(read(c).await?))
     }
@@ -426,11 +435,11 @@ impl Store {
     /// Returns the default number of points in a graph.
     pub async fn graph_points(&self) -> Result<u32, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the graph resolution", |c| Ok(POINTS * graph_resolution(c).await?))
+        run!(conn, "reading the graph resolution", |c| Ok(POINTS_PER_RESOLUTION * graph_resolution(c).await?))
     }
 
     /// Returns the backup settings.
-    pub async fn backups(&self) -> Result<Backups, StoreError> {
+    pub async fn backup_settings(&self) -> Result<BackupSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the backup settings", |c| Ok(backups(c).await?))
     }
@@ -438,35 +447,43 @@ impl Store {
 
 /// Changes the general settings.
 #[derive(Clone, Debug)]
-pub struct SetGeneral(pub Change<()>);
+pub struct SetGeneral(pub SettingsUpdate<()>);
 
 impl Command for SetGeneral {
-    type Done = ();
-    const DOING: &'static str = "changing general settings";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing general settings";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let before = read(c).await?;
-        let value = |name: &str| GENERAL.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
-        self.0.still_stands("the general settings", value)?;
+        let value =
+            |name: &str| GENERAL_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
+        self.0.ensure_unchanged("the general settings", value)?;
         let mut after = before.clone();
-        let changed = change(GENERAL, &mut after, &self.0.wanted).map_err(StoreError::Invalid)?;
+        let changed =
+            apply_changes(GENERAL_SETTINGS, &mut after, &self.0.values).map_err(StoreError::Invalid)?;
         if changed.is_empty() {
-            return Ok(Applied { done: (), touched: Vec::new() });
+            return Ok(Applied { output: (), affected: Vec::new() });
         }
-        let stored = |setting: &Setting<General>| match (setting.typed, (setting.get)(&after)) {
-            (Typed::Flag, yes) => u8::from(yes == "yes").to_string(),
+        let stored = |setting: &Setting<GeneralSettings>| match (setting.field_type, (setting.get)(&after)) {
+            (FieldType::Boolean, yes) => u8::from(yes == "yes").to_string(),
             (_, value) => value,
         };
-        let is_changed = |one: &&Setting<General>| changed.iter().any(|changed| changed.name == one.name);
-        let (secrets, rows): (Vec<_>, Vec<_>) =
-            GENERAL.iter().filter(is_changed).partition(|one| [S3_SECRET_KEY, SFTP_KEY].contains(&one.name));
+        let is_changed =
+            |one: &&Setting<GeneralSettings>| changed.iter().any(|changed| changed.name == one.name);
+        let (secrets, rows): (Vec<_>, Vec<_>) = GENERAL_SETTINGS
+            .iter()
+            .filter(is_changed)
+            .partition(|one| [S3_SECRET_KEY, SFTP_KEY].contains(&one.name));
         for secret in secrets {
             let query = sqlx::query(SET_BACKUP_SECRET).bind(secret.name).bind((secret.get)(&after));
             query.execute(&mut *c).await?;
         }
         let rows: Vec<_> = rows.into_iter().map(|one| json!({ "t": one.name, "v": stored(one) })).collect();
         sqlx::query(SET_GENERAL).bind(serde_json::Value::from(rows).to_string()).execute(&mut *c).await?;
-        Ok(Applied::one((), Touched::new(Act::Changed, "settings", 0, "of all agents").with(changed)))
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Changed, "settings", 0, "of all agents").with_changes(changed),
+        ))
     }
 }
 
@@ -475,16 +492,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_survives_a_field_of_one_line() {
+    fn restores_line_breaks_in_private_key() {
         let key = format!(
             "-----BEGIN OPENSSH PRIVATE KEY-----\n{}\nabc=\n-----END OPENSSH PRIVATE KEY-----\n",
             "a".repeat(70)
         );
-        assert_eq!(private_key(&key).unwrap(), key);
-        assert_eq!(private_key(&key.replace('\n', "")).unwrap(), key);
-        assert_eq!(private_key("").unwrap(), "");
-        for odd in ["ssh-ed25519 AAAA", "-----BEGIN CERTIFICATE-----a-----END CERTIFICATE-----"] {
-            assert!(private_key(odd).is_err(), "{odd}");
+        assert_eq!(parse_private_key(&key).unwrap(), key);
+        assert_eq!(parse_private_key(&key.replace('\n', "")).unwrap(), key);
+        assert_eq!(parse_private_key("").unwrap(), "");
+        for invalid in ["ssh-ed25519 AAAA", "-----BEGIN CERTIFICATE-----a-----END CERTIFICATE-----"] {
+            assert!(parse_private_key(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -1,29 +1,29 @@
 //! Commands that create, rename, nest and delete agent groups. Only empty groups can be deleted.
 
-use super::lookup::{self, no_loop};
-use super::{Act, Applied, Command, Touched};
-use crate::agent_info::is_older;
-use crate::alerts::renewed;
-use crate::batch::Stop;
+use super::lookup::{self, ensure_no_cycle};
+use super::{Applied, AuditAction, AuditChange, Command};
+use crate::agent_info::is_schema_outdated;
+use crate::alerts::bump_revision;
+use crate::batch::TxAbort;
 use crate::error::{DUPLICATE, number};
 use crate::statements::statements;
 use crate::{Group, Secret, StoreError};
-use elpis_monitor::setting::{Setting, Typed, change, line};
-use elpis_monitor::{GroupId, Wanted};
+use elpis_monitor::setting::{FieldType, Setting, apply_changes, parse_line};
+use elpis_monitor::{GroupId, SettingValues};
 use sqlx::mysql::MySqlConnection;
 
 /// The default group, for agents whose reports name no group. It always exists.
-const UNKNOWN: GroupId = GroupId(10);
+const DEFAULT_GROUP: GroupId = GroupId(10);
 
 statements! {
     LOCK_GROUP = "SELECT id_group, name, parent, password, disabled, description FROM tgroup WHERE id_group=? FOR UPDATE";
-    NAME_OF = "SELECT name FROM tgroup WHERE id_group=?";
+    GROUP_NAME = "SELECT name FROM tgroup WHERE id_group=?";
     INSERT_GROUP = "INSERT INTO tgroup (name) VALUES (?)";
     UPDATE_GROUP = "UPDATE tgroup SET name=?, parent=?, password=?, description=? WHERE id_group=?";
-    IN_USE = "SELECT (SELECT COUNT(*) FROM tagent WHERE id_group=?), (SELECT COUNT(*) FROM tgroup WHERE parent=?)";
-    WATCHED = "SELECT CONCAT('alert rule ', name) FROM talert_templates WHERE id_group=? \
+    COUNT_MEMBERS = "SELECT (SELECT COUNT(*) FROM tagent WHERE id_group=?), (SELECT COUNT(*) FROM tgroup WHERE parent=?)";
+    REFERENCES = "SELECT CONCAT('alert rule ', name) FROM talert_templates WHERE id_group=? \
         UNION ALL SELECT CONCAT('downtime ', id) FROM tplanned_downtime WHERE id_group=? AND (date_to=0 OR date_to>?) LIMIT 20";
-    DROP_GROUP = "DELETE FROM tgroup WHERE id_group=?";
+    DELETE_GROUP = "DELETE FROM tgroup WHERE id_group=?";
 }
 
 /// A group's editable settings, with its parent referenced by name.
@@ -38,15 +38,15 @@ pub struct GroupSettings {
 }
 
 /// Settings of groups.
-pub static GROUP: &[Setting<GroupSettings>] = &[
+pub static GROUP_SETTINGS: &[Setting<GroupSettings>] = &[
     Setting {
         name: "name",
         label: "Name",
         help: "The group's name, as agents specify it in their reports",
-        typed: Typed::Text,
-        has: |_| true,
+        field_type: FieldType::Text,
+        applies_to: |_| true,
         get: |g| g.group.name.clone(),
-        set: |g, typed| match line(typed, 100)? {
+        set: |g, input| match parse_line(input, 100)? {
             name if name.is_empty() => Err("the group name must not be empty".to_owned()),
             name => {
                 g.group.name = name;
@@ -58,11 +58,11 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
         name: "parent",
         label: "Parent group",
         help: "The group that contains this one; empty = none",
-        typed: Typed::Text,
-        has: |_| true,
+        field_type: FieldType::Text,
+        applies_to: |_| true,
         get: |g| g.parent.clone(),
-        set: |g, typed| {
-            g.parent = line(typed, 100)?;
+        set: |g, input| {
+            g.parent = parse_line(input, 100)?;
             Ok(())
         },
     },
@@ -70,11 +70,11 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
         name: "description",
         label: "Description",
         help: "Free-text description of the group",
-        typed: Typed::Text,
-        has: |_| true,
+        field_type: FieldType::Text,
+        applies_to: |_| true,
         get: |g| g.description.clone(),
-        set: |g, typed| {
-            g.description = line(typed, 1000)?;
+        set: |g, input| {
+            g.description = parse_line(input, 1000)?;
             Ok(())
         },
     },
@@ -82,17 +82,17 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
         name: "group_password",
         label: "Password for new agents",
         help: "Password that a new agent must send as group_password to join this group; empty = no password",
-        typed: Typed::Secret,
-        has: |_| true,
+        field_type: FieldType::Secret,
+        applies_to: |_| true,
         get: |g| g.group.password.expose().to_owned(),
-        set: |g, typed| {
-            g.group.password = Secret::new(line(typed, 100)?);
+        set: |g, input| {
+            g.group.password = Secret::new(parse_line(input, 100)?);
             Ok(())
         },
     },
 ];
 
-async fn locked(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, Stop> {
+async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, TxAbort> {
     let row: Option<(u32, String, u32, String, u8, String)> =
         sqlx::query_as(LOCK_GROUP).bind(id.0).fetch_optional(&mut *c).await?;
     let Some((id, name, parent, password, disabled, description)) = row else {
@@ -105,26 +105,30 @@ async fn locked(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, S
         password: Secret::new(password),
         disabled: disabled != 0,
     };
-    let parent: Option<String> = sqlx::query_scalar(NAME_OF).bind(parent).fetch_optional(&mut *c).await?;
+    let parent: Option<String> = sqlx::query_scalar(GROUP_NAME).bind(parent).fetch_optional(&mut *c).await?;
     Ok(GroupSettings { group, parent: parent.unwrap_or_default(), description })
 }
 
-fn taken(name: &str) -> impl Fn(sqlx::Error) -> Stop {
+fn map_duplicate_name(name: &str) -> impl Fn(sqlx::Error) -> TxAbort {
     let name = name.to_owned();
     move |error| match number(&error) {
-        Some(DUPLICATE) => StoreError::Taken(format!("a group {name:?} already exists")).into(),
+        Some(DUPLICATE) => StoreError::Conflict(format!("a group {name:?} already exists")).into(),
         _ => error.into(),
     }
 }
 
 /// Fails if another group has this name, ignoring case, because agents' reports could not distinguish the
 /// two.
-async fn is_free(c: &mut MySqlConnection, name: &str, own: Option<GroupId>) -> Result<(), Stop> {
+async fn ensure_name_is_free(
+    c: &mut MySqlConnection,
+    name: &str,
+    own_id: Option<GroupId>,
+) -> Result<(), TxAbort> {
     match lookup::group(c, name).await {
-        Ok(id) if Some(id) != own => {
-            Err(StoreError::Taken(format!("a group {name:?} already exists")).into())
+        Ok(id) if Some(id) != own_id => {
+            Err(StoreError::Conflict(format!("a group {name:?} already exists")).into())
         }
-        Err(Stop::Error(StoreError::NotFound(_))) | Ok(_) => Ok(()),
+        Err(TxAbort::Error(StoreError::NotFound(_))) | Ok(_) => Ok(()),
         Err(other) => Err(other),
     }
 }
@@ -135,30 +139,31 @@ pub struct AddGroup {
     /// Group name.
     pub name: String,
     /// The group's other settings.
-    pub wanted: Wanted,
+    pub values: SettingValues,
 }
 
 impl Command for AddGroup {
-    type Done = GroupId;
-    const DOING: &'static str = "adding a group";
+    type Output = GroupId;
+    const DESCRIPTION: &'static str = "adding a group";
 
     fn check(&self) -> Result<(), StoreError> {
-        let name = line(&self.name, 100).ok().filter(|name| !name.is_empty());
+        let name = parse_line(&self.name, 100).ok().filter(|name| !name.is_empty());
         name.map(|_| ()).ok_or_else(|| {
             StoreError::Invalid(format!("{:?} is not a valid group name: use 1 to 100 characters", self.name))
         })
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<GroupId>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<GroupId>, TxAbort> {
         let name = self.name.trim();
-        is_free(c, name, None).await?;
-        if let Some(parent) = self.wanted.get("parent").filter(|parent| !parent.trim().is_empty()) {
+        ensure_name_is_free(c, name, None).await?;
+        if let Some(parent) = self.values.get("parent").filter(|parent| !parent.trim().is_empty()) {
             lookup::group(c, parent.trim()).await?;
         }
-        let made = sqlx::query(INSERT_GROUP).bind(name).execute(&mut *c).await.map_err(taken(name))?;
-        let id = GroupId(u32::try_from(made.last_insert_id()).unwrap_or(0));
-        set(c, id, &self.wanted).await?;
-        Ok(Applied::one(id, Touched::new(Act::Added, "group", id.0, name)))
+        let inserted =
+            sqlx::query(INSERT_GROUP).bind(name).execute(&mut *c).await.map_err(map_duplicate_name(name))?;
+        let id = GroupId(u32::try_from(inserted.last_insert_id()).unwrap_or(0));
+        update_group(c, id, &self.values).await?;
+        Ok(Applied::single(id, AuditChange::new(AuditAction::Added, "group", id.0, name)))
     }
 }
 
@@ -168,51 +173,51 @@ pub struct SetGroup {
     /// Name of the group.
     pub group: String,
     /// The settings to apply.
-    pub wanted: Wanted,
+    pub values: SettingValues,
 }
 
 impl Command for SetGroup {
-    type Done = ();
-    const DOING: &'static str = "changing a group";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing a group";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let id = lookup::group(c, &self.group).await?;
-        let touched = set(c, id, &self.wanted).await?;
-        Ok(Applied { done: (), touched: touched.into_iter().collect() })
+        let affected = update_group(c, id, &self.values).await?;
+        Ok(Applied { output: (), affected: affected.into_iter().collect() })
     }
 }
 
-pub(super) async fn set(
+pub(super) async fn update_group(
     c: &mut MySqlConnection,
     id: GroupId,
-    wanted: &Wanted,
-) -> Result<Option<Touched>, Stop> {
-    let before = locked(c, id).await?;
+    values: &SettingValues,
+) -> Result<Option<AuditChange>, TxAbort> {
+    let before = lock_group(c, id).await?;
     let mut after = before.clone();
-    let what = format!("group {}", before.group.name);
-    let changed =
-        change(GROUP, &mut after, wanted).map_err(|why| StoreError::Invalid(format!("{what}: {why}")))?;
+    let subject = format!("group {}", before.group.name);
+    let changed = apply_changes(GROUP_SETTINGS, &mut after, values)
+        .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
     if after == before {
         return Ok(None);
     }
     if after.group.name != before.group.name {
-        is_free(c, &after.group.name, Some(id)).await?;
+        ensure_name_is_free(c, &after.group.name, Some(id)).await?;
     }
     if after.parent != before.parent {
         after.group.parent = match after.parent.as_str() {
             "" => GroupId(0),
             parent => lookup::group(c, parent).await?,
         };
-        no_loop(c, lookup::GROUP_PARENT, (id.0, after.group.parent.0), &what).await?;
+        ensure_no_cycle(c, lookup::GROUP_PARENT, (id.0, after.group.parent.0), &subject).await?;
     }
     let query = sqlx::query(UPDATE_GROUP).bind(&after.group.name).bind(after.group.parent.0);
     let query = query.bind(after.group.password.expose()).bind(&after.description).bind(id.0);
-    query.execute(&mut *c).await.map_err(taken(&after.group.name))?;
+    query.execute(&mut *c).await.map_err(map_duplicate_name(&after.group.name))?;
     if after.parent != before.parent {
         // Rules and downtimes for a group also apply to its subgroups.
-        renewed(c).await?;
+        bump_revision(c).await?;
     }
-    Ok(Some(Touched::new(Act::Changed, "group", id.0, &before.group.name).with(changed)))
+    Ok(Some(AuditChange::new(AuditAction::Changed, "group", id.0, &before.group.name).with_changes(changed)))
 }
 
 /// Deletes a group that is empty and not in use.
@@ -220,31 +225,37 @@ pub(super) async fn set(
 pub struct DeleteGroup(pub String);
 
 impl Command for DeleteGroup {
-    type Done = ();
-    const DOING: &'static str = "deleting a group";
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting a group";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let id = lookup::group(c, &self.0).await?;
-        let no =
-            |why: String| Stop::from(StoreError::Taken(format!("group {} was not deleted: {why}", self.0)));
-        if id == UNKNOWN {
-            return Err(no("it is the default group for agents whose reports name no group".to_owned()));
-        }
-        locked(c, id).await?;
-        let (agents, groups): (i64, i64) =
-            sqlx::query_as(IN_USE).bind(id.0).bind(id.0).fetch_one(&mut *c).await?;
-        if agents + groups > 0 {
-            return Err(no(format!("it contains {agents} agents and {groups} groups; move them first")));
-        }
-        let watched = sqlx::query_scalar(WATCHED).bind(id.0).bind(id.0).bind(now).fetch_all(&mut *c).await;
-        let watched: Vec<String> = match watched {
-            Err(error) if is_older(&error) => Vec::new(),
-            watched => watched?,
+        let not_deleted = |why: String| {
+            TxAbort::from(StoreError::Conflict(format!("group {} was not deleted: {why}", self.0)))
         };
-        if !watched.is_empty() {
-            return Err(no(format!("it is used by {}", watched.join(", "))));
+        if id == DEFAULT_GROUP {
+            return Err(not_deleted(
+                "it is the default group for agents whose reports name no group".to_owned(),
+            ));
         }
-        sqlx::query(DROP_GROUP).bind(id.0).execute(&mut *c).await?;
-        Ok(Applied::one((), Touched::new(Act::Deleted, "group", id.0, &self.0)))
+        lock_group(c, id).await?;
+        let (agents, groups): (i64, i64) =
+            sqlx::query_as(COUNT_MEMBERS).bind(id.0).bind(id.0).fetch_one(&mut *c).await?;
+        if agents + groups > 0 {
+            return Err(not_deleted(format!(
+                "it contains {agents} agents and {groups} groups; move them first"
+            )));
+        }
+        let references =
+            sqlx::query_scalar(REFERENCES).bind(id.0).bind(id.0).bind(now).fetch_all(&mut *c).await;
+        let references: Vec<String> = match references {
+            Err(error) if is_schema_outdated(&error) => Vec::new(),
+            references => references?,
+        };
+        if !references.is_empty() {
+            return Err(not_deleted(format!("it is used by {}", references.join(", "))));
+        }
+        sqlx::query(DELETE_GROUP).bind(id.0).execute(&mut *c).await?;
+        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "group", id.0, &self.0)))
     }
 }

@@ -7,26 +7,28 @@ mod url;
 
 pub use hold::{ReleaseRetentionHold, RetentionHold};
 
-use super::{Act, Applied, Command, Touched, delivery, general};
-use crate::agent_info::is_older;
-use crate::batch::Stop;
+use super::{Applied, AuditAction, AuditChange, Command, delivery, general};
+use crate::agent_info::is_schema_outdated;
+use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
-use elpis_monitor::Wanted;
-use elpis_monitor::setting::{Changed, Setting, Typed, change, line, whole, yes_no};
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::{
+    FieldType, Setting, SettingChange, apply_changes, format_bool, parse_line, parse_u32,
+};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
-use url::Way;
+use url::ProxySocket;
 
 statements! {
-    HISTORY_SETTINGS = "SELECT token, value FROM tconfig WHERE token LIKE 'history\\_db\\_%' OR token LIKE 'history\\_event\\_%'";
-    HISTORY_PASSWORD = "SELECT value FROM tdelivery WHERE token='history_db_pass'";
+    READ_HISTORY_SETTINGS = "SELECT token, value FROM tconfig WHERE token LIKE 'history\\_db\\_%' OR token LIKE 'history\\_event\\_%'";
+    READ_HISTORY_PASSWORD = "SELECT value FROM tdelivery WHERE token='history_db_pass'";
 }
 
 /// The history database's connection and archiving settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct History {
+pub struct HistorySettings {
     /// Whether old samples are archived.
     pub enabled: bool,
     /// Host name; empty = no history database is configured.
@@ -48,7 +50,7 @@ pub struct History {
     /// Age in days at which events are archived; 0 = never.
     pub event_days: u32,
     /// Number of rows in a batch.
-    pub step: u32,
+    pub batch_size: u32,
     /// Delay between batches, in seconds.
     pub delay_s: u32,
     /// How long archived rows also remain in the main database, in hours.
@@ -61,12 +63,12 @@ pub struct History {
     /// Data that the main retention must not delete although it is not being archived.
     pub hold: RetentionHold,
     /// The socket through which this process reaches a history database that runs on the nodes.
-    pub way: Way,
+    pub proxy_socket: ProxySocket,
 }
 
-impl Default for History {
+impl Default for HistorySettings {
     fn default() -> Self {
-        History {
+        HistorySettings {
             enabled: false,
             host: String::new(),
             port: 3306,
@@ -77,20 +79,20 @@ impl Default for History {
             days: 30,
             text_days: 0,
             event_days: 0,
-            step: 5000,
+            batch_size: 5000,
             delay_s: 1,
             overlap_h: 24,
             id: String::new(),
             cluster: String::new(),
             hold: RetentionHold::default(),
-            way: Way::default(),
+            proxy_socket: ProxySocket::default(),
         }
     }
 }
 
-impl History {
+impl HistorySettings {
     /// Returns whether a history database is configured. If so, its data is read even while archiving is off.
-    pub fn is_named(&self) -> bool {
+    pub fn is_configured(&self) -> bool {
         !self.host.is_empty()
     }
 
@@ -98,11 +100,12 @@ impl History {
     ///
     /// # Errors
     /// If a value is invalid.
-    pub fn with(&self, wanted: &Wanted) -> Result<History, StoreError> {
+    pub fn with_values(&self, values: &SettingValues) -> Result<HistorySettings, StoreError> {
         let mut history = self.clone();
-        change(HISTORY, &mut history, wanted).map_err(StoreError::Invalid)?;
-        let place = |one: &History| (one.host.clone(), one.port, one.user.clone(), one.options.clone());
-        if place(self) != place(&history) && !wanted.contains_key("password") {
+        apply_changes(HISTORY_SETTINGS, &mut history, values).map_err(StoreError::Invalid)?;
+        let connection =
+            |one: &HistorySettings| (one.host.clone(), one.port, one.user.clone(), one.options.clone());
+        if connection(self) != connection(&history) && !values.contains_key("password") {
             // The password was entered for another server or account, and must not be sent anywhere else.
             history.password = Secret::default();
         }
@@ -110,7 +113,7 @@ impl History {
     }
 
     /// Returns the settings as `tconfig` rows.
-    fn rows(&self) -> [(&'static str, String); 20] {
+    fn to_rows(&self) -> [(&'static str, String); 20] {
         [
             ("history_db_enabled", u8::from(self.enabled).to_string()),
             ("history_db_host", self.host.clone()),
@@ -123,7 +126,7 @@ impl History {
             ("history_db_string_days", self.text_days.to_string()),
             ("history_event_enabled", u8::from(self.event_days > 0).to_string()),
             ("history_event_days", self.event_days.to_string()),
-            ("history_db_step", self.step.to_string()),
+            ("history_db_step", self.batch_size.to_string()),
             ("history_db_delay", self.delay_s.to_string()),
             ("history_db_overlap", self.overlap_h.to_string()),
             ("history_db_id", self.id.clone()),
@@ -136,13 +139,13 @@ impl History {
     }
 
     /// Parses the settings from `tconfig` rows. Missing or invalid values get their defaults. Pure.
-    fn of(rows: Vec<(String, String)>, password: String) -> History {
-        let mut history = History { password: Secret::new(password), ..History::default() };
+    fn from_rows(rows: Vec<(String, String)>, password: String) -> HistorySettings {
+        let mut history = HistorySettings { password: Secret::new(password), ..HistorySettings::default() };
         // The number of days may be stored even while event archiving is off.
-        let moves_events =
+        let archives_events =
             rows.iter().any(|(token, value)| token == "history_event_enabled" && value.trim() == "1");
         for (token, value) in rows {
-            let number = |least: u32| value.trim().parse::<u32>().ok().filter(|number| *number >= least);
+            let number = |min: u32| value.trim().parse::<u32>().ok().filter(|number| *number >= min);
             match token.strip_prefix("history_db_").unwrap_or(&token) {
                 "enabled" => history.enabled = value.trim() == "1",
                 "host" => history.host = value,
@@ -152,8 +155,8 @@ impl History {
                 "options" => history.options = value,
                 "days" => history.days = number(1).unwrap_or(history.days),
                 "string_days" => history.text_days = number(0).unwrap_or(0),
-                "history_event_days" if moves_events => history.event_days = number(0).unwrap_or(0),
-                "step" => history.step = number(1).unwrap_or(history.step).min(MOST_ROWS),
+                "history_event_days" if archives_events => history.event_days = number(0).unwrap_or(0),
+                "step" => history.batch_size = number(1).unwrap_or(history.batch_size).min(MAX_BATCH_SIZE),
                 "delay" => history.delay_s = number(0).unwrap_or(history.delay_s),
                 "overlap" => history.overlap_h = number(0).unwrap_or(history.overlap_h),
                 "id" => history.id = value,
@@ -172,26 +175,26 @@ impl History {
 }
 
 /// Maximum number of rows in a batch, so that it can be written within the connection's timeout.
-const MOST_ROWS: u32 = 20_000;
+const MAX_BATCH_SIZE: u32 = 20_000;
 
 /// The history settings, named as in the CLI and the console.
-pub static HISTORY: &[Setting<History>] = &[
+pub static HISTORY_SETTINGS: &[Setting<HistorySettings>] = &[
     setting!(
         "url",
         "URL",
-        Typed::Text,
+        FieldType::Text,
         "URL of the history database, as mysql://USER@HOST:3306/NAME; \"here\" = run it on the \
          cluster's nodes",
         |h| h.url(),
-        |h, typed| h.take_url(typed)?
+        |h, input| h.set_url(input)?
     ),
     setting!(
         "password",
         "Password",
-        Typed::Secret,
+        FieldType::Secret,
         "Password of the user in the URL",
         |h| h.password.expose().to_owned(),
-        |h, typed| h.password = Secret::new(line(typed, 200)?)
+        |h, input| h.password = Secret::new(parse_line(input, 200)?)
     ),
     setting!("days", "Archive numeric samples after", Days 1..=36_500, "Days before numeric samples are archived", |h| h.days),
     setting!(
@@ -208,7 +211,8 @@ pub static HISTORY: &[Setting<History>] = &[
         "Days before events are archived; 0 = never",
         |h| h.event_days
     ),
-    setting!("step", "Batch size", 100..=MOST_ROWS, "Number of rows that are archived at once", |h| h.step),
+    setting!("step", "Batch size", 100..=MAX_BATCH_SIZE, "Number of rows that are archived at once", |h| h
+        .batch_size),
     setting!("delay", "Batch delay", Seconds 0..=3600, "Seconds between batches; 0 = no delay", |h| h.delay_s),
     setting!(
         "overlap",
@@ -221,34 +225,37 @@ pub static HISTORY: &[Setting<History>] = &[
 
 /// Retention periods of the history database in days, from its own `tconfig`; 0 = forever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
-pub struct HistoryKeep {
+pub struct HistoryRetention {
     /// Retention of numeric samples, which are deleted in whole months.
-    pub keep: u32,
+    #[serde(rename = "keep")]
+    pub numeric_days: u32,
     /// Retention of text samples.
-    pub text_keep: u32,
+    #[serde(rename = "text_keep")]
+    pub text_days: u32,
     /// Retention of events.
-    pub event_keep: u32,
+    #[serde(rename = "event_keep")]
+    pub event_days: u32,
 }
 
-impl HistoryKeep {
+impl HistoryRetention {
     /// Checks that archived data is still in the history database when it leaves the main database. Pure.
     ///
     /// # Errors
     /// If a retention period is not longer than the archiving age plus the overlap.
-    pub fn suits(&self, history: &History) -> Result<(), String> {
+    pub fn validate(&self, history: &HistorySettings) -> Result<(), String> {
         let overlap_h = history.overlap_h;
         let kinds = [
-            ("keep", self.keep, history.days),
-            ("text_keep", self.text_keep, history.text_days),
-            ("event_keep", self.event_keep, history.event_days),
+            ("keep", self.numeric_days, history.days),
+            ("text_keep", self.text_days, history.text_days),
+            ("event_keep", self.event_days, history.event_days),
         ];
-        for (name, keep, days) in kinds {
-            let least = days + overlap_h.div_ceil(24);
-            if days > 0 && (1..=least).contains(&keep) {
+        for (name, retention, days) in kinds {
+            let min_days = days + overlap_h.div_ceil(24);
+            if days > 0 && (1..=min_days).contains(&retention) {
                 return Err(format!(
                     "{name}: data is archived after {days} days and deleted from the main database \
-                     {overlap_h} hours later, so a retention of {keep} days would lose it; use more \
-                     than {least}, or 0 = forever"
+                     {overlap_h} hours later, so a retention of {retention} days would lose it; use more \
+                     than {min_days}, or 0 = forever"
                 ));
             }
         }
@@ -257,13 +264,13 @@ impl HistoryKeep {
 }
 
 /// The retention settings, which are stored in the history database itself.
-pub static HISTORY_KEEP: &[Setting<HistoryKeep>] = &[
+pub static HISTORY_RETENTION_SETTINGS: &[Setting<HistoryRetention>] = &[
     setting!(
         "keep",
         "Numeric sample retention",
         Days 0..=36_500,
         "Days for which the history database retains numeric samples; 0 = forever",
-        |k| k.keep
+        |k| k.numeric_days
     ),
     setting!(
         "text_keep",
@@ -271,32 +278,33 @@ pub static HISTORY_KEEP: &[Setting<HistoryKeep>] = &[
         Days 0..=36_500,
         "Days for which the history database retains text samples; 0 = forever. Required when you \
          start archiving text samples",
-        |k| k.text_keep
+        |k| k.text_days
     ),
     setting!(
         "event_keep",
         "Event retention",
         Days 0..=36_500,
         "Days for which the history database retains events; 0 = forever",
-        |k| k.event_keep
+        |k| k.event_days
     ),
 ];
 
-pub(crate) async fn read(c: &mut MySqlConnection) -> Result<History, sqlx::Error> {
-    let rows = sqlx::query_as(HISTORY_SETTINGS).fetch_all(&mut *c).await?;
-    let password: Option<String> = match sqlx::query_scalar(HISTORY_PASSWORD).fetch_optional(&mut *c).await {
-        Err(error) if is_older(&error) => None,
-        password => password?,
-    };
-    Ok(History::of(rows, password.unwrap_or_default()))
+pub(crate) async fn read(c: &mut MySqlConnection) -> Result<HistorySettings, sqlx::Error> {
+    let rows = sqlx::query_as(READ_HISTORY_SETTINGS).fetch_all(&mut *c).await?;
+    let password: Option<String> =
+        match sqlx::query_scalar(READ_HISTORY_PASSWORD).fetch_optional(&mut *c).await {
+            Err(error) if is_schema_outdated(&error) => None,
+            password => password?,
+        };
+    Ok(HistorySettings::from_rows(rows, password.unwrap_or_default()))
 }
 
 impl Store {
     /// Returns the history database's settings.
-    pub async fn history_settings(&self) -> Result<History, StoreError> {
+    pub async fn history_settings(&self) -> Result<HistorySettings, StoreError> {
         let mut conn = self.acquire().await?;
         let history = run!(conn, "reading the history settings", |c| Ok(read(c).await?))?;
-        Ok(History { way: Way::beside(self.socket()), ..history })
+        Ok(HistorySettings { proxy_socket: ProxySocket::next_to(self.socket()), ..history })
     }
 }
 
@@ -305,30 +313,30 @@ impl Store {
 #[derive(Clone, Debug)]
 pub struct SetHistory {
     /// The new settings.
-    pub history: History,
+    pub history: HistorySettings,
     /// The settings that the new ones were derived from. The command fails if they have changed since;
     /// `None` = no such check.
-    pub before: Option<History>,
+    pub expected: Option<HistorySettings>,
     /// Changes that were made in the history database itself, for the audit log.
-    pub there: Vec<Changed>,
+    pub remote_changes: Vec<SettingChange>,
 }
 
 impl Command for SetHistory {
-    type Done = ();
-    const DOING: &'static str = "changing the history settings";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing the history settings";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let before = read(c).await?;
-        let history = History { hold: before.hold_after(&self.history, now), ..self.history.clone() };
+        let history = HistorySettings { hold: before.hold_after(&self.history, now), ..self.history.clone() };
         // A retried command finds its own result, which is not a conflict.
-        if before != history && self.before.as_ref().is_some_and(|read| *read != before) {
-            return Err(Stop::Error(StoreError::Taken(
+        if before != history && self.expected.as_ref().is_some_and(|read| *read != before) {
+            return Err(TxAbort::Error(StoreError::Conflict(
                 "the history settings were just changed by someone else; review them with `elpis \
                  history status` and try again"
                     .to_owned(),
             )));
         }
-        SetHistory::write(c, &before, &history, &self.there).await
+        SetHistory::write(c, &before, &history, &self.remote_changes).await
     }
 }
 
@@ -337,14 +345,14 @@ impl SetHistory {
     /// audit log.
     async fn write(
         c: &mut MySqlConnection,
-        before: &History,
-        history: &History,
-        there: &[Changed],
-    ) -> Result<Applied<()>, Stop> {
-        if before == history && there.is_empty() {
-            return Ok(Applied { done: (), touched: Vec::new() });
+        before: &HistorySettings,
+        history: &HistorySettings,
+        remote_changes: &[SettingChange],
+    ) -> Result<Applied<()>, TxAbort> {
+        if before == history && remote_changes.is_empty() {
+            return Ok(Applied { output: (), affected: Vec::new() });
         }
-        let rows: Vec<_> = history.rows().into_iter().map(|(t, v)| json!({ "t": t, "v": v })).collect();
+        let rows: Vec<_> = history.to_rows().into_iter().map(|(t, v)| json!({ "t": t, "v": v })).collect();
         sqlx::query(general::SET_GENERAL)
             .bind(serde_json::Value::from(rows).to_string())
             .execute(&mut *c)
@@ -352,25 +360,25 @@ impl SetHistory {
         let password = json!([{ "t": "history_db_pass", "v": history.password.expose() }]);
         sqlx::query(delivery::SET_DELIVERY).bind(password.to_string()).execute(&mut *c).await?;
         let mut changes: Vec<(String, String, String)> = Vec::new();
-        let mut line = |name: &str, is_secret: bool, before: String, after: String| {
+        let mut record = |name: &str, is_secret: bool, before: String, after: String| {
             if before != after {
-                let shown = |value| if is_secret { String::new() } else { value };
-                changes.push((name.to_owned(), shown(before), shown(after)));
+                let redact = |value| if is_secret { String::new() } else { value };
+                changes.push((name.to_owned(), redact(before), redact(after)));
             }
         };
-        line("moves", false, yes_no(before.enabled), yes_no(history.enabled));
-        let is_held = |one: &History| yes_no(one.hold != RetentionHold::default());
-        line("paused", false, yes_no(before.hold.paused), yes_no(history.hold.paused));
-        line("retention_hold", false, is_held(before), is_held(history));
-        for one in HISTORY {
-            line(one.name, one.typed == Typed::Secret, (one.get)(before), (one.get)(history));
+        record("moves", false, format_bool(before.enabled), format_bool(history.enabled));
+        let is_held = |one: &HistorySettings| format_bool(one.hold != RetentionHold::default());
+        record("paused", false, format_bool(before.hold.paused), format_bool(history.hold.paused));
+        record("retention_hold", false, is_held(before), is_held(history));
+        for one in HISTORY_SETTINGS {
+            record(one.name, one.field_type == FieldType::Secret, (one.get)(before), (one.get)(history));
         }
-        changes.extend(there.iter().map(|one| {
+        changes.extend(remote_changes.iter().map(|one| {
             let (before, after) = one.values.clone();
             (one.name.to_owned(), before, after)
         }));
-        let touched = Touched::new(Act::Changed, "settings", 0, "of the history database");
-        Ok(Applied::one((), Touched { changes, ..touched }))
+        let audit_change = AuditChange::new(AuditAction::Changed, "settings", 0, "of the history database");
+        Ok(Applied::single((), AuditChange { changes, ..audit_change }))
     }
 }
 
@@ -378,44 +386,47 @@ impl SetHistory {
 mod tests {
     use super::*;
 
-    fn wanted(url: &str) -> Wanted {
+    fn url_setting(url: &str) -> SettingValues {
         [("url".to_owned(), url.to_owned())].into()
     }
 
     #[test]
-    fn events_move_only_when_that_is_switched_on() {
-        let of = |enabled: &str| {
+    fn archives_events_only_when_enabled() {
+        let event_days_when = |enabled: &str| {
             let rows = [("history_event_days", "90"), ("history_event_enabled", enabled)];
-            History::of(rows.map(|(t, v)| (t.to_owned(), v.to_owned())).into(), String::new()).event_days
+            HistorySettings::from_rows(rows.map(|(t, v)| (t.to_owned(), v.to_owned())).into(), String::new())
+                .event_days
         };
-        assert_eq!((of("0"), of("1")), (0, 90));
+        assert_eq!((event_days_when("0"), event_days_when("1")), (0, 90));
     }
 
     #[test]
-    fn samples_are_kept_for_longer_than_they_take_to_move() {
-        let history = History { days: 30, text_days: 0, overlap_h: 25, ..History::default() };
-        let suits = |keep, text_keep, history: &History| {
-            HistoryKeep { keep, text_keep, event_keep: 0 }.suits(history)
+    fn retention_must_exceed_archiving_age_plus_overlap() {
+        let history = HistorySettings { days: 30, text_days: 0, overlap_h: 25, ..HistorySettings::default() };
+        let validate = |keep, text_keep, history: &HistorySettings| {
+            HistoryRetention { numeric_days: keep, text_days: text_keep, event_days: 0 }.validate(history)
         };
         assert!(
-            [0, 33].into_iter().all(|keep| suits(keep, 1, &history).is_ok()),
+            [0, 33].into_iter().all(|keep| validate(keep, 1, &history).is_ok()),
             "text samples are not archived"
         );
         for keep in [1, 20, 32] {
-            let why = suits(keep, 0, &history).unwrap_err();
+            let why = validate(keep, 0, &history).unwrap_err();
             assert!(why.starts_with("keep: ") && why.contains("use more than 32"), "{why}");
         }
-        let texts = History { text_days: 5, ..history };
-        assert!(suits(0, 7, &texts).unwrap_err().starts_with("text_keep: ") && suits(0, 8, &texts).is_ok());
+        let texts = HistorySettings { text_days: 5, ..history };
+        assert!(
+            validate(0, 7, &texts).unwrap_err().starts_with("text_keep: ") && validate(0, 8, &texts).is_ok()
+        );
     }
 
     #[test]
-    fn a_password_goes_to_no_other_server() {
-        let named = History::default().with(&wanted("mysql://me@h/old")).unwrap();
-        let named = History { password: Secret::new("x"), ..named };
-        assert_eq!(named.with(&wanted("mysql://me@h/new")).unwrap().password.expose(), "x");
+    fn clears_password_when_connection_changes() {
+        let configured = HistorySettings::default().with_values(&url_setting("mysql://me@h/old")).unwrap();
+        let configured = HistorySettings { password: Secret::new("x"), ..configured };
+        assert_eq!(configured.with_values(&url_setting("mysql://me@h/new")).unwrap().password.expose(), "x");
         for other in ["mysql://me@elsewhere/old", "mysql://you@h/old", "mysql://me@h/old?ssl-mode=disabled"] {
-            assert_eq!(named.with(&wanted(other)).unwrap().password.expose(), "", "{other}");
+            assert_eq!(configured.with_values(&url_setting(other)).unwrap().password.expose(), "", "{other}");
         }
     }
 }

@@ -1,26 +1,26 @@
 //! Looks up agents, modules and groups by the names that users enter, within a transaction.
 
 use crate::StoreError;
-use crate::batch::Stop;
+use crate::batch::TxAbort;
 use crate::statements::statements;
-use elpis_monitor::{AgentId, GroupId, plain_name};
+use elpis_monitor::{AgentId, GroupId, normalize_name};
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of ancestors that the cycle check follows.
-const DEEPEST: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 statements! {
     BY_ID = "SELECT id_agent FROM tagent WHERE id_agent=?";
     BY_NAME = "SELECT id_agent FROM tagent WHERE name=?";
     BY_ALIAS = "SELECT id_agent FROM tagent WHERE alias=? LIMIT 2";
     GROUP_NAMES = "SELECT id_group, name FROM tgroup ORDER BY name";
-    ITS_MODULES = "SELECT id_agent_module, name FROM tagent_module WHERE id_agent=? AND delete_pending=0";
-    PARENT = "SELECT id_parent FROM tagent WHERE id_agent=?";
+    AGENT_MODULES = "SELECT id_agent_module, name FROM tagent_module WHERE id_agent=? AND delete_pending=0";
+    AGENT_PARENT = "SELECT id_parent FROM tagent WHERE id_agent=?";
     GROUP_PARENT = "SELECT parent FROM tgroup WHERE id_group=?";
 }
 
 /// Resolves an agent from `id:12`, its name, or an alias that no other agent has.
-pub(super) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId, Stop> {
+pub(super) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId, TxAbort> {
     let mut found: Vec<u32> = match key.strip_prefix("id:").map(str::parse::<u32>) {
         Some(Ok(id)) => sqlx::query_scalar(BY_ID).bind(id).fetch_all(&mut *c).await?,
         _ => sqlx::query_scalar(BY_NAME).bind(key).fetch_all(&mut *c).await?,
@@ -41,14 +41,17 @@ pub(super) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId,
 }
 
 /// Returns the agent with exactly this name. For callers that create the agent if it does not exist.
-pub(super) async fn exact_agent(c: &mut MySqlConnection, name: &str) -> Result<Option<AgentId>, Stop> {
+pub(super) async fn exact_agent(c: &mut MySqlConnection, name: &str) -> Result<Option<AgentId>, TxAbort> {
     let found: Option<u32> = sqlx::query_scalar(BY_NAME).bind(name).fetch_optional(&mut *c).await?;
     Ok(found.map(AgentId))
 }
 
 /// Returns the ID and name of each of an agent's modules.
-pub(super) async fn modules(c: &mut MySqlConnection, of: AgentId) -> Result<Vec<(u32, String)>, sqlx::Error> {
-    sqlx::query_as(ITS_MODULES).bind(of.0).fetch_all(&mut *c).await
+pub(super) async fn modules(
+    c: &mut MySqlConnection,
+    agent_id: AgentId,
+) -> Result<Vec<(u32, String)>, sqlx::Error> {
+    sqlx::query_as(AGENT_MODULES).bind(agent_id.0).fetch_all(&mut *c).await
 }
 
 /// Returns the ID and name of every group.
@@ -57,10 +60,10 @@ pub(super) async fn groups(c: &mut MySqlConnection) -> Result<Vec<(u32, String)>
 }
 
 /// Resolves a group by name, ignoring case as agents' reports do.
-pub(super) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId, Stop> {
+pub(super) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId, TxAbort> {
     let groups = groups(c).await?;
     let exact = groups.iter().find(|(_, one)| one == name);
-    let found = exact.or_else(|| groups.iter().find(|(_, one)| plain_name(one) == plain_name(name)));
+    let found = exact.or_else(|| groups.iter().find(|(_, one)| normalize_name(one) == normalize_name(name)));
     if let Some((id, _)) = found {
         return Ok(GroupId(*id));
     }
@@ -74,22 +77,22 @@ pub(super) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId
 
 /// Fails if `parent` is a descendant of `child`, or the hierarchy is too deep. `parent_sql` selects the
 /// parent of an ID.
-pub(super) async fn no_loop(
+pub(super) async fn ensure_no_cycle(
     c: &mut MySqlConnection,
-    of: &'static str,
+    parent_sql: &'static str,
     (child, parent): (u32, u32),
-    what: &str,
-) -> Result<(), Stop> {
-    let mut above = parent;
-    for _ in 0..DEEPEST {
-        if above == 0 {
+    subject: &str,
+) -> Result<(), TxAbort> {
+    let mut ancestor = parent;
+    for _ in 0..MAX_DEPTH {
+        if ancestor == 0 {
             return Ok(());
         }
-        if above == child {
+        if ancestor == child {
             break;
         }
-        above = sqlx::query_scalar(of).bind(above).fetch_optional(&mut *c).await?.unwrap_or(0);
+        ancestor = sqlx::query_scalar(parent_sql).bind(ancestor).fetch_optional(&mut *c).await?.unwrap_or(0);
     }
-    let text = format!("{what}: the new parent would create a cycle, or the hierarchy is too deep");
+    let text = format!("{subject}: the new parent would create a cycle, or the hierarchy is too deep");
     Err(StoreError::Invalid(text).into())
 }

@@ -1,9 +1,9 @@
 //! Commands for one rule on one module: standby, disable and forced firing.
 
-use super::delete::{standing, touch};
-use super::{Act, Applied, Command, Touched};
-use crate::alerts::{self, Message};
-use crate::batch::{Stop, write};
+use super::delete::{existing_module, touch_agent};
+use super::{Applied, AuditAction, AuditChange, Command};
+use crate::alerts::{self, NewNotification};
+use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::LOCK;
 use crate::read::module_row;
@@ -62,7 +62,7 @@ impl AlertMode {
         })
     }
 
-    pub(crate) fn of_flags(disabled: bool, standby: bool) -> AlertMode {
+    pub(crate) fn from_flags(disabled: bool, standby: bool) -> AlertMode {
         match (disabled, standby) {
             (true, _) => AlertMode::Disabled,
             (false, true) => AlertMode::Standby,
@@ -81,9 +81,9 @@ struct Target {
 }
 
 impl Target {
-    async fn find(c: &mut MySqlConnection, module: ModuleId, rule: &str) -> Result<Target, Stop> {
-        let rule = super::rules::named(c, rule).await?;
-        let agent = standing(c, module).await?.agent;
+    async fn find(c: &mut MySqlConnection, module: ModuleId, rule: &str) -> Result<Target, TxAbort> {
+        let rule = super::rules::find_rule(c, rule).await?;
+        let agent = existing_module(c, module).await?.agent;
         let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
         let (agent, _) = columns::agent(&mut Reader::new(
             &row.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?,
@@ -92,7 +92,7 @@ impl Target {
             module_row(c, module).await?.ok_or_else(|| StoreError::NotFound(format!("module {module}")))?;
         let stored = sqlx::query_as(ALERT_MODE).bind(module.0).bind(rule.id).fetch_optional(&mut *c).await?;
         let (disabled, standby, times_fired): (u8, u8, u32) = stored.unwrap_or_default();
-        let mode = AlertMode::of_flags(disabled != 0, standby != 0);
+        let mode = AlertMode::from_flags(disabled != 0, standby != 0);
         // A mode that was set while the rule applied can still be reset.
         if mode == AlertMode::Enabled && !rule.scope.covers(&agent, &row.module.name) {
             return Err(StoreError::Invalid(format!(
@@ -104,9 +104,9 @@ impl Target {
         Ok(Target { rule, agent, row, mode, times_fired })
     }
 
-    fn touched(&self, act: Act) -> Touched {
+    fn audit_change(&self, action: AuditAction) -> AuditChange {
         let name = format!("{} on {}", self.rule.template.name, self.row.module.name);
-        Touched::new(act, "alert", self.row.module.id.0, &name).of(&self.agent.alias)
+        AuditChange::new(action, "alert", self.row.module.id.0, &name).with_agent(&self.agent.alias)
     }
 }
 
@@ -122,21 +122,21 @@ pub struct SetAlertMode {
 }
 
 impl Command for SetAlertMode {
-    type Done = ();
-    const DOING: &'static str = "changing a module's alert";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing a module's alert";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let target = Target::find(c, self.module, &self.rule).await?;
         if target.mode == self.mode {
-            return Ok(Applied { done: (), touched: Vec::new() });
+            return Ok(Applied { output: (), affected: Vec::new() });
         }
         let query =
             sqlx::query(SET_ALERT_MODE).bind(self.module.0).bind(target.rule.id).bind(target.agent.id.0);
         let query = query.bind(self.mode == AlertMode::Disabled).bind(self.mode == AlertMode::Standby);
         query.execute(&mut *c).await?;
-        touch(c, target.agent.id).await?;
+        touch_agent(c, target.agent.id).await?;
         let changes = vec![("mode".to_owned(), target.mode.name().to_owned(), self.mode.name().to_owned())];
-        Ok(Applied::one((), Touched { changes, ..target.touched(Act::Changed) }))
+        Ok(Applied::single((), AuditChange { changes, ..target.audit_change(AuditAction::Changed) }))
     }
 }
 
@@ -153,10 +153,10 @@ pub struct ForceAlert {
 
 impl Command for ForceAlert {
     /// The number of channels that are notified.
-    type Done = usize;
-    const DOING: &'static str = "forcing an alert";
+    type Output = usize;
+    const DESCRIPTION: &'static str = "forcing an alert";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<usize>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<usize>, TxAbort> {
         let target = Target::find(c, self.module, &self.rule).await?;
         let Target { rule, agent, row, mode, times_fired } = &target;
         let subject = Subject { agent, id: self.module, module: &row.module, state: &row.state };
@@ -170,12 +170,15 @@ impl Command for ForceAlert {
             );
             return Err(StoreError::Invalid(text).into());
         }
-        let channels = notifications.iter().filter(|one| !one.is_resolve).count();
+        let channels = notifications.iter().filter(|notification| !notification.is_resolve).count();
         let queued_ms = |is_resolve| self.now_ms + if is_resolve { RESOLVE_DELAY_MS } else { 0 };
-        let messages = notifications.into_iter().map(|one| (queued_ms(one.is_resolve), one));
-        let messages: Vec<Message> = messages.map(|(queued_ms, one)| Message::of(one, queued_ms)).collect();
+        let outbox_rows =
+            notifications.into_iter().map(|notification| (queued_ms(notification.is_resolve), notification));
+        let outbox_rows: Vec<NewNotification> = outbox_rows
+            .map(|(queued_ms, notification)| NewNotification::from_notification(notification, queued_ms))
+            .collect();
         write::events(c, &Vec::from_iter(event)).await?;
-        alerts::tell(c, &messages).await?;
-        Ok(Applied::one(channels, target.touched(Act::Run)))
+        alerts::enqueue_notifications(c, &outbox_rows).await?;
+        Ok(Applied::single(channels, target.audit_change(AuditAction::Run)))
     }
 }

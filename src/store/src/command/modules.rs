@@ -1,22 +1,22 @@
 //! The command that changes the settings of one module or of thousands at once.
 
-use super::{Act, Applied, Change, Command, Touched, json_ids, lookup, tell};
-use crate::batch::{Stop, write};
+use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, lookup, record_change};
+use crate::batch::{TxAbort, write};
 use crate::bulk::Bulk;
 use crate::columns::{
-    self, MODULE_MARKS_WITH_ID, Reader, agent_columns, bind_module, module_columns, module_names,
+    self, MODULE_PLACEHOLDERS_WITH_ID, Reader, agent_columns, bind_module, module_columns, module_names,
 };
-use crate::create::{COUNT_ROWS, module_bytes, runs_each, schedule};
+use crate::create::{COUNT_ROWS, module_bytes, run_interval_s, schedule};
 use crate::statements::statements;
 use crate::{StoreError, agent_overrides};
 use elpis_monitor::self_monitoring::is_built_in;
-use elpis_monitor::setting::{Changed, IN_FILES, MODULE, change};
-use elpis_monitor::{Agent, AgentId, AgentOwn, Counts, Module, ModuleId, Status, plain_name};
+use elpis_monitor::setting::{MODULE_SETTINGS, REPORTED_SETTINGS, SettingChange, apply_changes};
+use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, Status, StatusCounts, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Maximum number of modules that one command may change.
-const MOST: usize = 10_000;
+const MAX_MODULES: usize = 10_000;
 
 statements! {
     OWNERS = "SELECT m.id_agent_module, m.id_agent FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
@@ -28,17 +28,17 @@ statements! {
     MODULES = concat!("SELECT ", module_columns!(), " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id WHERE m.delete_pending=0 FOR UPDATE");
     /// Child agents whose cascade protection refers to a module of their parent.
-    NAMING = "SELECT a.id_agent FROM tagent a JOIN tagent_own o ON o.id_agent=a.id_agent WHERE a.id_parent IN \
+    CASCADE_CHILDREN = "SELECT a.id_agent FROM tagent a JOIN tagent_own o ON o.id_agent=a.id_agent WHERE a.id_parent IN \
         (SELECT v.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v) \
         AND JSON_VALUE(o.own, '$.cascade_module')<>''";
-    DOUBT = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
+    REQUEST_RECOUNT = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         SET a.update_module_count=?";
 }
 
 /// Updates the settings of existing modules. Columns that a service maintains automatically are not included.
 pub(super) const UPDATE: Bulk = Bulk {
     head: concat!("INSERT INTO tagent_module (id_agent_module, ", module_names!(), ") VALUES "),
-    row: MODULE_MARKS_WITH_ID,
+    row: MODULE_PLACEHOLDERS_WITH_ID,
     tail: " ON DUPLICATE KEY UPDATE name=VALUES(name), description=VALUES(description), \
         module_interval=VALUES(module_interval), min=VALUES(min), max=VALUES(max), post_process=VALUES(post_process), \
         min_warning=VALUES(min_warning), max_warning=VALUES(max_warning), str_warning=VALUES(str_warning), \
@@ -52,55 +52,60 @@ pub(super) const UPDATE: Bulk = Bulk {
         custom_id=VALUES(custom_id), ip_target=VALUES(ip_target), tcp_port=VALUES(tcp_port), tcp_send=VALUES(tcp_send), \
         tcp_rcv=VALUES(tcp_rcv), snmp_community=VALUES(snmp_community), snmp_oid=VALUES(snmp_oid), \
         max_timeout=VALUES(max_timeout), max_retries=VALUES(max_retries), flag=VALUES(flag)",
-    repeatable: true,
+    idempotent: true,
 };
 
 /// Changes the settings of modules atomically.
 #[derive(Clone, Debug)]
-pub struct SetModules(pub Vec<Change<ModuleId>>);
+pub struct SetModules(pub Vec<SettingsUpdate<ModuleId>>);
 
 impl Command for SetModules {
-    type Done = ();
-    const DOING: &'static str = "changing modules";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing modules";
 
     fn check(&self) -> Result<(), StoreError> {
         match self.0.len() {
-            n if n > MOST => {
-                let text =
-                    format!("cannot change {n} modules at once, the limit is {MOST}; split the request");
+            n if n > MAX_MODULES => {
+                let text = format!(
+                    "cannot change {n} modules at once, the limit is {MAX_MODULES}; split the request"
+                );
                 Err(StoreError::Invalid(text))
             }
             _ => Ok(()),
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
-        Ok(Applied { done: (), touched: set(c, &self.0, now).await? })
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        Ok(Applied { output: (), affected: update_modules(c, &self.0, now).await? })
     }
 }
 
 /// The current rows, locked in the same order as by every other writer.
-struct Locked {
+struct LockedRows {
     agents: HashMap<AgentId, Agent>,
     modules: Vec<Module>,
     /// Statuses of the modules, read only if a module may be enabled or disabled.
     states: HashMap<ModuleId, Status>,
-    owns: HashMap<AgentId, AgentOwn>,
+    overrides: HashMap<AgentId, AgentOverrides>,
 }
 
-impl Locked {
-    async fn read(c: &mut MySqlConnection, changes: &[Change<ModuleId>]) -> Result<Locked, Stop> {
+impl LockedRows {
+    async fn read(
+        c: &mut MySqlConnection,
+        changes: &[SettingsUpdate<ModuleId>],
+    ) -> Result<LockedRows, TxAbort> {
         let ids = json_ids(changes.iter().map(|change| change.id.0));
         let owners: Vec<(u32, u32)> = sqlx::query_as(OWNERS).bind(&ids).fetch_all(&mut *c).await?;
         let mut agent_ids: HashSet<u32> = owners.iter().map(|(_, agent)| *agent).collect();
-        if changes.iter().any(|change| change.wanted.contains_key("name")) {
+        if changes.iter().any(|change| change.values.contains_key("name")) {
             let parents = json_ids(agent_ids.iter().copied());
-            let naming: Vec<u32> = sqlx::query_scalar(NAMING).bind(parents).fetch_all(&mut *c).await?;
-            agent_ids.extend(naming);
+            let children: Vec<u32> =
+                sqlx::query_scalar(CASCADE_CHILDREN).bind(parents).fetch_all(&mut *c).await?;
+            agent_ids.extend(children);
         }
         let agents_json = json_ids(agent_ids.into_iter());
         let mut states = HashMap::new();
-        if changes.iter().any(|change| change.wanted.contains_key("disabled")) {
+        if changes.iter().any(|change| change.values.contains_key("disabled")) {
             let rows: Vec<(u32, u8)> = sqlx::query_as(STATES).bind(&ids).fetch_all(&mut *c).await?;
             states
                 .extend(rows.into_iter().filter_map(|(id, n)| Some((ModuleId(id), Status::from_number(n)?))));
@@ -117,19 +122,19 @@ impl Locked {
         let modules = sqlx::query(MODULES).bind(&ids).fetch_all(&mut *c).await?;
         let modules = modules.iter().map(|row| columns::module(&mut Reader::new(row)));
         let modules = modules.collect::<Result<_, _>>()?;
-        let owns = agent_overrides::of(c, &agents_json).await?;
-        Ok(Locked { agents, modules, states, owns })
+        let overrides = agent_overrides::load_by_ids(c, &agents_json).await?;
+        Ok(LockedRows { agents, modules, states, overrides })
     }
 }
 
 /// Applies the updates and returns the modules that changed.
-pub(super) async fn set(
+pub(super) async fn update_modules(
     c: &mut MySqlConnection,
-    changes: &[Change<ModuleId>],
+    changes: &[SettingsUpdate<ModuleId>],
     now: i64,
-) -> Result<Vec<Touched>, Stop> {
-    let mut locked = Locked::read(c, changes).await?;
-    let by_id: HashMap<ModuleId, &Change<ModuleId>> =
+) -> Result<Vec<AuditChange>, TxAbort> {
+    let mut locked = LockedRows::read(c, changes).await?;
+    let by_id: HashMap<ModuleId, &SettingsUpdate<ModuleId>> =
         changes.iter().map(|change| (change.id, change)).collect();
     if let ([only], true) = (changes, locked.modules.is_empty()) {
         return Err(StoreError::NotFound(format!(
@@ -138,60 +143,64 @@ pub(super) async fn set(
         ))
         .into());
     }
-    let (mut rows, mut touched, mut due) = (Vec::new(), Vec::new(), Vec::new());
-    let mut counts: BTreeMap<AgentId, Counts> = BTreeMap::new();
-    let (mut renamed, mut owned) = (HashSet::new(), HashSet::new());
+    let (mut rows, mut affected, mut due) = (Vec::new(), Vec::new(), Vec::new());
+    let mut counts: BTreeMap<AgentId, StatusCounts> = BTreeMap::new();
+    let (mut renamed, mut overrides_changed_for) = (HashSet::new(), HashSet::new());
     for before in &locked.modules {
-        let (Some(wanted), Some(agent)) = (by_id.get(&before.id), locked.agents.get(&before.agent)) else {
+        let (Some(update), Some(agent)) = (by_id.get(&before.id), locked.agents.get(&before.agent)) else {
             continue;
         };
-        let what = format!("module {} of {}", before.name, agent.alias);
-        let value = |name: &str| MODULE.iter().find(|one| one.name == name).map(|one| (one.get)(before));
-        wanted.still_stands(&what, value)?;
-        let (given_back, typed) = wanted.split(&IN_FILES);
+        let subject = format!("module {} of {}", before.name, agent.alias);
+        let value =
+            |name: &str| MODULE_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(before));
+        update.ensure_unchanged(&subject, value)?;
+        let (cleared, values) = update.split(&REPORTED_SETTINGS);
         let mut module = before.clone();
-        let changed = change(MODULE, &mut module, &typed)
-            .map_err(|why| StoreError::Invalid(format!("{what}: {why}")))?;
-        let own = locked.owns.entry(agent.id).or_default();
-        let own_before = own.kept.len();
-        own.kept.retain(|(of, name)| *of != before.id || !given_back.contains(name));
-        let mut kept = Vec::new();
+        let changed = apply_changes(MODULE_SETTINGS, &mut module, &values)
+            .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+        let agent_overrides = locked.overrides.entry(agent.id).or_default();
+        let override_count = agent_overrides.pinned.len();
+        agent_overrides.pinned.retain(|(of, name)| *of != before.id || !cleared.contains(name));
+        let mut new_overrides = Vec::new();
         // Settings that the agent's next report would overwrite become overrides. Reports only set thresholds
         // that are off, so a threshold needs an override when it is turned off. The built-in agent also
         // reports thresholds, and an export must distinguish an operator's thresholds from those.
-        let is_reported_threshold = |one: &Changed| {
+        let is_reported_threshold = |one: &SettingChange| {
             matches!(one.name, "warning" | "critical") && (one.values.1 == "none" || is_built_in(&agent.name))
         };
-        let in_files = |one: &&Changed| {
-            !module.is_check() && (IN_FILES.contains(&one.name) || is_reported_threshold(one))
+        let is_reported = |one: &&SettingChange| {
+            !module.is_check() && (REPORTED_SETTINGS.contains(&one.name) || is_reported_threshold(one))
         };
-        for one in changed.iter().filter(in_files) {
-            if !own.keeps(module.id, one.name) && !given_back.iter().any(|name| name == one.name) {
-                own.keep(module.id, one.name);
-                kept.push(one.name.to_owned());
+        for one in changed.iter().filter(is_reported) {
+            if !agent_overrides.is_pinned(module.id, one.name) && !cleared.iter().any(|name| name == one.name)
+            {
+                agent_overrides.pin(module.id, one.name);
+                new_overrides.push(one.name.to_owned());
             }
         }
-        let is_owned = own.kept.len() != own_before || !kept.is_empty();
-        if is_owned {
-            owned.insert(agent.id);
+        let overrides_changed = agent_overrides.pinned.len() != override_count || !new_overrides.is_empty();
+        if overrides_changed {
+            overrides_changed_for.insert(agent.id);
         }
         if module == *before {
-            if is_owned {
-                touched
-                    .push(Touched::new(Act::Changed, "module", before.id.0, &before.name).of(&agent.alias));
+            if overrides_changed {
+                affected.push(
+                    AuditChange::new(AuditAction::Changed, "module", before.id.0, &before.name)
+                        .with_agent(&agent.alias),
+                );
             }
             continue;
         }
         if module.name != before.name {
-            if plain_name(&own.safe_mode) == plain_name(&before.name) {
-                own.safe_mode.clone_from(&module.name);
-                owned.insert(agent.id);
+            if normalize_name(&agent_overrides.safe_mode) == normalize_name(&before.name) {
+                agent_overrides.safe_mode.clone_from(&module.name);
+                overrides_changed_for.insert(agent.id);
             }
-            for below in locked.agents.values().filter(|below| below.parent == agent.id) {
-                let own = locked.owns.entry(below.id).or_default();
-                if plain_name(&own.cascade_module) == plain_name(&before.name) {
-                    own.cascade_module.clone_from(&module.name);
-                    owned.insert(below.id);
+            for child in locked.agents.values().filter(|child| child.parent == agent.id) {
+                let agent_overrides = locked.overrides.entry(child.id).or_default();
+                if normalize_name(&agent_overrides.cascade_module) == normalize_name(&before.name) {
+                    agent_overrides.cascade_module.clone_from(&module.name);
+                    overrides_changed_for.insert(child.id);
                 }
             }
             renamed.insert(agent.id);
@@ -205,23 +214,24 @@ pub(super) async fn set(
             // A check whose settings changed runs immediately.
             check.forced |= !module.disabled && before.check.as_ref() != Some(&*check);
         }
-        if module.is_check() && runs_each(agent, &module) != runs_each(agent, before) {
-            due.push((module.id, now, runs_each(agent, &module)));
+        if module.is_check() && run_interval_s(agent, &module) != run_interval_s(agent, before) {
+            due.push((module.id, now, run_interval_s(agent, &module)));
         }
-        let line = Touched::new(Act::Changed, "module", module.id.0, &before.name).of(&agent.alias);
-        touched.push(Touched { kept, ..line.with(changed) });
+        let audit_change = AuditChange::new(AuditAction::Changed, "module", module.id.0, &before.name)
+            .with_agent(&agent.alias);
+        affected.push(AuditChange { overrides: new_overrides, ..audit_change.with_changes(changed) });
         rows.push(module);
     }
     for agent in renamed {
-        no_name_twice(c, agent, &rows).await?;
+        ensure_unique_names(c, agent, &rows).await?;
     }
     if !counts.is_empty() {
-        let doubtful = json_ids(counts.keys().map(|agent| agent.0));
-        let counts: Vec<(AgentId, Counts)> = counts.into_iter().collect();
+        let to_recount = json_ids(counts.keys().map(|agent| agent.0));
+        let counts: Vec<(AgentId, StatusCounts)> = counts.into_iter().collect();
         write::counts(c, &counts).await?;
         // The data server may commit one more status change within the next second, so the purge job recounts
         // these agents' modules.
-        sqlx::query(DOUBT).bind(doubtful).bind(now).execute(&mut *c).await?;
+        sqlx::query(REQUEST_RECOUNT).bind(to_recount).bind(now).execute(&mut *c).await?;
     }
     let bind = |q: &mut crate::bulk::Binder, module: &Module| {
         q.add(module.id.0);
@@ -229,28 +239,35 @@ pub(super) async fn set(
     };
     UPDATE.run(c, &rows, module_bytes, bind).await?;
     schedule(c, &due).await?;
-    let owns: Vec<(AgentId, AgentOwn)> =
-        owned.iter().filter_map(|agent| Some((*agent, locked.owns.remove(agent)?))).collect();
-    agent_overrides::write(c, &owns).await?;
-    let changed: HashSet<AgentId> = rows.iter().map(|module| module.agent).chain(owned).collect();
-    tell(c, locked.agents.values().filter(|agent| changed.contains(&agent.id))).await?;
-    Ok(touched)
+    let overrides: Vec<(AgentId, AgentOverrides)> = overrides_changed_for
+        .iter()
+        .filter_map(|agent| Some((*agent, locked.overrides.remove(agent)?)))
+        .collect();
+    agent_overrides::write(c, &overrides).await?;
+    let changed: HashSet<AgentId> =
+        rows.iter().map(|module| module.agent).chain(overrides_changed_for).collect();
+    record_change(c, locked.agents.values().filter(|agent| changed.contains(&agent.id))).await?;
+    Ok(affected)
 }
 
 /// Fails if two of the agent's modules would have the same name.
-async fn no_name_twice(c: &mut MySqlConnection, agent: AgentId, rows: &[Module]) -> Result<(), Stop> {
-    let stand = lookup::modules(c, agent).await?;
+async fn ensure_unique_names(
+    c: &mut MySqlConnection,
+    agent: AgentId,
+    rows: &[Module],
+) -> Result<(), TxAbort> {
+    let existing = lookup::modules(c, agent).await?;
     let new: HashMap<u32, &str> = rows
         .iter()
         .filter(|module| module.agent == agent)
         .map(|module| (module.id.0, module.name.as_str()))
         .collect();
     let mut names = HashSet::new();
-    for (id, name) in &stand {
+    for (id, name) in &existing {
         let name = new.get(id).copied().unwrap_or(name);
-        if !names.insert(plain_name(name)) {
+        if !names.insert(normalize_name(name)) {
             let text = format!("the agent would have two modules named {name:?}; nothing was changed");
-            return Err(StoreError::Taken(text).into());
+            return Err(StoreError::Conflict(text).into());
         }
     }
     Ok(())

@@ -1,9 +1,9 @@
 //! Undelivered notifications: an operator resends or dismisses them, or repairs their channel.
 
-use super::{Act, Applied, Command, Touched};
+use super::{Applied, AuditAction, AuditChange, Command};
 use crate::StoreError;
-use crate::alerts::Way;
-use crate::batch::Stop;
+use crate::alerts::NotificationChannel;
+use crate::batch::TxAbort;
 use crate::statements::statements;
 use elpis_monitor::channel::Target;
 use sqlx::mysql::MySqlConnection;
@@ -12,10 +12,10 @@ statements! {
     UNDELIVERED = "SELECT m.state, m.letter, COALESCE(a.name, '') FROM tmessage m \
         LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE m.id=? FOR UPDATE";
     /// Requeues a notification with the rest of its group, so that they are sent as the same group again.
-    SEND_AGAIN = "UPDATE tmessage SET state='queued', due_ms=?, tried_ms=0, tries=0, later=0, result='' \
+    RESEND = "UPDATE tmessage SET state='queued', due_ms=?, tried_ms=0, tries=0, later=0, result='' \
         WHERE state IN ('failed', 'held') AND (id=? OR (letter>0 AND letter=?))";
     /// The resolves that were cancelled because these triggers had failed. They come later in the queue.
-    RESOLVE_AGAIN = "UPDATE tmessage f STRAIGHT_JOIN tmessage r ON r.id_agent_module=f.id_agent_module \
+    REQUEUE_RESOLVES = "UPDATE tmessage f STRAIGHT_JOIN tmessage r ON r.id_agent_module=f.id_agent_module \
         AND r.id_alert_template=f.id_alert_template AND r.id_alert_action=f.id_alert_action AND r.kind='recovered' \
         AND r.reference=f.reference SET r.state='queued', r.due_ms=?, r.gather=0, r.result='' \
         WHERE f.kind='fired' AND f.state IN ('failed', 'held') AND (f.id=? OR (f.letter>0 AND f.letter=?)) \
@@ -45,22 +45,22 @@ statements! {
 /// An operator's decision on a notification that failed or needs review. It also applies to the rest of the
 /// notification's group.
 #[derive(Clone, Copy, Debug)]
-pub enum DecideMessage {
+pub enum ReviewNotification {
     /// Resends the notification with this ID at this cluster time, in Unix milliseconds.
     Resend(u64, i64),
     /// Cancels the notification with this ID.
     Dismiss(u64),
 }
 
-impl Command for DecideMessage {
-    type Done = ();
-    const DOING: &'static str = "resending or dismissing a notification";
+impl Command for ReviewNotification {
+    type Output = ();
+    const DESCRIPTION: &'static str = "resending or dismissing a notification";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let (Self::Resend(id, _) | Self::Dismiss(id)) = *self;
         let found: Option<(String, u64, String)> =
             sqlx::query_as(UNDELIVERED).bind(id).fetch_optional(&mut *c).await?;
-        let Some((state, letter, way)) = found else {
+        let Some((state, group_id, channel)) = found else {
             return Err(StoreError::NotFound(format!(
                 "notification {id}; `elpis alert notification list` lists them"
             ))
@@ -74,33 +74,34 @@ impl Command for DecideMessage {
             return Err(StoreError::Invalid(text).into());
         }
         if let Self::Resend(_, now_ms) = self {
-            sqlx::query(RESOLVE_AGAIN).bind(now_ms).bind(id).bind(letter).execute(&mut *c).await?;
+            sqlx::query(REQUEUE_RESOLVES).bind(now_ms).bind(id).bind(group_id).execute(&mut *c).await?;
         }
-        let (query, act) = match self {
-            Self::Resend(_, now_ms) => (sqlx::query(SEND_AGAIN).bind(now_ms), Act::Run),
-            Self::Dismiss(_) => (sqlx::query(DISMISS), Act::Changed),
+        let (query, action) = match self {
+            Self::Resend(_, now_ms) => (sqlx::query(RESEND).bind(now_ms), AuditAction::Run),
+            Self::Dismiss(_) => (sqlx::query(DISMISS), AuditAction::Changed),
         };
-        query.bind(id).bind(letter).execute(&mut *c).await?;
-        let name = if way.is_empty() { id.to_string() } else { format!("{id} via {way}") };
-        Ok(Applied::one((), Touched::new(act, "message", 0, &name)))
+        query.bind(id).bind(group_id).execute(&mut *c).await?;
+        let name = if channel.is_empty() { id.to_string() } else { format!("{id} via {channel}") };
+        Ok(Applied::single((), AuditChange::new(action, "message", 0, &name)))
     }
 }
 
 /// Requeues failed resolves and the failed triggers of open problems, and makes pending retries due. Applies
 /// to the channels that `is_repaired` selects, and to the rotations that they are members of.
-pub(super) async fn resume(
+pub(super) async fn resume_delivery(
     c: &mut MySqlConnection,
-    channels: &[Way],
-    is_repaired: impl Fn(&Way) -> bool,
+    channels: &[NotificationChannel],
+    is_repaired: impl Fn(&NotificationChannel) -> bool,
     now: i64,
 ) -> Result<(), sqlx::Error> {
     let enabled = || channels.iter().filter(|channel| !channel.disabled);
     let names: Vec<String> =
         enabled().filter(|one| is_repaired(one)).map(|one| one.name.to_lowercase()).collect();
-    let is_affected = |channel: &&Way| match Target::parse(&channel.to, &channel.service) {
+    let is_affected = |channel: &&NotificationChannel| match Target::parse(&channel.target, &channel.service)
+    {
         _ if is_repaired(channel) => true,
         Ok(Target::Rotation(rotation)) => {
-            rotation.ways.iter().any(|member| names.contains(&member.to_lowercase()))
+            rotation.members.iter().any(|member| names.contains(&member.to_lowercase()))
         }
         _ => false,
     };

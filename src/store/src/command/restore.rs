@@ -1,8 +1,8 @@
 //! The parts of alerting that a restore pauses, and the command that resumes them.
 
-use super::{Act, Applied, Command, Touched};
-use crate::agent_info::is_older;
-use crate::batch::Stop;
+use super::{Applied, AuditAction, AuditChange, Command};
+use crate::agent_info::is_schema_outdated;
+use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};
@@ -58,7 +58,7 @@ impl RestorePause {
 
 async fn count(c: &mut MySqlConnection, sql: &'static str) -> Result<i64, sqlx::Error> {
     match sqlx::query_scalar(sql).fetch_one(&mut *c).await {
-        Err(error) if is_older(&error) => Ok(0),
+        Err(error) if is_schema_outdated(&error) => Ok(0),
         count => count,
     }
 }
@@ -77,7 +77,7 @@ pub struct NotificationOrigins(Vec<(u64, String)>);
 
 impl NotificationOrigins {
     /// Returns the UUID of the cluster that queued a notification; `None` = this cluster did.
-    pub fn of(&self, notification: u64) -> Option<&str> {
+    pub fn origin_of(&self, notification: u64) -> Option<&str> {
         self.0.iter().find(|(last, _)| notification <= *last).map(|(_, uuid)| uuid.as_str())
     }
 }
@@ -121,10 +121,10 @@ pub enum RestoredNotifications {
 pub struct ResumeAfterRestore(pub RestoredNotifications);
 
 impl Command for ResumeAfterRestore {
-    type Done = ();
-    const DOING: &'static str = "resuming after a restore";
+    type Output = ();
+    const DESCRIPTION: &'static str = "resuming after a restore";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let paused = read(c).await?;
         let mut changes = Vec::new();
         if paused.heartbeat {
@@ -149,7 +149,13 @@ impl Command for ResumeAfterRestore {
                 format!("{count} {result}"),
             ));
         }
-        let touched = Touched { changes, ..Touched::new(Act::Changed, "alerting", 0, "after the restore") };
-        Ok(Applied { done: (), touched: if touched.changes.is_empty() { Vec::new() } else { vec![touched] } })
+        let audit_change = AuditChange {
+            changes,
+            ..AuditChange::new(AuditAction::Changed, "alerting", 0, "after the restore")
+        };
+        Ok(Applied {
+            output: (),
+            affected: if audit_change.changes.is_empty() { Vec::new() } else { vec![audit_change] },
+        })
     }
 }

@@ -1,41 +1,46 @@
 //! Helpers for saving a channel's schedule: an edited on-call rotation keeps its current shift, and the
 //! response describes the result.
 
-use crate::{Turn, Way};
-use elpis_monitor::Wanted;
-use elpis_monitor::alert::{Rota, Window};
+use crate::{NotificationChannel, OnCallShift};
+use elpis_monitor::SettingValues;
+use elpis_monitor::alert::{Rotation, Window};
 use elpis_monitor::time::{format_time, offset_at, zone_name};
 use jiff::tz::TimeZone;
 
 /// Returns the requested settings, with a rotation in `to` rewritten so that the current shift of the
 /// `stored` channel continues.
 pub(super) fn keep_shift(
-    wanted: &Wanted,
-    stored: Option<&Way>,
+    values: &SettingValues,
+    stored: Option<&NotificationChannel>,
     now: i64,
     zone: &TimeZone,
-) -> Result<Wanted, String> {
-    let (mut wanted, previous) = (wanted.clone(), stored.map_or("", |channel| &channel.to));
-    if let Some(to) = wanted.get_mut("to")
-        && let Some(edited) = Rota::edited(to, previous, now + offset_at(zone, now))
+) -> Result<SettingValues, String> {
+    let (mut values, previous) = (values.clone(), stored.map_or("", |channel| &channel.target));
+    if let Some(to) = values.get_mut("to")
+        && let Some(edited) = Rotation::apply_edit(to, previous, now + offset_at(zone, now))
     {
         *to = edited.map_err(|why| format!("to: {why}"))?;
     }
-    Ok(wanted)
+    Ok(values)
 }
 
 /// Describes who is on call and when the channel is active; empty = the channel has neither a rotation nor
 /// active hours.
-pub(super) fn summary(channel: &Way, channels: &[Way], now: i64, zone: &TimeZone) -> String {
+pub(super) fn summary(
+    channel: &NotificationChannel,
+    channels: &[NotificationChannel],
+    now: i64,
+    zone: &TimeZone,
+) -> String {
     let local_s = now + offset_at(zone, now);
-    let on_call = Rota::typed(&channel.to).and_then(Result::ok).map(|rota| {
-        match Turn::at(channels, channel, local_s) {
-            Some(turn) => format!(
+    let on_call = Rotation::from_stored(&channel.target).and_then(Result::ok).map(|rotation| {
+        match OnCallShift::at(channels, channel, local_s) {
+            Some(shift) => format!(
                 "{} is on call until {}, {}; order of shifts from now: {}",
-                turn.way.name,
-                format_time(turn.until, local_s, &TimeZone::UTC),
+                shift.channel.name,
+                format_time(shift.until, local_s, &TimeZone::UTC),
                 zone_name(zone),
-                rota.on_call(local_s).collect::<Vec<_>>().join(", ")
+                rotation.on_call(local_s).collect::<Vec<_>>().join(", ")
             ),
             None => "nobody is on call: all members are disabled".to_owned(),
         }

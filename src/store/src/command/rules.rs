@@ -1,15 +1,19 @@
 //! Commands that create, change and delete alert rules, and the default rules for a new cluster.
 
 use super::lookup;
-use super::{Act, Applied, Command, PutWay, Touched, channels, delivery, json_ids};
-use crate::alerts::renewed;
-use crate::batch::Stop;
+use super::{Applied, AuditAction, AuditChange, Command, PutChannel, channels, delivery, json_ids};
+use crate::alerts::bump_revision;
+use crate::batch::TxAbort;
 use crate::statements::statements;
-use crate::{Alerting, Store, StoreError, Way};
-use elpis_monitor::alert::{Condition, PRIORITIES, Rule, Tell, Window, tells_shown, tells_typed};
-use elpis_monitor::setting::{Setting, Typed, change, flag, line, long, whole, yes_no};
+use crate::{AlertingConfig, NotificationChannel, Store, StoreError};
+use elpis_monitor::alert::{
+    Condition, PRIORITIES, Rule, RuleChannel, Window, format_rule_channels, parse_rule_channels,
+};
+use elpis_monitor::setting::{
+    FieldType, Setting, apply_changes, check_length, format_bool, parse_bool, parse_line, parse_u32,
+};
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
-use elpis_monitor::{GroupId, Wanted};
+use elpis_monitor::{GroupId, SettingValues};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
@@ -17,17 +21,17 @@ statements! {
     UPDATE_RULE = "UPDATE talert_templates SET disabled=?, modules=?, agents=?, id_group=?, type=?, min_alerts=?, max_alerts=?, \
         time_threshold=?, monday=?, tuesday=?, wednesday=?, thursday=?, friday=?, saturday=?, sunday=?, time_from=?, time_to=?, \
         recovery_notify=?, priority=?, field1=?, field1_recovery=?, tells=?, gather=? WHERE id=?";
-    DROP_RULE = "DELETE FROM talert_templates WHERE id=?";
+    DELETE_RULE = "DELETE FROM talert_templates WHERE id=?";
     /// Open alerts remain if the rule has recovery notifications enabled, so that the outbox can resolve
     /// them.
-    DROP_WATCHES = "DELETE FROM talert_template_modules WHERE id_alert_template=? AND (internal_counter=0 OR ?=0)";
+    DELETE_ALERT_STATES = "DELETE FROM talert_template_modules WHERE id_alert_template=? AND (internal_counter=0 OR ?=0)";
     PUT_FIELDS = "INSERT INTO talert_template_fields (id_alert_template, description, field1, field2, field3, field1_recovery, \
         field2_recovery, field3_recovery) VALUES (?,?,?,?,?,?,?,?)";
-    DROP_FIELDS = "DELETE FROM talert_template_fields WHERE id_alert_template=?";
+    DELETE_FIELDS = "DELETE FROM talert_template_fields WHERE id_alert_template=?";
     CANCEL_ESCALATIONS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v JOIN tmessage m ON m.id_alert_action=v.id \
         SET m.state='dropped', m.result='the channel was removed from the rule' \
         WHERE m.state='queued' AND m.later=1 AND m.tries=0 AND m.id_alert_template=?";
-    RULE_TELLS = "SELECT name, tells FROM talert_templates";
+    RULE_RECIPIENTS = "SELECT name, tells FROM talert_templates";
 }
 
 /// A rule's editable settings, with its group and channels referenced by name.
@@ -38,11 +42,11 @@ pub struct RuleSettings {
     /// Name of the group whose agents the rule applies to; empty = all.
     pub group: String,
     /// The channels to notify, by name.
-    pub tells: Vec<(String, Tell)>,
+    pub recipients: Vec<(String, RuleChannel)>,
 }
 
 /// Maximum repeat interval in seconds, for rules that should never repeat.
-const MAX_PERIOD_S: u32 = 36_500 * 86_400;
+const MAX_REPEAT_INTERVAL_S: u32 = 36_500 * 86_400;
 
 /// Defines the setting for one of the macros `_field1_` to `_field3_`.
 macro_rules! field {
@@ -50,26 +54,26 @@ macro_rules! field {
         setting!(
             $name,
             $label,
-            Typed::Text,
+            FieldType::Text,
             $help,
             |r| r.rule.template.fields.$list.get($index).cloned().unwrap_or_default(),
-            |r, typed| set_field(&mut r.rule.template.fields.$list, $index, line(typed, 500)?)
+            |r, typed| set_field(&mut r.rule.template.fields.$list, $index, parse_line(typed, 500)?)
         )
     };
 }
 
 /// Number of custom fields in a rule.
-const FIELDS: usize = 3;
+const FIELD_COUNT: usize = 3;
 
 fn set_field(fields: &mut Vec<String>, index: usize, text: String) {
-    fields.resize(FIELDS, String::new());
+    fields.resize(FIELD_COUNT, String::new());
     if let Some(field) = fields.get_mut(index) {
         *field = text;
     }
 }
 
 /// Settings of alert rules, in an order that reads like a sentence.
-pub static RULE: &[Setting<RuleSettings>] = &[
+pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
     setting!(
         "modules",
         "Modules",
@@ -94,45 +98,45 @@ pub static RULE: &[Setting<RuleSettings>] = &[
     setting!(
         "when",
         "Condition",
-        Typed::Text,
+        FieldType::Text,
         "critical, warning, unknown, not normal, changed, always, above 90, at least 90, below 10, at most 10, is 0, matches TEXT, \
          avg of last 15 min above 90, within 10..20 or outside 10..20. The values 10 and 20 are neither within nor outside",
-        |r| r.rule.template.condition.shown(),
-        |r, typed| r.rule.template.condition = Condition::typed(&line(typed, 500)?)?
+        |r| r.rule.template.condition.format(),
+        |r, input| r.rule.template.condition = Condition::parse(&parse_line(input, 500)?)?
     ),
     setting!(
         "values_in_a_row",
         "Consecutive samples",
-        Typed::Number,
+        FieldType::Number,
         "The rule fires after this many consecutive samples meet the condition. The status of an \
          asynchronous module takes effect immediately",
         |r| (r.rule.template.limits.min_alerts + 1).to_string(),
-        |r, typed| r.rule.template.limits.min_alerts = whole(typed, 1, 1000)? - 1
+        |r, input| r.rule.template.limits.min_alerts = parse_u32(input, 1, 1000)? - 1
     ),
     setting!(
         "tell",
         "Notify",
-        Typed::Text,
+        FieldType::Text,
         "Channels, separated by commas. To escalate, add a delay: \"Primary, Secondary after 15 min\" \
          notifies Secondary if the problem is still unacknowledged after 15 minutes",
-        |r| tells_shown(&r.tells),
-        |r, typed| r.tells = tells_typed(&line(typed, 1000)?)?
+        |r| format_rule_channels(&r.recipients),
+        |r, input| r.recipients = parse_rule_channels(&parse_line(input, 1000)?)?
     ),
     setting!(
         "recovery",
         "Notify on recovery",
-        Typed::Flag,
+        FieldType::Boolean,
         "Notify the same channels when the problem is resolved",
-        |r| yes_no(r.rule.tells_end),
-        |r, typed| r.rule.tells_end = flag(typed)?
+        |r| format_bool(r.rule.notifies_recovery),
+        |r, input| r.rule.notifies_recovery = parse_bool(input)?
     ),
     setting!(
         "gather",
         "Group wait",
-        Typed::Text,
+        FieldType::Text,
         "How long to collect alerts into one notification, up to 1 h; 0 = send each one immediately",
-        |r| format_duration(r.rule.gather_s),
-        |r, typed| r.rule.gather_s = parse_duration_in(typed, Unit::Seconds, 0..=3600)?
+        |r| format_duration(r.rule.group_wait_s),
+        |r, input| r.rule.group_wait_s = parse_duration_in(input, Unit::Seconds, 0..=3600)?
     ),
     setting!(
         "at_most",
@@ -145,65 +149,65 @@ pub static RULE: &[Setting<RuleSettings>] = &[
     setting!(
         "period",
         "Repeat interval",
-        Typed::Text,
+        FieldType::Text,
         "The rule fires again after this time if the problem persists, such as 4 h; at least 1 min",
         |r| format_duration(u32::try_from(r.rule.template.limits.period_s).unwrap_or(0)),
-        |r, typed| r.rule.template.limits.period_s =
-            parse_duration_in(typed, Unit::Seconds, 60..=MAX_PERIOD_S)?.into()
+        |r, input| r.rule.template.limits.period_s =
+            parse_duration_in(input, Unit::Seconds, 60..=MAX_REPEAT_INTERVAL_S)?.into()
     ),
     setting!(
         "days",
         "Active days",
-        Typed::Text,
+        FieldType::Text,
         "Weekdays on which the rule fires, such as mon-fri or sat sun; empty = every day",
-        |r| r.rule.template.window.shown_days(),
-        |r, typed| r.rule.template.window.set_days(typed)?
+        |r| r.rule.template.window.format_days(),
+        |r, input| r.rule.template.window.set_days(input)?
     ),
     setting!(
         "hours",
         "Active hours",
-        Typed::Text,
+        FieldType::Text,
         "Active hours in the cluster's time zone, such as 08:00-18:00; empty = always. A night belongs to the day on which it \
          starts: fri with 22:00-06:00 lasts until Saturday 06:00",
-        |r| r.rule.template.window.shown_hours(),
-        |r, typed| r.rule.template.window.set_hours(typed)?
+        |r| r.rule.template.window.format_hours(),
+        |r, input| r.rule.template.window.set_hours(input)?
     ),
     setting!(
         "priority",
         "Priority",
-        Typed::Choice(&["critical", "warning", "normal", "informational", "maintenance"]),
+        FieldType::Choice(&["critical", "warning", "normal", "informational", "maintenance"]),
         "Severity of the rule's events. Only critical rules suppress the alerts of dependent agents",
         |r| r.rule.priority_name().to_owned(),
-        |r, typed| r.rule.template.priority = PRIORITIES
+        |r, input| r.rule.template.priority = PRIORITIES
             .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(typed.trim()))
+            .find(|(name, _)| name.eq_ignore_ascii_case(input.trim()))
             .map(|(_, is)| *is)
-            .ok_or_else(|| format!("{typed:?} is not a valid priority"))?
+            .ok_or_else(|| format!("{input:?} is not a valid priority"))?
     ),
     setting!(
         "text",
         "Notification text",
-        Typed::Text,
+        FieldType::Text,
         "Text at the start of a notification. _agent_, _module_, _data_ and other macros are replaced; \
          empty = the default text",
         |r| r.rule.text.clone(),
-        |r, typed| r.rule.text = line(typed, 500)?
+        |r, input| r.rule.text = parse_line(input, 500)?
     ),
     setting!(
         "recovery_text",
         "Recovery text",
-        Typed::Text,
+        FieldType::Text,
         "Text at the start of the notification that is sent when the problem is resolved",
         |r| r.rule.recovery_text.clone(),
-        |r, typed| r.rule.recovery_text = line(typed, 500)?
+        |r, input| r.rule.recovery_text = parse_line(input, 500)?
     ),
     setting!(
         "description",
         "Description",
-        Typed::Lines,
+        FieldType::Multiline,
         "What the rule is for, or what to do when it fires. Notifications include it",
         |r| r.rule.description.clone(),
-        |r, typed| r.rule.description = long(typed.trim(), 1000)?
+        |r, input| r.rule.description = check_length(input.trim(), 1000)?
     ),
     field!(
         "field1",
@@ -234,39 +238,48 @@ pub static RULE: &[Setting<RuleSettings>] = &[
     setting!(
         "disabled",
         "Disabled",
-        Typed::Flag,
+        FieldType::Boolean,
         "The rule is not evaluated",
-        |r| yes_no(r.rule.disabled),
-        |r, typed| r.rule.disabled = flag(typed)?
+        |r| format_bool(r.rule.disabled),
+        |r, input| r.rule.disabled = parse_bool(input)?
     ),
 ];
 
 impl RuleSettings {
     /// Returns the editable settings of a rule. `groups` holds the ID and name of every group.
-    pub fn of(rule: &Rule, ways: &[Way], groups: &[(u32, String)]) -> RuleSettings {
+    pub fn from_rule(
+        rule: &Rule,
+        channels: &[NotificationChannel],
+        groups: &[(u32, String)],
+    ) -> RuleSettings {
         // The scope lists the selected group first, followed by its subgroups.
-        let named = |id: &GroupId| {
+        let group_name = |id: &GroupId| {
             let found = groups.iter().find(|(one, _)| *one == id.0);
             found.map_or_else(|| format!("id:{id}"), |(_, name)| name.clone())
         };
-        let tell = |tell: &Tell| {
-            let way = ways.iter().find(|way| way.id == tell.way)?;
-            Some((way.name.clone(), Tell { way: 0, ..*tell }))
+        let recipient = |recipient: &RuleChannel| {
+            let channel = channels.iter().find(|channel| channel.id == recipient.channel)?;
+            Some((channel.name.clone(), RuleChannel { channel: 0, ..*recipient }))
         };
         RuleSettings {
             rule: rule.clone(),
-            group: rule.scope.groups.first().map_or_else(String::new, named),
-            tells: rule.tells.iter().filter_map(tell).collect(),
+            group: rule.scope.groups.first().map_or_else(String::new, group_name),
+            recipients: rule.channels.iter().filter_map(recipient).collect(),
         }
     }
 }
 
 /// Returns the names of the rules that notify a channel.
-pub(super) async fn that_tell(c: &mut MySqlConnection, way: u32) -> Result<Vec<String>, sqlx::Error> {
-    let rules: Vec<(String, String)> = sqlx::query_as(RULE_TELLS).fetch_all(&mut *c).await?;
-    let tells = |json: &str| serde_json::from_str::<Vec<Tell>>(json).unwrap_or_default();
-    let takes = |(_, json): &(String, String)| tells(json).iter().any(|tell| tell.way == way);
-    Ok(rules.into_iter().filter(takes).map(|(name, _)| name).collect())
+pub(super) async fn rules_using_channel(
+    c: &mut MySqlConnection,
+    channel: u32,
+) -> Result<Vec<String>, sqlx::Error> {
+    let rules: Vec<(String, String)> = sqlx::query_as(RULE_RECIPIENTS).fetch_all(&mut *c).await?;
+    let parse_recipients = |json: &str| serde_json::from_str::<Vec<RuleChannel>>(json).unwrap_or_default();
+    let uses_channel = |(_, json): &(String, String)| {
+        parse_recipients(json).iter().any(|recipient| recipient.channel == channel)
+    };
+    Ok(rules.into_iter().filter(uses_channel).map(|(name, _)| name).collect())
 }
 
 /// Creates a rule, or updates the existing one with this name.
@@ -275,27 +288,28 @@ pub struct PutRule {
     /// Rule name.
     pub name: String,
     /// The settings to apply.
-    pub wanted: Wanted,
+    pub values: SettingValues,
 }
 
-async fn alerting(c: &mut MySqlConnection) -> Result<Alerting, Stop> {
-    Ok(crate::alerts::read(c, None).await?.unwrap_or_default())
+async fn alerting(c: &mut MySqlConnection) -> Result<AlertingConfig, TxAbort> {
+    Ok(crate::alerts::load_alerting(c, None).await?.unwrap_or_default())
 }
 
 /// Returns the rule with this name, ignoring case.
-pub(super) async fn named(c: &mut MySqlConnection, name: &str) -> Result<Rule, Stop> {
-    let wanted = name.trim().to_lowercase();
-    let found = alerting(c).await?.rules.into_iter().find(|rule| rule.template.name.to_lowercase() == wanted);
+pub(super) async fn find_rule(c: &mut MySqlConnection, name: &str) -> Result<Rule, TxAbort> {
+    let lowercase_name = name.trim().to_lowercase();
+    let found =
+        alerting(c).await?.rules.into_iter().find(|rule| rule.template.name.to_lowercase() == lowercase_name);
     found.ok_or_else(|| {
         StoreError::NotFound(format!("alert rule {name:?}; `elpis alert rule list` lists them")).into()
     })
 }
 
 async fn put_fields(c: &mut MySqlConnection, id: u32, rule: &Rule) -> Result<(), sqlx::Error> {
-    sqlx::query(DROP_FIELDS).bind(id).execute(&mut *c).await?;
+    sqlx::query(DELETE_FIELDS).bind(id).execute(&mut *c).await?;
     let mut query = sqlx::query(PUT_FIELDS).bind(id).bind(&rule.description);
     for fields in [&rule.template.fields.fired, &rule.template.fields.recovered] {
-        for index in 0..FIELDS {
+        for index in 0..FIELD_COUNT {
             query = query.bind(fields.get(index).map_or("", String::as_str));
         }
     }
@@ -305,11 +319,11 @@ async fn put_fields(c: &mut MySqlConnection, id: u32, rule: &Rule) -> Result<(),
 
 impl Command for PutRule {
     /// The rule's ID.
-    type Done = u32;
-    const DOING: &'static str = "changing an alert rule";
+    type Output = u32;
+    const DESCRIPTION: &'static str = "changing an alert rule";
 
     fn check(&self) -> Result<(), StoreError> {
-        match line(&self.name, 100) {
+        match parse_line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
             _ => Err(StoreError::Invalid(format!(
                 "{:?} is not a valid rule name: use 1 to 100 characters",
@@ -318,46 +332,48 @@ impl Command for PutRule {
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<u32>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<u32>, TxAbort> {
         let name = self.name.trim();
-        let ways = channels::all(c).await?;
+        let channels = channels::lock_channels(c).await?;
         let rules = alerting(c).await?.rules;
         let groups = lookup::groups(c).await?;
-        let stands = rules.iter().find(|rule| rule.template.name.to_lowercase() == name.to_lowercase());
-        let mut after = stands.map(|rule| RuleSettings::of(rule, &ways, &groups)).unwrap_or_default();
-        let changed = change(RULE, &mut after, &self.wanted)
+        let existing = rules.iter().find(|rule| rule.template.name.to_lowercase() == name.to_lowercase());
+        let mut after =
+            existing.map(|rule| RuleSettings::from_rule(rule, &channels, &groups)).unwrap_or_default();
+        let changed = apply_changes(RULE_SETTINGS, &mut after, &self.values)
             .map_err(|why| StoreError::Invalid(format!("rule {name}: {why}")))?;
         let group = match after.group.as_str() {
             "" => 0,
             group => lookup::group(c, group).await?.0,
         };
-        let mut tells = Vec::new();
-        for (way, tell) in &after.tells {
-            tells.push(Tell { way: channels::named(&ways, way)?.id, ..*tell });
+        let mut recipients = Vec::new();
+        for (channel, recipient) in &after.recipients {
+            recipients
+                .push(RuleChannel { channel: channels::find_channel(&channels, channel)?.id, ..*recipient });
         }
-        if stands.is_some() && changed.is_empty() {
-            return Ok(Applied { done: after.rule.id, touched: Vec::new() });
+        if existing.is_some() && changed.is_empty() {
+            return Ok(Applied { output: after.rule.id, affected: Vec::new() });
         }
-        if tells.is_empty() {
+        if recipients.is_empty() {
             return Err(StoreError::Invalid(format!(
                 "rule {name}: specify at least one channel to notify (`--notify`; the setting `tell`)"
             ))
             .into());
         }
-        let (id, act) = match stands {
-            Some(rule) => (rule.id, Act::Changed),
+        let (id, action) = match existing {
+            Some(rule) => (rule.id, AuditAction::Changed),
             None => {
-                let made = sqlx::query(INSERT_RULE).bind(name).execute(&mut *c).await?;
-                (u32::try_from(made.last_insert_id()).unwrap_or(0), Act::Added)
+                let created = sqlx::query(INSERT_RULE).bind(name).execute(&mut *c).await?;
+                (u32::try_from(created.last_insert_id()).unwrap_or(0), AuditAction::Added)
             }
         };
-        let Rule { disabled, scope, template, gather_s, .. } = &after.rule;
+        let Rule { disabled, scope, template, group_wait_s, .. } = &after.rule;
         let (limits, window) = (&template.limits, &template.window);
         let mut query =
             sqlx::query(UPDATE_RULE).bind(u8::from(*disabled)).bind(&scope.modules).bind(&scope.agents);
         query = query
             .bind(group)
-            .bind(template.condition.shown())
+            .bind(template.condition.format())
             .bind(limits.min_alerts)
             .bind(limits.max_alerts);
         query = query.bind(limits.period_s);
@@ -367,19 +383,20 @@ impl Command for PutRule {
         query = query
             .bind(window.from)
             .bind(window.to)
-            .bind(u8::from(after.rule.tells_end))
+            .bind(u8::from(after.rule.notifies_recovery))
             .bind(template.priority as u8);
         query = query.bind(&after.rule.text).bind(&after.rule.recovery_text);
-        let json = serde_json::to_string(&tells).unwrap_or_default();
-        query.bind(json).bind(gather_s).bind(id).execute(&mut *c).await?;
+        let json = serde_json::to_string(&recipients).unwrap_or_default();
+        query.bind(json).bind(group_wait_s).bind(id).execute(&mut *c).await?;
         // Write the fields only if they changed, so that rules can be edited during a rolling update, before
         // the table exists.
         if changed.iter().any(|one| one.name == "description" || one.name.contains("field")) {
             put_fields(c, id, &after.rule).await?;
         }
-        let before = stands.iter().flat_map(|rule| &rule.tells).map(|tell| tell.way);
-        let removed: Vec<u32> =
-            before.filter(|channel| tells.iter().all(|tell| tell.way != *channel)).collect();
+        let before = existing.iter().flat_map(|rule| &rule.channels).map(|recipient| recipient.channel);
+        let removed: Vec<u32> = before
+            .filter(|channel| recipients.iter().all(|recipient| recipient.channel != *channel))
+            .collect();
         if !removed.is_empty() {
             sqlx::query(CANCEL_ESCALATIONS)
                 .bind(json_ids(removed.into_iter()))
@@ -387,12 +404,15 @@ impl Command for PutRule {
                 .execute(&mut *c)
                 .await?;
         }
-        renewed(c).await?;
+        bump_revision(c).await?;
         let summary = match *window == Window::default() {
             true => String::new(),
             false => format!("active {}", window.describe(&crate::timezone::read(c).await?)),
         };
-        Ok(Applied::one(id, Touched::new(act, "rule", id, name).with(changed).with_summary(summary)))
+        Ok(Applied::single(
+            id,
+            AuditChange::new(action, "rule", id, name).with_changes(changed).with_summary(summary),
+        ))
     }
 }
 
@@ -401,18 +421,18 @@ impl Command for PutRule {
 pub struct DeleteRule(pub String);
 
 impl Command for DeleteRule {
-    type Done = ();
-    const DOING: &'static str = "deleting an alert rule";
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting an alert rule";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
-        let rule = named(c, &self.0).await?;
-        sqlx::query(DROP_RULE).bind(rule.id).execute(&mut *c).await?;
-        sqlx::query(DROP_WATCHES).bind(rule.id).bind(rule.tells_end).execute(&mut *c).await?;
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let rule = find_rule(c, &self.0).await?;
+        sqlx::query(DELETE_RULE).bind(rule.id).execute(&mut *c).await?;
+        sqlx::query(DELETE_ALERT_STATES).bind(rule.id).bind(rule.notifies_recovery).execute(&mut *c).await?;
         if !rule.template.fields.fired.is_empty() {
-            sqlx::query(DROP_FIELDS).bind(rule.id).execute(&mut *c).await?;
+            sqlx::query(DELETE_FIELDS).bind(rule.id).execute(&mut *c).await?;
         }
-        renewed(c).await?;
-        Ok(Applied::one((), Touched::new(Act::Deleted, "rule", rule.id, &rule.template.name)))
+        bump_revision(c).await?;
+        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "rule", rule.id, &rule.template.name)))
     }
 }
 
@@ -421,23 +441,23 @@ impl Command for DeleteRule {
 #[derive(Clone, Debug, Default)]
 pub struct SetUpAlerts {
     /// Email addresses; empty = no email channel.
-    pub mail: String,
+    pub email: String,
     /// URL of a webhook or service; empty = no webhook channel.
-    pub web: String,
+    pub webhook_url: String,
     /// Delivery settings to apply.
-    pub delivery: Wanted,
+    pub delivery: SettingValues,
 }
 
 /// The default rules for a new cluster: name, condition, consecutive samples.
-const FIRST_RULES: [(&str, &str, &str); 2] = [("Critical", "critical", "2"), ("Silent", "unknown", "1")];
+const DEFAULT_RULES: [(&str, &str, &str); 2] = [("Critical", "critical", "2"), ("Silent", "unknown", "1")];
 
 impl Command for SetUpAlerts {
     /// Names of the channels.
-    type Done = Vec<String>;
-    const DOING: &'static str = "setting up alerts";
+    type Output = Vec<String>;
+    const DESCRIPTION: &'static str = "setting up alerts";
 
     fn check(&self) -> Result<(), StoreError> {
-        match self.mail.trim().is_empty() && self.web.trim().is_empty() {
+        match self.email.trim().is_empty() && self.webhook_url.trim().is_empty() {
             true => {
                 Err(StoreError::Invalid("specify an email address or a URL to send notifications to".into()))
             }
@@ -445,49 +465,56 @@ impl Command for SetUpAlerts {
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Vec<String>>, Stop> {
-        let wanted = |list: &[(&str, &str)]| -> Wanted {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Vec<String>>, TxAbort> {
+        let to_values = |list: &[(&str, &str)]| -> SettingValues {
             list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
-        let mut touched: Vec<Touched> = delivery::set(c, &self.delivery).await?.into_iter().collect();
-        if !self.mail.trim().is_empty() && delivery::read(c).await?.relays.is_empty() {
+        let mut affected: Vec<AuditChange> =
+            delivery::update_delivery(c, &self.delivery).await?.into_iter().collect();
+        if !self.email.trim().is_empty() && delivery::read(c).await?.smtp_servers.is_empty() {
             let text = "email requires an SMTP server; specify one, such as smtp://mail.example.org:587";
             return Err(StoreError::Invalid(text.to_owned()).into());
         }
-        let mut made = Vec::new();
-        for (name, to) in [("Mail", &self.mail), ("Web", &self.web)] {
+        let mut created = Vec::new();
+        for (name, to) in [("Mail", &self.email), ("Web", &self.webhook_url)] {
             if !to.trim().is_empty() {
-                let way = PutWay { name: name.to_owned(), wanted: wanted(&[("to", to)]) };
-                way.check()?;
-                touched.extend(way.apply(c, now).await?.touched);
-                made.push(name.to_owned());
+                let channel = PutChannel { name: name.to_owned(), values: to_values(&[("to", to)]) };
+                channel.check()?;
+                affected.extend(channel.apply(c, now).await?.affected);
+                created.push(name.to_owned());
             }
         }
-        let (rules, ways) = (alerting(c).await?.rules, channels::all(c).await?);
-        for (name, when, values) in FIRST_RULES {
-            let stands = rules.iter().find(|rule| rule.template.name == name);
+        let (rules, channels) = (alerting(c).await?.rules, channels::lock_channels(c).await?);
+        for (name, when, values) in DEFAULT_RULES {
+            let existing = rules.iter().find(|rule| rule.template.name == name);
             // Keep the channels that the rule already notifies.
-            let told = stands.map_or_else(Vec::new, |rule| RuleSettings::of(rule, &ways, &[]).tells);
-            let new = made.iter().filter(|way| told.iter().all(|(one, _)| one != *way));
-            let told: Vec<_> =
-                told.iter().cloned().chain(new.map(|way| (way.clone(), Tell::default()))).collect();
-            let tell = tells_shown(&told);
-            let settings = match stands {
-                Some(_) => wanted(&[("tell", &tell)]),
-                None => wanted(&[("when", when), ("values_in_a_row", values), ("tell", &tell)]),
+            let recipients = existing
+                .map_or_else(Vec::new, |rule| RuleSettings::from_rule(rule, &channels, &[]).recipients);
+            let new = created.iter().filter(|channel| recipients.iter().all(|(one, _)| one != *channel));
+            let recipients: Vec<_> = recipients
+                .iter()
+                .cloned()
+                .chain(new.map(|channel| (channel.clone(), RuleChannel::default())))
+                .collect();
+            let recipient = format_rule_channels(&recipients);
+            let settings = match existing {
+                Some(_) => to_values(&[("tell", &recipient)]),
+                None => to_values(&[("when", when), ("values_in_a_row", values), ("tell", &recipient)]),
             };
-            touched.extend(PutRule { name: name.to_owned(), wanted: settings }.apply(c, now).await?.touched);
+            affected
+                .extend(PutRule { name: name.to_owned(), values: settings }.apply(c, now).await?.affected);
         }
-        Ok(Applied { done: made, touched })
+        Ok(Applied { output: created, affected })
     }
 }
 
 impl Store {
     /// Returns the editable settings of all rules.
     pub async fn rules(&self) -> Result<Vec<RuleSettings>, StoreError> {
-        let (alerting, ways, groups) = tokio::try_join!(self.alerting(None), self.ways(), self.groups())?;
+        let (alerting, channels, groups) =
+            tokio::try_join!(self.alerting(None), self.channels(), self.groups())?;
         let groups: Vec<(u32, String)> = groups.into_iter().map(|group| (group.id.0, group.name)).collect();
         let rules = alerting.unwrap_or_default().rules;
-        Ok(rules.iter().map(|rule| RuleSettings::of(rule, &ways, &groups)).collect())
+        Ok(rules.iter().map(|rule| RuleSettings::from_rule(rule, &channels, &groups)).collect())
     }
 }

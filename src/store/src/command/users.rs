@@ -1,7 +1,7 @@
 //! Commands that add, change and delete console users.
 
-use super::{Act, Applied, Command, Touched};
-use crate::batch::Stop;
+use super::{Applied, AuditAction, AuditChange, Command};
+use crate::batch::TxAbort;
 use crate::error::{DUPLICATE, number};
 use crate::statements::statements;
 use crate::{Secret, StoreError, User};
@@ -9,7 +9,7 @@ use sqlx::mysql::MySqlConnection;
 
 statements! {
     ADD_USER = "INSERT INTO tuser (id_user, fullname, password, is_admin, registered) VALUES (?,?,?,?,?)";
-    REVIVE_USER = "UPDATE tuser SET fullname=?, password=?, is_admin=?, disabled=0, registered=? \
+    REENABLE_USER = "UPDATE tuser SET fullname=?, password=?, is_admin=?, disabled=0, registered=? \
         WHERE id_user=? AND disabled=1";
     LOCK_USERS = "SELECT id_user, is_admin FROM tuser WHERE disabled=0 ORDER BY id_user FOR UPDATE";
     SET_ADMIN = "UPDATE tuser SET is_admin=? WHERE id_user=?";
@@ -18,7 +18,7 @@ statements! {
     END_SESSIONS = "DELETE FROM tsession WHERE id_user=? AND token<>?";
 }
 
-fn role(is_admin: bool) -> String {
+fn role_name(is_admin: bool) -> String {
     if is_admin { "admin" } else { "reader" }.to_owned()
 }
 
@@ -27,13 +27,13 @@ fn role(is_admin: bool) -> String {
 pub struct AddUser(pub User);
 
 impl Command for AddUser {
-    type Done = ();
-    const DOING: &'static str = "adding a user";
+    type Output = ();
+    const DESCRIPTION: &'static str = "adding a user";
 
     fn check(&self) -> Result<(), StoreError> {
         let name = &self.0.name;
-        let plain = |c: char| c.is_alphanumeric() || "._-@+".contains(c);
-        if name.is_empty() || name.chars().count() > 150 || !name.chars().all(plain) {
+        let is_allowed = |c: char| c.is_alphanumeric() || "._-@+".contains(c);
+        if name.is_empty() || name.chars().count() > 150 || !name.chars().all(is_allowed) {
             return Err(StoreError::Invalid(format!(
                 "{name:?} is not a valid user name: use 1 to 150 letters, digits and . _ - @ +"
             )));
@@ -41,36 +41,41 @@ impl Command for AddUser {
         Ok(())
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let user = &self.0;
         let (name, admin) = (&user.name, u8::from(user.is_admin));
-        let back = sqlx::query(REVIVE_USER).bind(&user.full_name).bind(user.password.expose()).bind(admin);
-        if back.bind(now).bind(name).execute(&mut *c).await?.rows_affected() == 0 {
+        let reenable =
+            sqlx::query(REENABLE_USER).bind(&user.full_name).bind(user.password.expose()).bind(admin);
+        if reenable.bind(now).bind(name).execute(&mut *c).await?.rows_affected() == 0 {
             let new = sqlx::query(ADD_USER).bind(name).bind(&user.full_name).bind(user.password.expose());
             match new.bind(admin).bind(now).execute(&mut *c).await {
                 Err(error) if number(&error) == Some(DUPLICATE) => {
                     let text = format!("user {name} already exists; `elpis user set` changes the role");
-                    return Err(StoreError::Taken(text).into());
+                    return Err(StoreError::Conflict(text).into());
                 }
-                done => done?,
+                result => result?,
             };
         }
-        let mut line = Touched::new(Act::Added, "user", 0, name);
-        line.changes.push(("role".to_owned(), String::new(), role(user.is_admin)));
-        Ok(Applied::one((), line))
+        let mut audit_change = AuditChange::new(AuditAction::Added, "user", 0, name);
+        audit_change.changes.push(("role".to_owned(), String::new(), role_name(user.is_admin)));
+        Ok(Applied::single((), audit_change))
     }
 }
 
 /// Locks all enabled users and returns whether `name` is an administrator. Fails if the user does not exist,
 /// or if `loses_admin` is set and no other administrator would remain.
-async fn may_lose(c: &mut MySqlConnection, name: &str, loses_admin: bool) -> Result<bool, Stop> {
+async fn lock_and_check_admin(
+    c: &mut MySqlConnection,
+    name: &str,
+    loses_admin: bool,
+) -> Result<bool, TxAbort> {
     let users: Vec<(String, u8)> = sqlx::query_as(LOCK_USERS).fetch_all(&mut *c).await?;
     let found = users.iter().find(|(user, _)| user == name);
     let (_, admin) = found.ok_or_else(|| StoreError::NotFound(format!("user {name}")))?;
-    let others = users.iter().any(|(user, admin)| user != name && *admin != 0);
-    if loses_admin && *admin != 0 && !others {
+    let has_other_admin = users.iter().any(|(user, admin)| user != name && *admin != 0);
+    if loses_admin && *admin != 0 && !has_other_admin {
         let text = format!("{name} is the only administrator; add another administrator first");
-        return Err(StoreError::Taken(text).into());
+        return Err(StoreError::Conflict(text).into());
     }
     Ok(*admin != 0)
 }
@@ -85,18 +90,18 @@ pub struct SetUser {
 }
 
 impl Command for SetUser {
-    type Done = ();
-    const DOING: &'static str = "changing a user";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing a user";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
-        let was = may_lose(c, &self.name, !self.is_admin).await?;
-        if was == self.is_admin {
-            return Ok(Applied { done: (), touched: Vec::new() });
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let was_admin = lock_and_check_admin(c, &self.name, !self.is_admin).await?;
+        if was_admin == self.is_admin {
+            return Ok(Applied { output: (), affected: Vec::new() });
         }
         sqlx::query(SET_ADMIN).bind(u8::from(self.is_admin)).bind(&self.name).execute(&mut *c).await?;
-        let mut line = Touched::new(Act::Changed, "user", 0, &self.name);
-        line.changes.push(("role".to_owned(), role(was), role(self.is_admin)));
-        Ok(Applied::one((), line))
+        let mut audit_change = AuditChange::new(AuditAction::Changed, "user", 0, &self.name);
+        audit_change.changes.push(("role".to_owned(), role_name(was_admin), role_name(self.is_admin)));
+        Ok(Applied::single((), audit_change))
     }
 }
 
@@ -105,14 +110,14 @@ impl Command for SetUser {
 pub struct DeleteUser(pub String);
 
 impl Command for DeleteUser {
-    type Done = ();
-    const DOING: &'static str = "deleting a user";
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting a user";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
-        may_lose(c, &self.0, true).await?;
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        lock_and_check_admin(c, &self.0, true).await?;
         sqlx::query(DISABLE).bind(&self.0).execute(&mut *c).await?;
         sqlx::query(END_SESSIONS).bind(&self.0).bind([0_u8; 32].as_slice()).execute(&mut *c).await?;
-        Ok(Applied::one((), Touched::new(Act::Deleted, "user", 0, &self.0)))
+        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "user", 0, &self.0)))
     }
 }
 
@@ -124,24 +129,24 @@ pub struct SetPassword {
     /// The argon2id password hash, in PHC format.
     pub password: Secret,
     /// Token hash of the session to keep.
-    pub keep: Option<[u8; 32]>,
+    pub keep_session: Option<[u8; 32]>,
 }
 
 impl Command for SetPassword {
-    type Done = ();
-    const DOING: &'static str = "changing a password";
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing a password";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
-        let done =
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let result =
             sqlx::query(SET_PASSWORD).bind(self.password.expose()).bind(&self.user).execute(&mut *c).await?;
-        if done.rows_affected() == 0 {
+        if result.rows_affected() == 0 {
             return Err(StoreError::NotFound(format!("user {}", self.user)).into());
         }
         // No token hashes to all zeros, so the default keeps no session.
-        let keep = self.keep.unwrap_or([0; 32]);
-        sqlx::query(END_SESSIONS).bind(&self.user).bind(keep.as_slice()).execute(&mut *c).await?;
-        let mut line = Touched::new(Act::Changed, "user", 0, &self.user);
-        line.changes.push(("password".to_owned(), String::new(), String::new()));
-        Ok(Applied::one((), line))
+        let keep_session = self.keep_session.unwrap_or([0; 32]);
+        sqlx::query(END_SESSIONS).bind(&self.user).bind(keep_session.as_slice()).execute(&mut *c).await?;
+        let mut audit_change = AuditChange::new(AuditAction::Changed, "user", 0, &self.user);
+        audit_change.changes.push(("password".to_owned(), String::new(), String::new()));
+        Ok(Applied::single((), audit_change))
     }
 }

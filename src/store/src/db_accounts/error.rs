@@ -4,7 +4,7 @@ use super::number;
 
 /// The reason why accounts could not be provisioned. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AccessError {
+pub enum DbAccountError {
     /// The database URL, an account name or a password is invalid.
     #[error("{0}")]
     Endpoint(String),
@@ -16,21 +16,23 @@ pub enum AccessError {
     )]
     Denied(String),
     /// The admin account lacks a required privilege.
-    #[error("the admin account {account} lacks {what}; run this as the database administrator: {mend};")]
-    Lacks {
+    #[error(
+        "the admin account {account} lacks {privilege}; run this as the database administrator: {grant_sql};"
+    )]
+    MissingPrivilege {
         /// The account, as `user@host`.
         account: String,
         /// The missing privilege.
-        what: &'static str,
+        privilege: &'static str,
         /// The SQL statement that grants the privilege.
-        mend: String,
+        grant_sql: String,
     },
     /// The database or some of its tables are missing.
     #[error("the database {0} does not have the schema of this version yet; run `elpis database migrate`")]
     NoSchema(String),
     /// The server did not respond within this many seconds.
     #[error("the database did not respond within {0} s; the operation will be retried")]
-    Silent(u64),
+    Timeout(u64),
     /// Any other database error.
     #[error("the database returned an error: {0}; the operation will be retried")]
     Failed(String),
@@ -46,36 +48,40 @@ pub(super) enum Step {
 impl Step {
     /// Converts an SQL error from this step into a [`DbAccountError`]. `admin_account` has the form
     /// `user@host`.
-    pub(super) fn refused(self, error: &sqlx::Error, me: &str, database: &str) -> AccessError {
-        let quoted = match me.rsplit_once('@') {
+    pub(super) fn classify(self, error: &sqlx::Error, admin_account: &str, database: &str) -> DbAccountError {
+        let quoted = match admin_account.rsplit_once('@') {
             Some((user, host)) => format!("'{user}'@'{host}'"),
-            None => format!("'{me}'"),
+            None => format!("'{admin_account}'"),
         };
-        let lacks = |what, mend| AccessError::Lacks { account: me.to_owned(), what, mend };
+        let missing = |privilege, grant_sql| DbAccountError::MissingPrivilege {
+            account: admin_account.to_owned(),
+            privilege,
+            grant_sql,
+        };
         match (self, number(error)) {
             (Step::Account, Some(1044 | 1142 | 1227 | 1410)) => {
-                lacks("CREATE USER", format!("GRANT CREATE USER ON *.* TO {quoted}"))
+                missing("CREATE USER", format!("GRANT CREATE USER ON *.* TO {quoted}"))
             }
-            (Step::Grant, Some(1044 | 1142 | 1143 | 1227 | 1410)) => lacks(
+            (Step::Grant, Some(1044 | 1142 | 1143 | 1227 | 1410)) => missing(
                 "permission to grant privileges on its tables",
                 format!("GRANT ALL PRIVILEGES ON `{database}`.* TO {quoted} WITH GRANT OPTION"),
             ),
-            (_, Some(1049 | 1146)) => AccessError::NoSchema(database.to_owned()),
-            _ => AccessError::Failed(error.to_string()),
+            (_, Some(1049 | 1146)) => DbAccountError::NoSchema(database.to_owned()),
+            _ => DbAccountError::Failed(error.to_string()),
         }
     }
 }
 
 /// Converts a connection failure into a [`DbAccountError`].
-pub(super) fn connecting(error: &sqlx::Error, user: &str, database: &str) -> AccessError {
+pub(super) fn connect_error(error: &sqlx::Error, user: &str, database: &str) -> DbAccountError {
     match number(error) {
-        Some(1045 | 1698) => AccessError::Denied(user.to_owned()),
-        Some(1049) => AccessError::NoSchema(database.to_owned()),
-        Some(1044) => AccessError::Lacks {
+        Some(1045 | 1698) => DbAccountError::Denied(user.to_owned()),
+        Some(1049) => DbAccountError::NoSchema(database.to_owned()),
+        Some(1044) => DbAccountError::MissingPrivilege {
             account: user.to_owned(),
-            what: "all privileges on the database",
-            mend: format!("GRANT ALL PRIVILEGES ON `{database}`.* TO '{user}' WITH GRANT OPTION"),
+            privilege: "all privileges on the database",
+            grant_sql: format!("GRANT ALL PRIVILEGES ON `{database}`.* TO '{user}' WITH GRANT OPTION"),
         },
-        _ => AccessError::Failed(error.to_string()),
+        _ => DbAccountError::Failed(error.to_string()),
     }
 }

@@ -1,11 +1,11 @@
 //! Table privileges for each role: exactly those that its statements need. `tests/access.rs` runs each role's
 //! statements under such an account, and revokes each privilege in turn to check that a statement then fails.
 
-use super::AccessRole;
+use super::DbRole;
 
 /// Each table with the privileges of the data server, network server, worker and console, in that order: S =
 /// select, I = insert, U = update, D = delete, P = manage partitions.
-const TABLES: &[(&str, [&str; 4])] = &[
+const TABLE_PRIVILEGES: &[(&str, [&str; 4])] = &[
     ("_sqlx_migrations", ["", "", "", "S"]),
     ("cluster_fence", ["SIU", "SIU", "SIU", "SIU"]),
     ("tagent", ["SIU", "SU", "SU", "SIUD"]),
@@ -52,17 +52,17 @@ const TABLES: &[(&str, [&str; 4])] = &[
     ("tuser", ["", "", "", "SIU"]),
 ];
 
-fn letters(role: AccessRole) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let column = AccessRole::ALL.into_iter().position(|one| one == role);
-    TABLES
+fn letters(role: DbRole) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let column = DbRole::ALL.into_iter().position(|one| one == role);
+    TABLE_PRIVILEGES
         .iter()
         .map(move |(table, letters)| {
-            (*table, column.and_then(|at| letters.get(at)).copied().unwrap_or_default())
+            (*table, column.and_then(|index| letters.get(index)).copied().unwrap_or_default())
         })
         .filter(|(_, letters)| !letters.is_empty())
 }
 
-fn words(letter: char) -> &'static [&'static str] {
+fn sql_privileges(letter: char) -> &'static [&'static str] {
     match letter {
         'S' => &["SELECT"],
         'I' => &["INSERT"],
@@ -74,17 +74,19 @@ fn words(letter: char) -> &'static [&'static str] {
 }
 
 /// Returns each table that the role uses, with its privileges as a comma-separated SQL list.
-pub(super) fn of(role: AccessRole) -> impl Iterator<Item = (&'static str, String)> {
+pub(super) fn for_role(role: DbRole) -> impl Iterator<Item = (&'static str, String)> {
     letters(role).map(|(table, letters)| {
-        let all: Vec<&str> = letters.chars().flat_map(words).copied().collect();
+        let all: Vec<&str> = letters.chars().flat_map(sql_privileges).copied().collect();
         (table, all.join(", "))
     })
 }
 
 /// Returns the role's privileges as individual (table, privilege) pairs.
 #[cfg(feature = "testdb")]
-pub(crate) fn privileges(role: AccessRole) -> Vec<(&'static str, &'static str)> {
+pub(crate) fn privileges(role: DbRole) -> Vec<(&'static str, &'static str)> {
     letters(role)
-        .flat_map(|(table, letters)| letters.chars().flat_map(words).map(move |word| (table, *word)))
+        .flat_map(|(table, letters)| {
+            letters.chars().flat_map(sql_privileges).map(move |privilege| (table, *privilege))
+        })
         .collect()
 }

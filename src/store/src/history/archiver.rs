@@ -2,16 +2,16 @@
 //! and a row is deleted from the main database only after it was found in the history database.
 
 use super::events;
-use super::plan::{Course, Progress};
-use super::target::There;
-use crate::batch::{Stop, fenced};
-use crate::bulk::marks;
+use super::plan::{ArchiveState, Progress};
+use super::target::HistoryTarget;
+use crate::batch::{TxAbort, fenced};
+use crate::bulk::placeholders;
 use crate::columns::Reader;
-use crate::late_samples::needless;
-use crate::load::fill;
+use crate::late_samples::delete_samples_sql;
+use crate::load::pad_keys;
 use crate::pool::run;
 use crate::purge::partitions;
-use crate::{CommitError, History, Store, StoreError, Writer};
+use crate::{CommitError, HistorySettings, Store, StoreError, Writer};
 use elpis_monitor::Value;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -19,34 +19,34 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// Size of the range of module IDs that is processed together. Not all IDs in the range need be in use.
-const MODULES: u32 = 100;
+const MODULE_RANGE: u32 = 100;
 /// Maximum number of rows in one delete, so that they are locked only briefly.
-const DELETE: usize = 500;
+const DELETE_BATCH_SIZE: usize = 500;
 /// Maximum number of text samples in a batch, because they are large.
-const TEXTS: u32 = 300;
+const MAX_TEXT_BATCH_SIZE: u32 = 300;
 const DAY: i64 = 86_400;
 
 /// Returns the table for text or numeric samples, which has the same name in both databases.
-pub(super) fn table(texts: bool) -> &'static str {
-    if texts { "tagent_data_string" } else { "tagent_data" }
+pub(super) fn table(is_text: bool) -> &'static str {
+    if is_text { "tagent_data_string" } else { "tagent_data" }
 }
 
 /// Builds the query for the next module that has samples, which reads only the index. A query for a list of
 /// modules could too, but with stale statistics the optimizer scans all samples for it.
-fn with_data(table: &str) -> String {
+fn next_module_sql(table: &str) -> String {
     format!("SELECT MIN(id_agent_module) FROM {table} WHERE id_agent_module>?")
 }
 
-fn old(table: &str) -> String {
+fn old_samples_sql(table: &str) -> String {
     format!(
         "SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module IN ({}) AND utimestamp<? \
          ORDER BY id_agent_module, utimestamp, n LIMIT ?",
-        marks(MODULES as usize)
+        placeholders(MODULE_RANGE as usize)
     )
 }
 
 /// Builds the query for a module's remaining old samples after a given row.
-fn rest(table: &str) -> String {
+fn remaining_samples_sql(table: &str) -> String {
     format!(
         "SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module=? AND utimestamp<? \
          AND (utimestamp>? OR (utimestamp=? AND n>?)) ORDER BY utimestamp, n LIMIT ?"
@@ -54,28 +54,39 @@ fn rest(table: &str) -> String {
 }
 
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    let of = |table| [with_data(table), old(table), rest(table), needless(table)];
-    [false, true].into_iter().flat_map(|texts| of(table(texts))).chain(events::texts()).collect()
+pub(crate) fn test_statements() -> Vec<String> {
+    let for_table = |table| {
+        [
+            next_module_sql(table),
+            old_samples_sql(table),
+            remaining_samples_sql(table),
+            delete_samples_sql(table),
+        ]
+    };
+    [false, true]
+        .into_iter()
+        .flat_map(|is_text| for_table(table(is_text)))
+        .chain(events::test_statements())
+        .collect()
 }
 
 /// Module, time, ordinal.
-pub(super) type Key = (u32, i64, u16);
-pub(super) type Sample = (Key, Value);
+pub(super) type SampleKey = (u32, i64, u16);
+pub(super) type Sample = (SampleKey, Value);
 
-pub(super) fn sample(row: &MySqlRow, texts: bool) -> Result<Sample, sqlx::Error> {
+pub(super) fn parse_sample(row: &MySqlRow, is_text: bool) -> Result<Sample, sqlx::Error> {
     let mut r = Reader::new(row);
     let key = (r.take()?, r.take()?, r.take()?);
-    Ok((key, if texts { Value::Text(r.take()?) } else { Value::Number(r.take()?) }))
+    Ok((key, if is_text { Value::Text(r.take()?) } else { Value::Number(r.take()?) }))
 }
 
-pub(super) fn keys(rows: &[Key]) -> String {
+pub(super) fn keys_json(rows: &[SampleKey]) -> String {
     serde_json::to_string(rows).unwrap_or_default()
 }
 
 /// Statistics of one archiving run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Moved {
+pub struct ArchiveStats {
     /// Number of samples copied.
     pub copied: u64,
     /// Number of samples deleted from the main database.
@@ -85,187 +96,208 @@ pub struct Moved {
     /// Number of events deleted from the main database.
     pub events_deleted: u64,
     /// Whether the run reached its time limit before the pass was complete.
-    pub more: bool,
+    pub has_more: bool,
     /// Whether there was nothing to do, because the copied samples are still within the overlap period.
-    pub waits: bool,
+    pub is_idle: bool,
 }
 
 impl Store {
     /// Archives data that is old enough, for about `time_limit`. `None` = no history database is configured,
     /// or archiving is off.
-    pub async fn move_history(
+    pub async fn archive_history(
         &self,
         w: &Writer,
         now: i64,
-        time: Duration,
-    ) -> Result<Option<Moved>, CommitError> {
-        let until = Instant::now() + time;
-        let history = self.history_settings().await.map_err(CommitError::NotDone)?;
+        time_limit: Duration,
+    ) -> Result<Option<ArchiveStats>, CommitError> {
+        let deadline = Instant::now() + time_limit;
+        let history = self.history_settings().await.map_err(CommitError::NotCommitted)?;
         // Failing makes the pause visible wherever failed jobs are reported.
         if let Some(notice) = history.hold_notice().filter(|_| history.hold.paused) {
-            return Err(CommitError::NotDone(StoreError::History(notice)));
+            return Err(CommitError::NotCommitted(StoreError::History(notice)));
         }
         if !history.enabled {
             return Ok(None);
         }
-        let mut progress = self.remembered::<Progress>(w).await?.of(&history.id);
-        let mut moved = Moved { waits: true, ..Moved::default() };
-        let mut there = None;
-        if history.is_here() {
-            let there = there.insert(There::reach(&history).await?);
-            if there.is_short().await? {
+        let mut progress = self.saved_state::<Progress>(w).await?.for_database(&history.id);
+        let mut stats = ArchiveStats { is_idle: true, ..ArchiveStats::default() };
+        let mut target = None;
+        if history.runs_on_nodes() {
+            let target = target.insert(HistoryTarget::connect(&history).await?);
+            if target.is_disk_low().await? {
                 // Purge now instead of at the end of the pass, because the pass cannot finish without free
                 // space.
-                there.purge(false, now).await?;
-                there.purge(true, now).await?;
-                there.purge_events(now).await?;
+                target.purge(false, now).await?;
+                target.purge(true, now).await?;
+                target.purge_events(now).await?;
             }
         }
-        for (texts, days) in [(false, history.days), (true, history.text_days)] {
-            let next = progress.of_kind(texts).go_on(now, days, history.overlap_h);
-            let Some(next) = next.filter(|_| days > 0 && !moved.more) else { continue };
-            *progress.of_kind_mut(texts) = next;
-            let there = match &mut there {
-                Some(there) => there,
-                none => none.insert(There::reach(&history).await?),
+        for (is_text, days) in [(false, history.days), (true, history.text_days)] {
+            let next = progress.samples(is_text).start_or_resume_pass(now, days, history.overlap_h);
+            let Some(next) = next.filter(|_| days > 0 && !stats.has_more) else { continue };
+            *progress.samples_mut(is_text) = next;
+            let target = match &mut target {
+                Some(target) => target,
+                none => none.insert(HistoryTarget::connect(&history).await?),
             };
-            let mover = Mover { here: self, there, history: &history, w, texts, now, until };
-            mover.go(&mut progress, &mut moved).await?;
+            let archiver =
+                SampleArchiver { main: self, target, history: &history, w, is_text, now, deadline };
+            archiver.run(&mut progress, &mut stats).await?;
         }
-        let next = progress.events.go_on(now, history.event_days, history.overlap_h);
-        if let Some(next) = next.filter(|_| history.event_days > 0 && !moved.more) {
+        let next = progress.events.start_or_resume_pass(now, history.event_days, history.overlap_h);
+        if let Some(next) = next.filter(|_| history.event_days > 0 && !stats.has_more) {
             progress.events = next;
-            let there = match &mut there {
-                Some(there) => there,
-                none => none.insert(There::reach(&history).await?),
+            let target = match &mut target {
+                Some(target) => target,
+                none => none.insert(HistoryTarget::connect(&history).await?),
             };
-            let mover = events::Mover { here: self, there, history: &history, w, now, until };
-            mover.go(&mut progress, &mut moved).await?;
+            let archiver = events::EventArchiver { main: self, target, history: &history, w, now, deadline };
+            archiver.run(&mut progress, &mut stats).await?;
         }
-        Ok(Some(moved))
+        Ok(Some(stats))
     }
 }
 
-pub(super) async fn remember(here: &Store, w: &Writer, progress: &Progress) -> Result<(), CommitError> {
-    let memory = serde_json::to_string(progress).unwrap_or_default();
-    here.record_events(w, &[], &memory).await
+pub(super) async fn save_progress(main: &Store, w: &Writer, progress: &Progress) -> Result<(), CommitError> {
+    let json = serde_json::to_string(progress).unwrap_or_default();
+    main.record_events(w, &[], &json).await
 }
 
 /// Archives either numeric or text samples.
-struct Mover<'a> {
-    here: &'a Store,
-    there: &'a There<'a>,
-    history: &'a History,
+struct SampleArchiver<'a> {
+    main: &'a Store,
+    target: &'a HistoryTarget<'a>,
+    history: &'a HistorySettings,
     w: &'a Writer,
-    texts: bool,
+    is_text: bool,
     now: i64,
     /// The approximate time at which the run stops.
-    until: Instant,
+    deadline: Instant,
 }
 
-impl Mover<'_> {
-    async fn go(&self, progress: &mut Progress, moved: &mut Moved) -> Result<(), CommitError> {
-        let began = Instant::now();
-        let before = progress.of_kind(self.texts).clone();
+impl SampleArchiver<'_> {
+    async fn run(&self, progress: &mut Progress, stats: &mut ArchiveStats) -> Result<(), CommitError> {
+        let started = Instant::now();
+        let before = progress.samples(self.is_text).clone();
         let interrupted_at = before.pass.as_ref().map_or(0, |pass| pass.begun);
-        moved.waits = false;
-        if !self.texts {
-            let mut conn = self.here.acquire().await.map_err(CommitError::NotDone)?;
-            let here = run!(conn, "listing monthly partitions", |c| partitions::list(c).await)
-                .map_err(CommitError::NotDone)?;
+        stats.is_idle = false;
+        if !self.is_text {
+            let mut conn = self.main.acquire().await.map_err(CommitError::NotCommitted)?;
+            let partitions = run!(conn, "listing monthly partitions", |c| partitions::list(c).await)
+                .map_err(CommitError::NotCommitted)?;
             drop(conn);
-            self.there.months_as(&here).await?;
+            self.target.mirror_partitions(&partitions).await?;
         }
         // Save the progress first: readers must know about it before the first row is deleted.
-        self.remember(progress).await?;
-        while let Some(pass) = &progress.of_kind(self.texts).pass {
-            if Instant::now() >= self.until {
-                moved.more = true;
+        self.save_progress(progress).await?;
+        while let Some(pass) = &progress.samples(self.is_text).pass {
+            if Instant::now() >= self.deadline {
+                stats.has_more = true;
                 break;
             }
-            if let Some(first) = self.next_with_data(pass.done).await.map_err(CommitError::NotDone)? {
-                let modules: Vec<u32> = (first..=first.saturating_add(MODULES - 1)).collect();
-                self.modules(progress, &modules, interrupted_at).await?;
+            if let Some(first) =
+                self.next_module_with_samples(pass.done).await.map_err(CommitError::NotCommitted)?
+            {
+                let modules: Vec<u32> = (first..=first.saturating_add(MODULE_RANGE - 1)).collect();
+                self.archive_modules(progress, &modules, interrupted_at).await?;
             } else {
-                let took_s = i64::try_from(began.elapsed().as_secs()).unwrap_or(0);
-                progress.of_kind_mut(self.texts).end(self.now + took_s);
+                let elapsed_s = i64::try_from(started.elapsed().as_secs()).unwrap_or(0);
+                progress.samples_mut(self.is_text).finish_pass(self.now + elapsed_s);
             }
-            self.remember(progress).await?;
+            self.save_progress(progress).await?;
         }
-        if !moved.more {
-            self.tidy().await?;
+        if !stats.has_more {
+            self.clean_up().await?;
         }
-        let after = progress.of_kind(self.texts);
-        moved.copied += after.rows - before.rows;
-        moved.deleted += after.deleted - before.deleted;
+        let after = progress.samples(self.is_text);
+        stats.copied += after.rows - before.rows;
+        stats.deleted += after.deleted - before.deleted;
         Ok(())
     }
 
-    async fn remember(&self, progress: &Progress) -> Result<(), CommitError> {
-        remember(self.here, self.w, progress).await
+    async fn save_progress(&self, progress: &Progress) -> Result<(), CommitError> {
+        save_progress(self.main, self.w, progress).await
     }
 
     /// Cleans up after a pass: deletes expired data from the history database, and merges empty monthly
     /// partitions in the main database.
-    async fn tidy(&self) -> Result<(), CommitError> {
-        self.there.purge(self.texts, self.now).await?;
-        if !self.texts {
+    async fn clean_up(&self) -> Result<(), CommitError> {
+        self.target.purge(self.is_text, self.now).await?;
+        if !self.is_text {
             let oldest = self.now - i64::from(self.history.days) * DAY;
-            let mut conn = self.here.acquire().await.map_err(CommitError::NotDone)?;
-            run!(conn, "merging empty monthly partitions", |c| partitions::join_empty(c, oldest).await)
-                .map_err(CommitError::NotDone)?;
+            let mut conn = self.main.acquire().await.map_err(CommitError::NotCommitted)?;
+            run!(conn, "merging empty monthly partitions", |c| partitions::merge_empty(c, oldest).await)
+                .map_err(CommitError::NotCommitted)?;
         }
         Ok(())
     }
 
-    async fn next_with_data(&self, after: u32) -> Result<Option<u32>, StoreError> {
-        let mut conn = self.here.acquire().await?;
+    async fn next_module_with_samples(&self, after: u32) -> Result<Option<u32>, StoreError> {
+        let mut conn = self.main.acquire().await?;
         run!(conn, "reading which modules have samples", |c| {
-            let query = sqlx::query_scalar(AssertSqlSafe(with_data(table(self.texts))));
+            let query = sqlx::query_scalar(AssertSqlSafe(next_module_sql(table(self.is_text))));
             Ok(query.bind(after).fetch_one(&mut *c).await?)
         })
     }
 
-    async fn old_rows(&self, modules: &[u32], cut: i64, most: u32) -> Result<Vec<Sample>, StoreError> {
-        let mut conn = self.here.acquire().await?;
+    async fn read_old_samples(
+        &self,
+        modules: &[u32],
+        cutoff: i64,
+        max_rows: u32,
+    ) -> Result<Vec<Sample>, StoreError> {
+        let mut conn = self.main.acquire().await?;
         run!(conn, "reading old samples", |c| {
-            let mut query = sqlx::query(AssertSqlSafe(old(table(self.texts))));
-            for module in fill(modules, MODULES as usize) {
+            let mut query = sqlx::query(AssertSqlSafe(old_samples_sql(table(self.is_text))));
+            for module in pad_keys(modules, MODULE_RANGE as usize) {
                 query = query.bind(*module);
             }
-            let rows = query.bind(cut).bind(most).fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(|row| sample(row, self.texts)).collect::<Result<_, _>>()?)
+            let rows = query.bind(cutoff).bind(max_rows).fetch_all(&mut *c).await?;
+            Ok(rows.iter().map(|row| parse_sample(row, self.is_text)).collect::<Result<_, _>>()?)
         })
     }
 
     /// Reads a module's remaining old samples after this row.
-    async fn rest_of(&self, last: Key, cut: i64, most: u32) -> Result<Vec<Sample>, StoreError> {
-        let mut conn = self.here.acquire().await?;
+    async fn read_remaining_samples(
+        &self,
+        last: SampleKey,
+        cutoff: i64,
+        max_rows: u32,
+    ) -> Result<Vec<Sample>, StoreError> {
+        let mut conn = self.main.acquire().await?;
         run!(conn, "reading old samples", |c| {
-            let query = sqlx::query(AssertSqlSafe(rest(table(self.texts)))).bind(last.0).bind(cut);
-            let query = query.bind(last.1).bind(last.1).bind(last.2).bind(most);
+            let query = sqlx::query(AssertSqlSafe(remaining_samples_sql(table(self.is_text))))
+                .bind(last.0)
+                .bind(cutoff);
+            let query = query.bind(last.1).bind(last.1).bind(last.2).bind(max_rows);
             let rows = query.fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(|row| sample(row, self.texts)).collect::<Result<_, _>>()?)
+            Ok(rows.iter().map(|row| parse_sample(row, self.is_text)).collect::<Result<_, _>>()?)
         })
     }
 
     /// Archives the samples of a range of modules. At least the first module is processed, as far as time
     /// permits.
-    async fn modules(
+    async fn archive_modules(
         &self,
         progress: &mut Progress,
         modules: &[u32],
         interrupted_at: u32,
     ) -> Result<(), CommitError> {
-        let (cut, at) =
-            progress.of_kind(self.texts).pass.as_ref().map_or((0, None), |pass| (pass.cut, pass.at));
-        let step = if self.texts { self.history.step.min(TEXTS) } else { self.history.step };
-        let is_full = |rows: &[Sample]| rows.len() >= step as usize;
-        let failed = CommitError::NotDone;
+        let (cutoff, at) =
+            progress.samples(self.is_text).pass.as_ref().map_or((0, None), |pass| (pass.cutoff, pass.at));
+        let batch_size = if self.is_text {
+            self.history.batch_size.min(MAX_TEXT_BATCH_SIZE)
+        } else {
+            self.history.batch_size
+        };
+        let is_full = |rows: &[Sample]| rows.len() >= batch_size as usize;
+        let failed = CommitError::NotCommitted;
         let (mut rows, mut done) = match at {
-            Some(last) => (self.rest_of(last, cut, step).await.map_err(failed)?, last.0),
+            Some(last) => {
+                (self.read_remaining_samples(last, cutoff, batch_size).await.map_err(failed)?, last.0)
+            }
             None => {
-                let rows = self.old_rows(modules, cut, step).await.map_err(failed)?;
+                let rows = self.read_old_samples(modules, cutoff, batch_size).await.map_err(failed)?;
                 (rows, modules.last().copied().unwrap_or(u32::MAX))
             }
         };
@@ -279,24 +311,24 @@ impl Mover<'_> {
                 done = last;
             }
         }
-        if let (Some(pass), false) = (&mut progress.of_kind_mut(self.texts).pass, rows.is_empty()) {
+        if let (Some(pass), false) = (&mut progress.samples_mut(self.is_text).pass, rows.is_empty()) {
             pass.begun = done;
-            self.remember(progress).await?;
+            self.save_progress(progress).await?;
         }
         loop {
             let more = is_full(&rows);
-            self.block(progress.of_kind_mut(self.texts), &rows, interrupted_at).await?;
+            self.archive_batch(progress.samples_mut(self.is_text), &rows, interrupted_at).await?;
             let (true, Some(last)) = (more, rows.last().map(|row| row.0)) else { break };
-            if Instant::now() >= self.until {
-                if let Some(pass) = &mut progress.of_kind_mut(self.texts).pass {
+            if Instant::now() >= self.deadline {
+                if let Some(pass) = &mut progress.samples_mut(self.is_text).pass {
                     // This run has not copied any of the remaining rows.
                     (pass.at, pass.begun) = (Some(last), pass.done.max(interrupted_at));
                 }
                 return Ok(());
             }
-            rows = self.rest_of(last, cut, step).await.map_err(failed)?;
+            rows = self.read_remaining_samples(last, cutoff, batch_size).await.map_err(failed)?;
         }
-        if let Some(pass) = &mut progress.of_kind_mut(self.texts).pass {
+        if let Some(pass) = &mut progress.samples_mut(self.is_text).pass {
             (pass.done, pass.begun, pass.at) = (done, done, None);
         }
         Ok(())
@@ -305,52 +337,52 @@ impl Mover<'_> {
     /// Copies and verifies the samples that the history database does not have yet. Deletes samples from the
     /// main database if they were archived long enough ago, or are already past the history database's
     /// retention.
-    async fn block(
+    async fn archive_batch(
         &self,
-        course: &mut Course,
+        state: &mut ArchiveState,
         rows: &[Sample],
         interrupted_at: u32,
     ) -> Result<(), CommitError> {
         if rows.is_empty() {
             return Ok(());
         }
-        let oldest = self.there.oldest(self.texts, self.now);
-        let (too_old, rows): (Vec<&Sample>, Vec<&Sample>) = rows.iter().partition(|row| row.0.1 < oldest);
-        let all: Vec<Key> = rows.iter().map(|row| row.0).collect();
-        let there = self.there.find(self.texts, &all).await?;
+        let oldest = self.target.sample_cutoff(self.is_text, self.now);
+        let (expired, rows): (Vec<&Sample>, Vec<&Sample>) = rows.iter().partition(|row| row.0.1 < oldest);
+        let all: Vec<SampleKey> = rows.iter().map(|row| row.0).collect();
+        let archived = self.target.find(self.is_text, &all).await?;
         let (known, new): (Vec<&Sample>, Vec<&Sample>) =
-            rows.into_iter().partition(|row| there.contains_key(&row.0));
+            rows.into_iter().partition(|row| archived.contains_key(&row.0));
         let (known, late): (Vec<&Sample>, Vec<&Sample>) =
-            known.into_iter().partition(|row| there.get(&row.0) == Some(&row.1));
-        let mut known: Vec<Key> = known.into_iter().map(|row| row.0).collect();
-        self.there.add(self.texts, &new).await?;
+            known.into_iter().partition(|row| archived.get(&row.0) == Some(&row.1));
+        let mut known: Vec<SampleKey> = known.into_iter().map(|row| row.0).collect();
+        self.target.add(self.is_text, &new).await?;
         let mut copied = new.len();
         if !late.is_empty() {
-            let (found, behind) = self.there.behind(self.texts, &late).await?;
-            self.there.add(self.texts, &behind.iter().collect::<Vec<_>>()).await?;
-            copied += behind.len();
+            let (found, renumbered) = self.target.renumber_late_samples(self.is_text, &late).await?;
+            self.target.add(self.is_text, &renumbered.iter().collect::<Vec<_>>()).await?;
+            copied += renumbered.len();
             known.extend(found);
         }
-        course.rows += copied as u64;
-        let leave = known.into_iter().filter(|key| course.may_leave(interrupted_at, key.0, key.1));
-        let leave: Vec<Key> = too_old.iter().map(|row| row.0).chain(leave).collect();
-        for part in leave.chunks(DELETE) {
-            course.deleted += self.delete(part).await?;
+        state.rows += copied as u64;
+        let to_delete = known.into_iter().filter(|key| state.may_delete(interrupted_at, key.0, key.1));
+        let to_delete: Vec<SampleKey> = expired.iter().map(|row| row.0).chain(to_delete).collect();
+        for part in to_delete.chunks(DELETE_BATCH_SIZE) {
+            state.deleted += self.delete(part).await?;
         }
-        if copied > 0 || !leave.is_empty() {
+        if copied > 0 || !to_delete.is_empty() {
             let pause = Duration::from_secs(self.history.delay_s.into());
-            sleep_until((Instant::now() + pause).min(self.until)).await;
+            sleep_until((Instant::now() + pause).min(self.deadline)).await;
         }
         Ok(())
     }
 
-    async fn delete(&self, rows: &[Key]) -> Result<u64, CommitError> {
-        let json = keys(rows);
-        let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting archived samples", |c| {
+    async fn delete(&self, rows: &[SampleKey]) -> Result<u64, CommitError> {
+        let json = keys_json(rows);
+        let deleted: Result<u64, TxAbort> = fenced!(self.main, self.w, "deleting archived samples", |c| {
             let c: &mut MySqlConnection = c;
-            let query = sqlx::query(AssertSqlSafe(needless(table(self.texts)))).bind(&json);
+            let query = sqlx::query(AssertSqlSafe(delete_samples_sql(table(self.is_text)))).bind(&json);
             Ok(query.execute(&mut *c).await?.rows_affected())
         });
-        Ok(gone?)
+        Ok(deleted?)
     }
 }

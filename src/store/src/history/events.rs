@@ -5,24 +5,24 @@
 //! problems, and each module's last status change. A module's status at any time after the archived period is
 //! therefore known without the history database.
 
-use super::archiver::{Moved, remember};
-use super::plan::{Course, Place, Progress};
-use super::target::There;
-use crate::batch::{Stop, fenced};
+use super::archiver::{ArchiveStats, save_progress};
+use super::plan::{ArchiveState, EventKey, Progress};
+use super::target::HistoryTarget;
+use crate::batch::{TxAbort, fenced};
 use crate::bulk::{Binder, Bulk};
 use crate::columns::Reader;
 use crate::pool::run;
 use crate::purge::EVENTS as TOO_OLD;
-use crate::{CommitError, History, Store, StoreError, Writer};
+use crate::{CommitError, HistorySettings, Store, StoreError, Writer};
 use sqlx::mysql::MySqlRow;
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// Maximum number of events in a batch. Each may have several thousand characters of text.
-const BLOCK: u32 = 2000;
+const MAX_BATCH_SIZE: u32 = 2000;
 /// Maximum number of rows in one delete, so that they are locked only briefly.
-const DELETE: usize = 500;
+const DELETE_BATCH_SIZE: usize = 500;
 
 /// The columns of `tevent e`, in the field order of [`Event`].
 macro_rules! event_columns {
@@ -35,7 +35,7 @@ macro_rules! event_columns {
 /// Selects old events with two flags: whether the event must remain in the main database, and whether it is a
 /// status change of a module or agent that still exists. Ordered by time, so that the cost of a batch is
 /// proportional to its size.
-const OLD: &str = concat!(
+const SELECT_OLD: &str = concat!(
     "SELECT ",
     event_columns!(),
     ", e.status=2 OR (e.status=0 AND COALESCE(s.status, 0) IN (1, 2, 3)) OR EXISTS (SELECT 1 FROM tevent_note n \
@@ -46,16 +46,16 @@ const OLD: &str = concat!(
       AND (e.utimestamp>? OR e.id_event>?) ORDER BY e.utimestamp, e.id_event LIMIT ?"
 );
 /// Deletes events only if their status is unchanged since they were copied and they have no notes.
-const GONE: &str = "DELETE e FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$[0]', \
+const DELETE_ARCHIVED: &str = "DELETE e FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$[0]', \
     s TINYINT UNSIGNED PATH '$[1]', a BIGINT PATH '$[2]')) v STRAIGHT_JOIN tevent e ON e.id_event=v.id AND e.status=v.s \
     AND e.ack_utimestamp=v.a LEFT JOIN tevent_note n ON n.id_event=e.id_event WHERE n.id_note IS NULL";
-const FOUND: &str = concat!(
+const SELECT_BY_KEY: &str = concat!(
     "SELECT ",
     event_columns!(),
     " FROM JSON_TABLE(?, '$[*]' COLUMNS (t BIGINT PATH '$[0]', id BIGINT UNSIGNED PATH '$[1]')) v \
      STRAIGHT_JOIN tevent e ON e.id_event=v.id AND e.utimestamp=v.t"
 );
-const PUT: Bulk = Bulk {
+const UPSERT_EVENTS: Bulk = Bulk {
     head: "INSERT INTO tevent (id_event, utimestamp, id_agent, id_agent_module, id_group, status, ack_utimestamp, \
         event_type, severity, event, data, module_status, source) VALUES ",
     row: "(?,?,?,?,?,?,?,?,?,?,?,?,?)",
@@ -63,13 +63,13 @@ const PUT: Bulk = Bulk {
         id_group=VALUES(id_group), status=VALUES(status), ack_utimestamp=VALUES(ack_utimestamp), \
         event_type=VALUES(event_type), severity=VALUES(severity), event=VALUES(event), data=VALUES(data), \
         module_status=VALUES(module_status), source=VALUES(source)",
-    repeatable: true,
+    idempotent: true,
 };
 
 /// Returns the statements that run on the main database.
 #[cfg(feature = "testdb")]
-pub(super) fn texts() -> [String; 2] {
-    [OLD, GONE].map(str::to_owned)
+pub(super) fn test_statements() -> [String; 2] {
+    [SELECT_OLD, DELETE_ARCHIVED].map(str::to_owned)
 }
 
 /// An event as stored in both databases.
@@ -125,213 +125,223 @@ impl Event {
         q.add(self.source.as_str());
     }
 
-    fn place(&self) -> Place {
+    fn key(&self) -> EventKey {
         (self.at, self.id)
     }
 }
 
 /// An old event in the main database.
 #[derive(Debug)]
-struct Old {
+struct OldEvent {
     event: Event,
     /// Whether the event must remain in the main database, because operators are working on it or its problem
     /// is unresolved.
-    stays: bool,
+    must_remain: bool,
     /// Whether the event is a status change of its module or agent.
-    is_state: bool,
+    is_status_change: bool,
 }
 
-fn old(row: &MySqlRow) -> Result<Old, sqlx::Error> {
+fn parse_old_event(row: &MySqlRow) -> Result<OldEvent, sqlx::Error> {
     let mut r = Reader::new(row);
     let event = Event::read(&mut r)?;
-    Ok(Old { event, stays: r.take::<i64>()? != 0, is_state: r.take::<i64>()? != 0 })
+    Ok(OldEvent { event, must_remain: r.take::<i64>()? != 0, is_status_change: r.take::<i64>()? != 0 })
 }
 
 /// An event that may be deleted from the main database, as it was copied: ID, status and acknowledgement
 /// time.
-type Leaving = (u64, u8, i64);
+type DeletableEvent = (u64, u8, i64);
 
 /// The last status change that a pass has seen for each agent and module. It may be deleted once a later one
 /// is found; those left at the end of the pass remain. After an interruption the map starts empty, so a few
 /// events remain for one more pass.
 #[derive(Default)]
-struct Last(HashMap<(u32, u32), Option<Leaving>>);
+struct LastStatusChanges(HashMap<(u32, u32), Option<DeletableEvent>>);
 
-impl Last {
+impl LastStatusChanges {
     /// Records an event and returns the event that can now be deleted, if any. `may_delete` states whether
     /// this event itself is eligible. Pure.
-    fn after(&mut self, old: &Old, may_leave: bool) -> Option<Leaving> {
-        let event = &old.event;
-        let leaving = (may_leave && !old.stays).then_some((event.id, event.status, event.acknowledged));
-        match old.is_state {
-            true => self.0.insert((event.agent, event.module), leaving).flatten(),
-            false => leaving,
+    fn observe(&mut self, candidate: &OldEvent, may_delete: bool) -> Option<DeletableEvent> {
+        let event = &candidate.event;
+        let deletable =
+            (may_delete && !candidate.must_remain).then_some((event.id, event.status, event.acknowledged));
+        match candidate.is_status_change {
+            true => self.0.insert((event.agent, event.module), deletable).flatten(),
+            false => deletable,
         }
     }
 }
 
 /// Archives events.
-pub(super) struct Mover<'a> {
-    pub(super) here: &'a Store,
-    pub(super) there: &'a There<'a>,
-    pub(super) history: &'a History,
+pub(super) struct EventArchiver<'a> {
+    pub(super) main: &'a Store,
+    pub(super) target: &'a HistoryTarget<'a>,
+    pub(super) history: &'a HistorySettings,
     pub(super) w: &'a Writer,
     pub(super) now: i64,
     /// The approximate time at which the run stops.
-    pub(super) until: Instant,
+    pub(super) deadline: Instant,
 }
 
-impl Mover<'_> {
-    pub(super) async fn go(&self, progress: &mut Progress, moved: &mut Moved) -> Result<(), CommitError> {
-        let began = Instant::now();
+impl EventArchiver<'_> {
+    pub(super) async fn run(
+        &self,
+        progress: &mut Progress,
+        stats: &mut ArchiveStats,
+    ) -> Result<(), CommitError> {
+        let started = Instant::now();
         let before = progress.events.clone();
         let interrupted_at = before.pass.as_ref().map_or((0, 0), |pass| pass.event_begun);
-        moved.waits = false;
+        stats.is_idle = false;
         // Save the progress first: readers must know about it before the first row is deleted.
-        remember(self.here, self.w, progress).await?;
-        progress.events.deleted += self.drop_too_old().await?;
-        let mut last = Last::default();
+        save_progress(self.main, self.w, progress).await?;
+        progress.events.deleted += self.delete_expired().await?;
+        let mut last = LastStatusChanges::default();
         while let Some(pass) = &progress.events.pass {
-            if Instant::now() >= self.until {
-                moved.more = true;
+            if Instant::now() >= self.deadline {
+                stats.has_more = true;
                 break;
             }
-            let rows = self.old(pass.event_done, pass.cut).await.map_err(CommitError::NotDone)?;
-            let Some(end) = rows.last().map(|row| row.event.place()) else {
-                let took_s = i64::try_from(began.elapsed().as_secs()).unwrap_or(0);
-                progress.events.end(self.now + took_s);
+            let rows = self
+                .read_old_events(pass.event_done, pass.cutoff)
+                .await
+                .map_err(CommitError::NotCommitted)?;
+            let Some(end) = rows.last().map(|row| row.event.key()) else {
+                let elapsed_s = i64::try_from(started.elapsed().as_secs()).unwrap_or(0);
+                progress.events.finish_pass(self.now + elapsed_s);
                 break;
             };
             // This save also records that the previous batch is complete.
             if let Some(pass) = &mut progress.events.pass {
                 pass.event_begun = end;
             }
-            remember(self.here, self.w, progress).await?;
-            self.block(&mut progress.events, &rows, interrupted_at, &mut last).await?;
+            save_progress(self.main, self.w, progress).await?;
+            self.archive_batch(&mut progress.events, &rows, interrupted_at, &mut last).await?;
             if let Some(pass) = &mut progress.events.pass {
                 pass.event_done = end;
             }
         }
-        remember(self.here, self.w, progress).await?;
-        if !moved.more {
-            self.there.purge_events(self.now).await?;
+        save_progress(self.main, self.w, progress).await?;
+        if !stats.has_more {
+            self.target.purge_events(self.now).await?;
         }
-        moved.events_copied = progress.events.rows - before.rows;
-        moved.events_deleted = progress.events.deleted - before.deleted;
+        stats.events_copied = progress.events.rows - before.rows;
+        stats.events_deleted = progress.events.deleted - before.deleted;
         Ok(())
     }
 
     /// Deletes events from the main database that are already past the history database's retention, even if
     /// operators are working on them.
-    async fn drop_too_old(&self) -> Result<u64, CommitError> {
-        let Some(oldest) = self.there.oldest_event(self.now) else { return Ok(0) };
-        let mut all = 0;
-        while Instant::now() < self.until {
-            let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting old events", |c| {
-                let query = sqlx::query(TOO_OLD).bind(oldest).bind(DELETE as u64);
+    async fn delete_expired(&self) -> Result<u64, CommitError> {
+        let Some(oldest) = self.target.event_cutoff(self.now) else { return Ok(0) };
+        let mut total = 0;
+        while Instant::now() < self.deadline {
+            let deleted: Result<u64, TxAbort> = fenced!(self.main, self.w, "deleting old events", |c| {
+                let query = sqlx::query(TOO_OLD).bind(oldest).bind(DELETE_BATCH_SIZE as u64);
                 Ok(query.execute(&mut *c).await?.rows_affected())
             });
-            let gone = gone?;
-            all += gone;
-            if gone < DELETE as u64 {
+            let deleted = deleted?;
+            total += deleted;
+            if deleted < DELETE_BATCH_SIZE as u64 {
                 break;
             }
         }
-        Ok(all)
+        Ok(total)
     }
 
     /// Reads the next batch of old events after this key.
-    async fn old(&self, (at, id): Place, cut: i64) -> Result<Vec<Old>, StoreError> {
-        let mut conn = self.here.acquire().await?;
+    async fn read_old_events(&self, (at, id): EventKey, cutoff: i64) -> Result<Vec<OldEvent>, StoreError> {
+        let mut conn = self.main.acquire().await?;
         run!(conn, "reading old events", |c| {
-            let query = sqlx::query(OLD).bind(at).bind(cut).bind(at).bind(id);
-            let rows = query.bind(self.history.step.min(BLOCK)).fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(old).collect::<Result<_, _>>()?)
+            let query = sqlx::query(SELECT_OLD).bind(at).bind(cutoff).bind(at).bind(id);
+            let rows = query.bind(self.history.batch_size.min(MAX_BATCH_SIZE)).fetch_all(&mut *c).await?;
+            Ok(rows.iter().map(parse_old_event).collect::<Result<_, _>>()?)
         })
     }
 
     /// Copies the events that are missing or different in the history database, and deletes those that were
     /// archived long enough ago from the main database.
-    async fn block(
+    async fn archive_batch(
         &self,
-        course: &mut Course,
-        rows: &[Old],
-        interrupted_at: Place,
-        last: &mut Last,
+        state: &mut ArchiveState,
+        rows: &[OldEvent],
+        interrupted_at: EventKey,
+        last: &mut LastStatusChanges,
     ) -> Result<(), CommitError> {
-        let there = self.there.find_events(&rows.iter().map(|row| &row.event).collect::<Vec<_>>()).await?;
-        let (mut new, mut leave, mut copied) = (Vec::new(), Vec::new(), 0);
+        let archived =
+            self.target.find_events(&rows.iter().map(|row| &row.event).collect::<Vec<_>>()).await?;
+        let (mut new, mut to_delete, mut copied) = (Vec::new(), Vec::new(), 0);
         for row in rows {
             let event = &row.event;
-            let known = there.get(&event.place());
-            let is_there = known == Some(event);
-            if !is_there {
+            let known = archived.get(&event.key());
+            let is_archived = known == Some(event);
+            if !is_archived {
                 copied += u64::from(known.is_none());
                 new.push(event);
             }
-            if event.at < course.copied {
-                let may_leave = is_there && course.may_leave(interrupted_at, event.place(), event.at);
-                leave.extend(last.after(row, may_leave));
+            if event.at < state.copied {
+                let may_delete = is_archived && state.may_delete(interrupted_at, event.key(), event.at);
+                to_delete.extend(last.observe(row, may_delete));
             }
         }
-        self.there.put_events(&new).await?;
-        course.rows += copied;
-        for part in leave.chunks(DELETE) {
-            course.deleted += self.delete(part).await?;
+        self.target.write_events(&new).await?;
+        state.rows += copied;
+        for part in to_delete.chunks(DELETE_BATCH_SIZE) {
+            state.deleted += self.delete(part).await?;
         }
-        if !new.is_empty() || !leave.is_empty() {
+        if !new.is_empty() || !to_delete.is_empty() {
             let pause = Duration::from_secs(self.history.delay_s.into());
-            sleep_until((Instant::now() + pause).min(self.until)).await;
+            sleep_until((Instant::now() + pause).min(self.deadline)).await;
         }
         Ok(())
     }
 
-    async fn delete(&self, rows: &[Leaving]) -> Result<u64, CommitError> {
+    async fn delete(&self, rows: &[DeletableEvent]) -> Result<u64, CommitError> {
         let json = serde_json::to_string(rows).unwrap_or_default();
-        let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting archived events", |c| {
-            Ok(sqlx::query(GONE).bind(&json).execute(&mut *c).await?.rows_affected())
+        let deleted: Result<u64, TxAbort> = fenced!(self.main, self.w, "deleting archived events", |c| {
+            Ok(sqlx::query(DELETE_ARCHIVED).bind(&json).execute(&mut *c).await?.rows_affected())
         });
-        Ok(gone?)
+        Ok(deleted?)
     }
 }
 
-impl There<'_> {
+impl HistoryTarget<'_> {
     /// Returns the history database's copies of these events.
-    async fn find_events(&self, events: &[&Event]) -> Result<HashMap<Place, Event>, CommitError> {
+    async fn find_events(&self, events: &[&Event]) -> Result<HashMap<EventKey, Event>, CommitError> {
         if events.is_empty() {
             return Ok(HashMap::new());
         }
-        let places: Vec<Place> = events.iter().map(|event| event.place()).collect();
+        let event_keys: Vec<EventKey> = events.iter().map(|event| event.key()).collect();
         let work = async {
             let mut conn = self.store.acquire().await?;
             run!(conn, "looking up archived events", |c| {
-                let query = sqlx::query(FOUND).bind(serde_json::to_string(&places).unwrap_or_default());
+                let query =
+                    sqlx::query(SELECT_BY_KEY).bind(serde_json::to_string(&event_keys).unwrap_or_default());
                 let rows = query.fetch_all(&mut *c).await?;
-                let event = |row| Event::read(&mut Reader::new(row)).map(|event| (event.place(), event));
+                let event = |row| Event::read(&mut Reader::new(row)).map(|event| (event.key(), event));
                 Ok(rows.iter().map(event).collect::<Result<_, _>>()?)
             })
         };
-        work.await.map_err(|error| self.failed(&error))
+        work.await.map_err(|error| self.commit_error(&error))
     }
 
     /// Writes events and reads them back to verify them.
-    async fn put_events(&self, events: &[&Event]) -> Result<(), CommitError> {
+    async fn write_events(&self, events: &[&Event]) -> Result<(), CommitError> {
         if events.is_empty() {
             return Ok(());
         }
-        self.has_room().await?;
+        self.ensure_free_space().await?;
         let work = async {
             let mut conn = self.store.acquire().await?;
             run!(conn, "copying events", |c| {
                 let size = |event: &&Event| 150 + event.text.len() + event.data.len();
-                Ok(PUT.run(c, events, size, |q: &mut Binder, event| event.bind(q)).await?)
+                Ok(UPSERT_EVENTS.run(c, events, size, |q: &mut Binder, event| event.bind(q)).await?)
             })
         };
-        work.await.map_err(|error| self.failed(&error))?;
+        work.await.map_err(|error| self.commit_error(&error))?;
         let copied = self.find_events(events).await?;
-        match events.iter().filter(|event| copied.get(&event.place()) != Some(event)).count() {
+        match events.iter().filter(|event| copied.get(&event.key()) != Some(event)).count() {
             0 => Ok(()),
-            lost => Err(CommitError::NotDone(StoreError::History(format!(
+            lost => Err(CommitError::NotCommitted(StoreError::History(format!(
                 "the history database {}:{} accepted {} events, but {lost} of them are missing or \
                  different when read back; they remain in the main database",
                 self.history.host,

@@ -10,7 +10,7 @@ const DAY: i64 = 86_400;
 const HOUR: i64 = 3600;
 
 /// An event's time and ID. Events are archived in this order.
-pub(super) type Place = (i64, u64);
+pub(super) type EventKey = (i64, u64);
 
 /// Archiving progress. Stored as JSON, so fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,17 +19,17 @@ pub struct Progress {
     /// ID of the history database that this progress refers to.
     pub id: String,
     /// Progress of numeric samples.
-    pub numbers: Course,
+    pub numbers: ArchiveState,
     /// Progress of text samples.
-    pub texts: Course,
+    pub texts: ArchiveState,
     /// Progress of events.
-    pub events: Course,
+    pub events: ArchiveState,
 }
 
 /// Archiving progress of one kind of data: numeric samples, text samples or events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Course {
+pub struct ArchiveState {
     /// A complete pass has copied everything older than this time.
     pub copied: i64,
     /// Data older than this time may have been deleted from the main database, so readers query both
@@ -50,7 +50,8 @@ pub struct Course {
 #[serde(default)]
 pub struct Pass {
     /// The pass copies data older than this time.
-    pub cut: i64,
+    #[serde(rename = "cut")]
+    pub cutoff: i64,
     /// Modules up to this ID are complete.
     pub done: u32,
     /// The pass may have just copied samples of modules up to this ID.
@@ -66,45 +67,45 @@ pub struct Pass {
 
 impl Progress {
     /// Returns the progress for this history database. Progress that refers to another database is discarded.
-    pub(super) fn of(self, id: &str) -> Progress {
+    pub(super) fn for_database(self, id: &str) -> Progress {
         if self.id == id { self } else { Progress { id: id.to_owned(), ..Progress::default() } }
     }
 
     /// Returns the progress of text or numeric samples.
-    pub fn of_kind(&self, texts: bool) -> &Course {
-        if texts { &self.texts } else { &self.numbers }
+    pub fn samples(&self, is_text: bool) -> &ArchiveState {
+        if is_text { &self.texts } else { &self.numbers }
     }
 
-    pub(super) fn of_kind_mut(&mut self, texts: bool) -> &mut Course {
-        if texts { &mut self.texts } else { &mut self.numbers }
+    pub(super) fn samples_mut(&mut self, is_text: bool) -> &mut ArchiveState {
+        if is_text { &mut self.texts } else { &mut self.numbers }
     }
 }
 
-impl Course {
+impl ArchiveState {
     /// Starts the next pass, or continues the one in progress. `None` = the overlap since the last pass has
     /// not elapsed yet.
-    pub(super) fn go_on(&self, now: i64, days: u32, overlap_h: u32) -> Option<Course> {
-        let known = self.clone();
-        if known.pass.is_some() {
-            return Some(known);
+    pub(super) fn start_or_resume_pass(&self, now: i64, days: u32, overlap_h: u32) -> Option<ArchiveState> {
+        let current = self.clone();
+        if current.pass.is_some() {
+            return Some(current);
         }
-        let due = known.ended + i64::from(overlap_h) * HOUR;
+        let due = current.ended + i64::from(overlap_h) * HOUR;
         // Ignore an end time in the future: it came from a wrong clock, and the next pass would never be due.
-        if known.ended != 0 && now < due && known.ended <= now {
+        if current.ended != 0 && now < due && current.ended <= now {
             return None;
         }
-        let cut = now - i64::from(days) * DAY;
-        Some(Course {
-            moved: known.moved.max(known.copied),
-            pass: Some(Pass { cut, ..Pass::default() }),
-            ..known
+        let cutoff = now - i64::from(days) * DAY;
+        Some(ArchiveState {
+            moved: current.moved.max(current.copied),
+            pass: Some(Pass { cutoff, ..Pass::default() }),
+            ..current
         })
     }
 
     /// Completes the pass after it has processed all rows.
-    pub(super) fn end(&mut self, now: i64) {
+    pub(super) fn finish_pass(&mut self, now: i64) {
         if let Some(pass) = self.pass.take() {
-            self.copied = self.copied.max(pass.cut);
+            self.copied = self.copied.max(pass.cutoff);
             self.ended = now;
         }
     }
@@ -112,13 +113,13 @@ impl Course {
     /// Returns whether a row that is already archived may be deleted from the main database. `position` is a
     /// sample's module ID or an event's key. Rows that this pass may have copied before it was interrupted
     /// are excluded, because their overlap has not elapsed.
-    pub(super) fn may_leave<P: PartialOrd + Copy>(
+    pub(super) fn may_delete<P: PartialOrd + Copy>(
         &self,
         interrupted_at: P,
-        place: P,
+        position: P,
         utimestamp: i64,
     ) -> bool {
-        utimestamp < self.copied && place > interrupted_at
+        utimestamp < self.copied && position > interrupted_at
     }
 }
 
@@ -129,46 +130,50 @@ mod tests {
     const NOW: i64 = 1_795_000_000;
 
     #[test]
-    fn a_pass_copies_and_the_next_one_deletes() {
-        let first = Course::default().go_on(NOW, 30, 24).unwrap();
-        let cut = NOW - 30 * DAY;
-        assert_eq!((first.moved, first.copied, first.pass.as_ref().unwrap().cut), (0, 0, cut));
-        assert!(!first.may_leave(0, 1, cut - 1), "nothing was copied earlier");
+    fn one_pass_copies_and_the_next_deletes() {
+        let first = ArchiveState::default().start_or_resume_pass(NOW, 30, 24).unwrap();
+        let cutoff = NOW - 30 * DAY;
+        assert_eq!((first.moved, first.copied, first.pass.as_ref().unwrap().cutoff), (0, 0, cutoff));
+        assert!(!first.may_delete(0, 1, cutoff - 1), "nothing was copied earlier");
         assert_eq!(
-            first.go_on(NOW + 9999, 30, 24),
+            first.start_or_resume_pass(NOW + 9999, 30, 24),
             Some(first.clone()),
             "the pass continues with the same cutoff"
         );
 
         let mut ended = first;
-        ended.end(NOW + 100);
-        assert_eq!((ended.copied, ended.moved, ended.ended, &ended.pass), (cut, 0, NOW + 100, &None));
-        assert_eq!(ended.go_on(NOW + 100 + DAY - 1, 30, 24), None, "the overlap of one day must elapse");
-        let second = ended.go_on(NOW + 100 + DAY, 30, 24).unwrap();
-        assert_eq!(second.moved, cut, "readers know before any row is deleted");
-        assert!(second.may_leave(0, 1, cut - 1) && !second.may_leave(0, 1, cut));
-        assert!(!second.may_leave(5, 5, 0) && second.may_leave(5, 6, 0));
+        ended.finish_pass(NOW + 100);
+        assert_eq!((ended.copied, ended.moved, ended.ended, &ended.pass), (cutoff, 0, NOW + 100, &None));
+        assert_eq!(
+            ended.start_or_resume_pass(NOW + 100 + DAY - 1, 30, 24),
+            None,
+            "the overlap of one day must elapse"
+        );
+        let second = ended.start_or_resume_pass(NOW + 100 + DAY, 30, 24).unwrap();
+        assert_eq!(second.moved, cutoff, "readers know before any row is deleted");
+        assert!(second.may_delete(0, 1, cutoff - 1) && !second.may_delete(0, 1, cutoff));
+        assert!(!second.may_delete(5, 5, 0) && second.may_delete(5, 6, 0));
     }
 
     #[test]
-    fn odd_clocks_and_other_databases_begin_anew() {
-        let stands = Course { copied: 9, moved: 9, ended: NOW + DAY, ..Course::default() };
-        assert!(stands.go_on(NOW, 30, 24).is_some(), "the last pass ended in the future");
+    fn restarts_after_clock_error_or_database_change() {
+        let state = ArchiveState { copied: 9, moved: 9, ended: NOW + DAY, ..ArchiveState::default() };
+        assert!(state.start_or_resume_pass(NOW, 30, 24).is_some(), "the last pass ended in the future");
         // Raising the number of days must not reset the copied watermark.
-        let mut longer = stands.go_on(NOW, 36_500, 24).unwrap();
-        longer.end(NOW);
+        let mut longer = state.start_or_resume_pass(NOW, 36_500, 24).unwrap();
+        longer.finish_pass(NOW);
         assert_eq!(longer.copied, 9);
-        let progress = Progress { id: "h".into(), numbers: stands, ..Progress::default() };
-        assert_eq!(progress.clone().of("h"), progress);
-        assert_eq!(progress.of("other"), Progress { id: "other".into(), ..Progress::default() });
+        let progress = Progress { id: "h".into(), numbers: state, ..Progress::default() };
+        assert_eq!(progress.clone().for_database("h"), progress);
+        assert_eq!(progress.for_database("other"), Progress { id: "other".into(), ..Progress::default() });
     }
 
     #[test]
-    fn what_was_remembered_before_events_moved_is_understood() {
+    fn reads_progress_stored_before_event_archiving() {
         let before = r#"{"id":"h","numbers":{"copied":9,"moved":8,"pass":{"cut":10,"done":3,"begun":4,"at":[5,6,7]}}}"#;
         let progress: Progress = serde_json::from_str(before).unwrap();
         let pass = progress.numbers.pass.as_ref().unwrap();
         assert_eq!((progress.numbers.moved, pass.at, pass.event_done), (8, Some((5, 6, 7)), (0, 0)));
-        assert_eq!(progress.events, Course::default());
+        assert_eq!(progress.events, ArchiveState::default());
     }
 }

@@ -4,50 +4,50 @@
 //! Readers query the main database first. A row that has been deleted there was archived long before, so a
 //! subsequent query to the history database completes the result.
 
-use super::plan::{Course, Progress};
-use super::told;
-use crate::agent_info::is_older;
+use super::explain_error;
+use super::plan::{ArchiveState, Progress};
+use crate::agent_info::is_schema_outdated;
 use crate::pool::{Conn, run};
 use crate::statements::statements;
-use crate::{History, Store, StoreError};
+use crate::{HistorySettings, Store, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
 
 /// Timeout for connecting to the history database.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the next rows of a result.
-pub(crate) const ANSWER: Duration = Duration::from_secs(3);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a whole result. It is well below the timeout of the main database, which is read at the same
 /// time.
-pub(crate) const TOTAL: Duration = Duration::from_secs(6);
+pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long the history database is skipped after it failed to respond.
-const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long the settings are cached. This is safe because nothing is deleted from the main database in the
 /// first hour after a history database is set up.
-const KNOWN: Duration = Duration::from_secs(10);
-const CONNECTIONS: u16 = 4;
+const SETTINGS_TTL: Duration = Duration::from_secs(10);
+const MAX_CONNECTIONS: u16 = 4;
 
 statements! {
-    HOW_FAR = "SELECT value FROM tjob_memory WHERE name='history'";
+    READ_PROGRESS = "SELECT value FROM tjob_memory WHERE name='history'";
     HOST = "SELECT @@hostname";
 }
 
 /// `query_history!(store, &boundary, |c| work)` queries the history database with a timeout of a few seconds.
 /// `None` = it is unreachable.
-macro_rules! old {
+macro_rules! query_history {
     ($store:expr, $seam:expr, |$c:ident| $body:expr) => {
-        match $store.old_side($seam).await {
+        match $store.history_connection($seam).await {
             None => None,
             Some(mut conn) => {
                 let ask = async { crate::pool::run!(conn, "reading archived samples", |$c| $body) };
-                let seconds = crate::history::ANSWER.as_secs();
+                let seconds = crate::history::READ_TIMEOUT.as_secs();
                 let late = crate::StoreError::Timeout { seconds, doing: "reading archived samples" };
-                match tokio::time::timeout(crate::history::ANSWER, ask).await.unwrap_or(Err(late)) {
+                match tokio::time::timeout(crate::history::READ_TIMEOUT, ask).await.unwrap_or(Err(late)) {
                     Ok(found) => Some(found),
                     Err(error) => {
-                        $store.old_side_is_away($seam, &error).await;
+                        $store.mark_history_unreachable($seam, &error).await;
                         None
                     }
                 }
@@ -55,58 +55,58 @@ macro_rules! old {
         }
     };
 }
-pub(crate) use old;
+pub(crate) use query_history;
 
 /// A process's cached settings and connections for the history database.
-pub(crate) struct Side {
-    settings: Mutex<Option<(Instant, History)>>,
+pub(crate) struct HistoryClient {
+    settings: Mutex<Option<(Instant, HistorySettings)>>,
     /// Locked while a task connects, so that other tasks wait for the same attempt.
-    way: Mutex<Way>,
+    pool: Mutex<PoolState>,
     /// One permit for each connection. Waiting for a permit means that other readers are busy, not that the
     /// server is unreachable.
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-impl Default for Side {
-    fn default() -> Side {
-        let places = Arc::new(Semaphore::new(CONNECTIONS.into()));
-        Side { settings: Mutex::default(), way: Mutex::default(), places }
+impl Default for HistoryClient {
+    fn default() -> HistoryClient {
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS.into()));
+        HistoryClient { settings: Mutex::default(), pool: Mutex::default(), permits }
     }
 }
 
 #[derive(Default)]
-struct Way {
-    store: Option<(History, Store)>,
+struct PoolState {
+    store: Option<(HistorySettings, Store)>,
     /// After a failure, readers skip the history database until this time.
-    away_until: Option<Instant>,
+    unreachable_until: Option<Instant>,
 }
 
 /// The current boundary between the main database and the history database.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Seam {
+pub(crate) struct ArchiveBoundary {
     /// Data older than this time may exist only in the history database; 0 = there is no such data.
-    pub(crate) moved: i64,
-    history: Option<History>,
+    pub(crate) archived_before: i64,
+    history: Option<HistorySettings>,
 }
 
 impl Store {
     /// Returns the archiving progress for this history database. It is empty if the schema predates
     /// archiving.
-    pub async fn history_progress(&self, history: &History) -> Result<Progress, StoreError> {
+    pub async fn history_progress(&self, history: &HistorySettings) -> Result<Progress, StoreError> {
         let mut conn = self.acquire().await?;
-        let memory: Option<String> = run!(conn, "reading the archiving progress", |c| {
-            match sqlx::query_scalar(HOW_FAR).fetch_optional(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(None),
-                memory => Ok(memory?),
+        let json: Option<String> = run!(conn, "reading the archiving progress", |c| {
+            match sqlx::query_scalar(READ_PROGRESS).fetch_optional(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Ok(None),
+                json => Ok(json?),
             }
         })?;
-        let read = |memory: String| {
-            serde_json::from_str(&memory).unwrap_or_else(|error| {
+        let parse = |json: String| {
+            serde_json::from_str(&json).unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot parse the archiving progress; archived samples and events are not shown");
                 Progress::default()
             })
         };
-        let progress = memory.filter(|memory| !memory.is_empty()).map(read).unwrap_or_default();
+        let progress = json.filter(|json| !json.is_empty()).map(parse).unwrap_or_default();
         Ok(if progress.id == history.id { progress } else { Progress::default() })
     }
 
@@ -119,63 +119,68 @@ impl Store {
     }
 
     /// Returns the archive boundary for text or numeric samples.
-    pub(crate) async fn seam(&self, texts: bool) -> Result<Seam, StoreError> {
-        self.seam_of(|progress| progress.of_kind(texts), |history| !texts || history.text_days > 0).await
+    pub(crate) async fn sample_boundary(&self, is_text: bool) -> Result<ArchiveBoundary, StoreError> {
+        self.archive_boundary(
+            |progress| progress.samples(is_text),
+            |history| !is_text || history.text_days > 0,
+        )
+        .await
     }
 
     /// Returns the archive boundary for events.
-    pub(crate) async fn seam_of_events(&self) -> Result<Seam, StoreError> {
-        self.seam_of(|progress| &progress.events, |history| history.event_days > 0).await
+    pub(crate) async fn event_boundary(&self) -> Result<ArchiveBoundary, StoreError> {
+        self.archive_boundary(|progress| &progress.events, |history| history.event_days > 0).await
     }
 
-    async fn seam_of(
+    async fn archive_boundary(
         &self,
-        course: impl Fn(&Progress) -> &Course + Send,
-        moves: impl Fn(&History) -> bool + Send,
-    ) -> Result<Seam, StoreError> {
-        let mut held = self.0.history.settings.lock().await;
-        let known = held.as_ref().filter(|(since, _)| since.elapsed() < KNOWN);
-        let history = match known {
+        state: impl Fn(&Progress) -> &ArchiveState + Send,
+        is_archiving: impl Fn(&HistorySettings) -> bool + Send,
+    ) -> Result<ArchiveBoundary, StoreError> {
+        let mut guard = self.0.history.settings.lock().await;
+        let cached = guard.as_ref().filter(|(since, _)| since.elapsed() < SETTINGS_TTL);
+        let history = match cached {
             Some((_, history)) => history.clone(),
             None => {
                 let history = self.history_settings().await?;
-                *held = Some((Instant::now(), history.clone()));
+                *guard = Some((Instant::now(), history.clone()));
                 history
             }
         };
-        drop(held);
-        if !history.is_named() {
-            return Ok(Seam::default());
+        drop(guard);
+        if !history.is_configured() {
+            return Ok(ArchiveBoundary::default());
         }
         let progress = self.history_progress(&history).await?;
-        let course = course(&progress);
+        let state = state(&progress);
         // Once archiving has stopped, the main database's retention deletes rows that exist in both
         // databases.
-        let moves = history.enabled && moves(&history);
-        let moved = if moves { course.moved } else { course.moved.max(course.copied) };
-        Ok(Seam { moved, history: Some(history) })
+        let is_archiving = history.enabled && is_archiving(&history);
+        let archived_before = if is_archiving { state.moved } else { state.moved.max(state.copied) };
+        Ok(ArchiveBoundary { archived_before, history: Some(history) })
     }
 
     /// Returns a connection to the history database; `None` = it is unreachable or has too many concurrent
     /// readers.
-    pub(crate) async fn old_side(&self, seam: &Seam) -> Option<Conn> {
-        let history = seam.history.as_ref()?;
-        let store = self.way_there(history).await?;
-        let places = self.0.history.places.clone();
-        let Ok(Ok(place)) = timeout(CONNECT, places.acquire_owned()).await else {
+    pub(crate) async fn history_connection(&self, boundary: &ArchiveBoundary) -> Option<Conn> {
+        let history = boundary.history.as_ref()?;
+        let store = self.history_pool(history).await?;
+        let permits = self.0.history.permits.clone();
+        let Ok(Ok(permit)) = timeout(CONNECT_TIMEOUT, permits.acquire_owned()).await else {
             tracing::info!(
                 "too many concurrent reads of the history database; some archived data is not shown"
             );
             return None;
         };
-        let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading archived samples" };
-        match timeout(CONNECT, store.acquire()).await.unwrap_or(Err(late)) {
+        let timed_out =
+            StoreError::Timeout { seconds: CONNECT_TIMEOUT.as_secs(), doing: "reading archived samples" };
+        match timeout(CONNECT_TIMEOUT, store.acquire()).await.unwrap_or(Err(timed_out)) {
             Ok(mut conn) => {
-                conn.place = Some(place);
+                conn.permit = Some(permit);
                 Some(conn)
             }
             Err(error) => {
-                self.old_side_is_away(seam, &error).await;
+                self.mark_history_unreachable(boundary, &error).await;
                 None
             }
         }
@@ -183,38 +188,39 @@ impl Store {
 
     /// Returns the history database's connection pool, which the first caller creates; `None` = the database
     /// recently failed to respond.
-    async fn way_there(&self, history: &History) -> Option<Store> {
-        let mut held = self.0.history.way.lock().await;
-        if held.away_until.is_some_and(|until| Instant::now() < until) {
+    async fn history_pool(&self, history: &HistorySettings) -> Option<Store> {
+        let mut guard = self.0.history.pool.lock().await;
+        if guard.unreachable_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
-        if let Some((of, store)) = &held.store
-            && of == history
+        if let Some((pool_settings, store)) = &guard.store
+            && pool_settings == history
         {
             return Some(store.clone());
         }
         let endpoint = history.endpoint();
-        let reach = Box::pin(Store::connect(&endpoint, CONNECTIONS.into(), Arc::new(|| Some(1))));
-        let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading archived samples" };
-        match timeout(CONNECT, reach).await.unwrap_or(Err(late)) {
+        let connecting = Box::pin(Store::connect(&endpoint, MAX_CONNECTIONS.into(), Arc::new(|| Some(1))));
+        let timed_out =
+            StoreError::Timeout { seconds: CONNECT_TIMEOUT.as_secs(), doing: "reading archived samples" };
+        match timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(timed_out)) {
             Ok(store) => {
-                (held.store, held.away_until) = (Some((history.clone(), store.clone())), None);
+                (guard.store, guard.unreachable_until) = (Some((history.clone(), store.clone())), None);
                 Some(store)
             }
             Err(error) => {
-                tracing::warn!(error = %told(history, &error), "archived samples and events are not shown");
-                (held.store, held.away_until) = (None, Some(Instant::now() + PAUSE));
+                tracing::warn!(error = %explain_error(history, &error), "archived samples and events are not shown");
+                (guard.store, guard.unreachable_until) = (None, Some(Instant::now() + RETRY_DELAY));
                 None
             }
         }
     }
 
     /// Marks the history database as unreachable after a failed read, so that readers skip it for a while.
-    pub(crate) async fn old_side_is_away(&self, seam: &Seam, error: &StoreError) {
-        if let Some(history) = &seam.history {
-            tracing::warn!(error = %told(history, error), "archived samples and events are not shown");
+    pub(crate) async fn mark_history_unreachable(&self, boundary: &ArchiveBoundary, error: &StoreError) {
+        if let Some(history) = &boundary.history {
+            tracing::warn!(error = %explain_error(history, error), "archived samples and events are not shown");
         }
-        let mut held = self.0.history.way.lock().await;
-        (held.store, held.away_until) = (None, Some(Instant::now() + PAUSE));
+        let mut guard = self.0.history.pool.lock().await;
+        (guard.store, guard.unreachable_until) = (None, Some(Instant::now() + RETRY_DELAY));
     }
 }

@@ -1,11 +1,11 @@
 //! Manual purges: an operator deletes old samples and events of selected modules before their retention ends.
 //! The request is stored in `tconfig` until the `purge` job has executed it, in small idempotent deletes.
 
-use super::{DAY, Purged};
-use crate::agent_info::is_older;
-use crate::batch::{Stop, fenced};
-use crate::command::{ASK_JOB, Act, Applied, Command, Touched};
-use crate::jobs::REMEMBER;
+use super::{DAY, PurgeOutcome};
+use crate::agent_info::is_schema_outdated;
+use crate::batch::{TxAbort, fenced};
+use crate::command::{Applied, AuditAction, AuditChange, Command, REQUEST_JOB_RUN};
+use crate::jobs::SAVE_JOB_STATE;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
@@ -16,13 +16,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum number of rows counted for each data type. Larger counts are reported as "or more".
-pub const MOST_COUNTED: u64 = 1_000_000;
+pub const MAX_COUNTED_ROWS: u64 = 1_000_000;
 /// Maximum number of pending requests.
-const WAITING: usize = 50;
+const MAX_PENDING_REQUESTS: usize = 50;
 /// Number of modules fetched per query.
-const MODULES: u32 = 200;
+const MODULES_PER_QUERY: u32 = 200;
 /// Time limit for manual purges in one run, so that the rest of the purge also gets to run.
-const TIME: Duration = Duration::from_secs(900);
+const TIME_LIMIT: Duration = Duration::from_secs(900);
 /// The job that executes the requests.
 const JOB: &str = "purge";
 
@@ -54,8 +54,8 @@ macro_rules! of_events {
 pub(crate) mod job {
     use crate::statements::statements;
     statements! {
-        ORDERS = "SELECT value FROM tconfig WHERE token='purge_orders'";
-        CHOSEN = of_modules!("SELECT m.id_agent_module", "", "AND m.id_agent_module>? ORDER BY m.id_agent_module LIMIT ?");
+        READ_REQUESTS = "SELECT value FROM tconfig WHERE token='purge_orders'";
+        SELECTED_MODULES = of_modules!("SELECT m.id_agent_module", "", "AND m.id_agent_module>? ORDER BY m.id_agent_module LIMIT ?");
         NUMBERS = "DELETE FROM tagent_data WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
         TEXTS = "DELETE FROM tagent_data_string WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
         EVENTS = of_events!("DELETE FROM tevent WHERE id_event IN (SELECT id FROM (SELECT e.id_event AS id", "LIMIT ?) old)");
@@ -68,22 +68,22 @@ statements! {
     COUNT_TEXTS = of_modules!("SELECT COUNT(*) FROM (SELECT 1",
         "STRAIGHT_JOIN tagent_data_string d ON d.id_agent_module=m.id_agent_module", "AND d.utimestamp<? LIMIT ?) few");
     COUNT_EVENTS = of_events!("SELECT COUNT(*) FROM (SELECT 1", "LIMIT ?) few");
-    WAITING_ORDERS = "SELECT value FROM tconfig WHERE token='purge_orders' FOR UPDATE";
-    ORDERS_DONE = "SELECT value FROM tjob_memory WHERE name='purge'";
-    SET_ORDERS = "INSERT INTO tconfig (token, value) VALUES ('purge_orders', ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+    LOCK_REQUESTS = "SELECT value FROM tconfig WHERE token='purge_orders' FOR UPDATE";
+    READ_PROGRESS = "SELECT value FROM tjob_memory WHERE name='purge'";
+    SAVE_REQUESTS = "INSERT INTO tconfig (token, value) VALUES ('purge_orders', ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
 /// The selection of data to delete. Stored as JSON: fields may be added, but never changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct PurgeOf {
+pub struct PurgeSelection {
     agent: u32,
     group: u32,
     module_type: u16,
     before: i64,
 }
 
-impl PurgeOf {
+impl PurgeSelection {
     /// Selects data older than `days`. A filter that is `None` matches all.
     ///
     /// # Errors
@@ -95,7 +95,7 @@ impl PurgeOf {
         module_type: Option<ModuleType>,
         days: u32,
         now: i64,
-    ) -> Result<PurgeOf, StoreError> {
+    ) -> Result<PurgeSelection, StoreError> {
         if agent.is_none() && group.is_none() && module_type.is_none() {
             let text = "specify an agent, a group or a module type whose data to delete. To set the retention of \
              all data, use `elpis database retention`";
@@ -104,7 +104,7 @@ impl PurgeOf {
         if !(1..=36_500).contains(&days) {
             return Err(StoreError::Invalid(format!("invalid age of {days} days; use 1 to 36500")));
         }
-        Ok(PurgeOf {
+        Ok(PurgeSelection {
             agent: agent.map_or(0, |agent| agent.0),
             group: group.map_or(0, |group| group.0),
             module_type: module_type.map_or(0, ModuleType::id),
@@ -131,31 +131,31 @@ impl PurgeCount {
     }
 
     /// Describes each nonzero count, for example `1200 numeric samples`.
-    pub fn kinds(&self) -> Vec<String> {
+    pub fn descriptions(&self) -> Vec<String> {
         let kinds =
             [("numeric samples", self.numbers), ("text samples", self.texts), ("events", self.events)];
-        let said = |(name, rows): (&str, u64)| match rows {
+        let describe = |(name, rows): (&str, u64)| match rows {
             0 => None,
-            MOST_COUNTED => Some(format!("{MOST_COUNTED} or more {name}")),
+            MAX_COUNTED_ROWS => Some(format!("{MAX_COUNTED_ROWS} or more {name}")),
             _ => Some(format!("{rows} {name}")),
         };
-        kinds.into_iter().filter_map(said).collect()
+        kinds.into_iter().filter_map(describe).collect()
     }
 }
 
 /// The queue of purge requests.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Orders {
+struct PurgeQueue {
     /// The sequence number of the latest request.
     last: u64,
-    waiting: Vec<(u64, PurgeOf)>,
+    waiting: Vec<(u64, PurgeSelection)>,
 }
 
 /// The job's saved progress.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Done {
+struct PurgeProgress {
     /// The sequence number of the last completed request.
     done: u64,
 }
@@ -171,7 +171,7 @@ fn parse<T: Default + for<'a> Deserialize<'a>>(text: Option<String>) -> Result<T
 
 macro_rules! bound {
     ($sql:expr, $of:expr) => {{
-        let PurgeOf { agent, group, module_type, .. } = $of;
+        let PurgeSelection { agent, group, module_type, .. } = $of;
         sqlx::query(sqlx::AssertSqlSafe($sql))
             .bind(agent)
             .bind(agent)
@@ -184,133 +184,146 @@ macro_rules! bound {
 
 impl Store {
     /// Counts the rows that a purge would delete.
-    pub async fn count_purge(&self, of: &PurgeOf) -> Result<PurgeCount, StoreError> {
+    pub async fn count_purge(&self, selection: &PurgeSelection) -> Result<PurgeCount, StoreError> {
         let mut conn = self.acquire().await?;
-        let mut counted = [0; 3];
-        for (rows, sql) in counted.iter_mut().zip([COUNT_NUMBERS, COUNT_TEXTS, COUNT_EVENTS]) {
+        let mut counts = [0; 3];
+        for (rows, sql) in counts.iter_mut().zip([COUNT_NUMBERS, COUNT_TEXTS, COUNT_EVENTS]) {
             *rows = run!(conn, "counting the rows to delete", |c| {
-                let row = bound!(sql, of).bind(of.before).bind(MOST_COUNTED).fetch_one(&mut *c).await?;
+                let row = bound!(sql, selection)
+                    .bind(selection.before)
+                    .bind(MAX_COUNTED_ROWS)
+                    .fetch_one(&mut *c)
+                    .await?;
                 Ok(crate::columns::Reader::new(&row).take::<i64>()?.unsigned_abs())
             })?;
         }
-        let [numbers, texts, events] = counted;
+        let [numbers, texts, events] = counts;
         Ok(PurgeCount { numbers, texts, events })
     }
 
     /// Executes the pending purge requests.
-    pub(super) async fn purge_ordered(&self, w: &Writer, purged: &mut Purged) -> Result<(), CommitError> {
-        let until = Instant::now() + TIME;
-        let failed = CommitError::NotDone;
+    pub(super) async fn run_manual_purges(
+        &self,
+        w: &Writer,
+        purged: &mut PurgeOutcome,
+    ) -> Result<(), CommitError> {
+        let deadline = Instant::now() + TIME_LIMIT;
+        let failed = CommitError::NotCommitted;
         let mut conn = self.acquire().await.map_err(failed)?;
-        let orders: Option<String> = run!(conn, "reading purge requests", |c| {
-            Ok(sqlx::query_scalar(job::ORDERS).fetch_optional(&mut *c).await?)
+        let queue: Option<String> = run!(conn, "reading purge requests", |c| {
+            Ok(sqlx::query_scalar(job::READ_REQUESTS).fetch_optional(&mut *c).await?)
         })
         .map_err(failed)?;
         drop(conn);
-        let Some(orders) = orders else { return Ok(()) };
-        let orders: Orders = parse(Some(orders)).map_err(failed)?;
-        let known: Done = self.remembered(w).await?;
-        for (number, of) in orders.waiting.iter().filter(|(number, _)| *number > known.done) {
-            if !self.purge_of(w, of, until, purged).await? {
-                purged.more = true;
+        let Some(queue) = queue else { return Ok(()) };
+        let queue: PurgeQueue = parse(Some(queue)).map_err(failed)?;
+        let progress: PurgeProgress = self.saved_state(w).await?;
+        for (number, selection) in queue.waiting.iter().filter(|(number, _)| *number > progress.done) {
+            if !self.purge_selection(w, selection, deadline, purged).await? {
+                purged.has_more = true;
                 return Ok(());
             }
-            let memory = serde_json::to_string(&Done { done: *number }).unwrap_or_default();
-            let noted: Result<(), Stop> = fenced!(self, w, "saving the purge progress", |c| {
-                sqlx::query(REMEMBER).bind(w.job()).bind(&memory).execute(&mut *c).await?;
+            let memory = serde_json::to_string(&PurgeProgress { done: *number }).unwrap_or_default();
+            let saved: Result<(), TxAbort> = fenced!(self, w, "saving the purge progress", |c| {
+                sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(&memory).execute(&mut *c).await?;
                 Ok(())
             });
-            noted?;
+            saved?;
         }
         Ok(())
     }
 
     /// Executes one request. Returns `false` if a limit was reached before it finished.
-    async fn purge_of(
+    async fn purge_selection(
         &self,
         w: &Writer,
-        of: &PurgeOf,
-        until: Instant,
-        purged: &mut Purged,
+        selection: &PurgeSelection,
+        deadline: Instant,
+        purged: &mut PurgeOutcome,
     ) -> Result<bool, CommitError> {
         let mut after = 0_u32;
         loop {
-            let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
+            let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
             let modules: Vec<u32> = run!(conn, "finding the modules to purge", |c| {
-                let rows = bound!(job::CHOSEN, of).bind(after).bind(MODULES).fetch_all(&mut *c).await?;
+                let rows = bound!(job::SELECTED_MODULES, selection)
+                    .bind(after)
+                    .bind(MODULES_PER_QUERY)
+                    .fetch_all(&mut *c)
+                    .await?;
                 Ok(rows
                     .iter()
                     .map(|row| crate::columns::Reader::new(row).take())
                     .collect::<Result<_, _>>()?)
             })
-            .map_err(CommitError::NotDone)?;
+            .map_err(CommitError::NotCommitted)?;
             drop(conn);
             let Some(last) = modules.last() else { break };
             after = *last;
             for module in modules {
                 for (table, sql) in [("tagent_data", job::NUMBERS), ("tagent_data_string", job::TEXTS)] {
-                    if Instant::now() >= until
-                        || !self.delete(w, table, sql, &[module.into(), of.before], purged).await?
+                    if Instant::now() >= deadline
+                        || !self.delete(w, table, sql, &[module.into(), selection.before], purged).await?
                     {
                         return Ok(false);
                     }
                 }
             }
         }
-        let [agent, group, module_type] = [of.agent, of.group, of.module_type.into()].map(i64::from);
-        let binds = [agent, agent, group, group, module_type, module_type, of.before];
+        let [agent, group, module_type] =
+            [selection.agent, selection.group, selection.module_type.into()].map(i64::from);
+        let binds = [agent, agent, group, group, module_type, module_type, selection.before];
         self.delete(w, "tevent", job::EVENTS, &binds, purged).await
     }
 }
 
 /// The command that requests the deletion of old samples and events of selected modules.
 #[derive(Clone, Debug)]
-pub struct OrderPurge {
+pub struct RequestPurge {
     /// The modules and the age of the data to delete.
-    pub of: PurgeOf,
+    pub selection: PurgeSelection,
     /// A description of the selection for the audit log, such as `agent web-1`.
-    pub whose: String,
+    pub description: String,
     /// The minimum age in days, for the audit log.
     pub days: u32,
     /// The row counts determined beforehand.
-    pub counted: PurgeCount,
+    pub counts: PurgeCount,
 }
 
-impl Command for OrderPurge {
-    type Done = ();
-    const DOING: &'static str = "requesting a purge";
+impl Command for RequestPurge {
+    type Output = ();
+    const DESCRIPTION: &'static str = "requesting a purge";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
-        let orders: Option<String> = sqlx::query_scalar(WAITING_ORDERS).fetch_optional(&mut *c).await?;
-        let mut orders: Orders = parse(orders)?;
-        let known: Done = match sqlx::query_scalar(ORDERS_DONE).fetch_optional(&mut *c).await {
-            Err(error) if is_older(&error) => Done::default(),
-            known => parse(known?)?,
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let queue: Option<String> = sqlx::query_scalar(LOCK_REQUESTS).fetch_optional(&mut *c).await?;
+        let mut queue: PurgeQueue = parse(queue)?;
+        let progress: PurgeProgress = match sqlx::query_scalar(READ_PROGRESS).fetch_optional(&mut *c).await {
+            Err(error) if is_schema_outdated(&error) => PurgeProgress::default(),
+            progress => parse(progress?)?,
         };
-        orders.waiting.retain(|(number, _)| *number > known.done);
-        if orders.waiting.len() >= WAITING {
+        queue.waiting.retain(|(number, _)| *number > progress.done);
+        if queue.waiting.len() >= MAX_PENDING_REQUESTS {
             let text = format!(
-                "{WAITING} purge requests are already pending; check the status of the {JOB} job with \
+                "{MAX_PENDING_REQUESTS} purge requests are already pending; check the status of the {JOB} job with \
                  `elpis job list`"
             );
-            return Err(StoreError::Taken(text).into());
+            return Err(StoreError::Conflict(text).into());
         }
-        orders.last = orders.last.max(known.done) + 1;
-        orders.waiting.push((orders.last, self.of));
-        let text = serde_json::to_string(&orders).unwrap_or_default();
-        sqlx::query(SET_ORDERS).bind(text).execute(&mut *c).await?;
-        sqlx::query(ASK_JOB).bind(now.max(1)).bind(JOB).execute(&mut *c).await?;
-        let kinds = self.counted.kinds().into_iter().map(|kind| (kind, String::new(), String::new()));
-        let touched = Touched {
+        queue.last = queue.last.max(progress.done) + 1;
+        queue.waiting.push((queue.last, self.selection));
+        let text = serde_json::to_string(&queue).unwrap_or_default();
+        sqlx::query(SAVE_REQUESTS).bind(text).execute(&mut *c).await?;
+        sqlx::query(REQUEST_JOB_RUN).bind(now.max(1)).bind(JOB).execute(&mut *c).await?;
+        let kinds = self.counts.descriptions().into_iter().map(|kind| (kind, String::new(), String::new()));
+        let touched = AuditChange {
             kind: "data".to_owned(),
             id: 0,
             name: format!("older than {} days", self.days),
-            of: self.whose.clone(),
-            act: Act::Deleted,
+            agent_name: self.description.clone(),
+            action: AuditAction::Deleted,
             changes: kinds.collect(),
-            kept: Vec::new(),
+            overrides: Vec::new(),
             summary: String::new(),
         };
-        Ok(Applied { done: (), touched: vec![touched] })
+        Ok(Applied { output: (), affected: vec![touched] })
     }
 }

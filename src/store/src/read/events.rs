@@ -1,8 +1,8 @@
 //! Event search, across the main database and the archived events in the history database.
 
 use super::*;
-use crate::agent_info::is_older;
-use crate::history::old;
+use crate::agent_info::is_schema_outdated;
+use crate::history::query_history;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::time::Duration;
@@ -20,7 +20,7 @@ statements! {
     EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, COALESCE(a.alias, ''), COALESCE(m.name, ''), ",
         of_event!(), "LEFT JOIN tagent a ON a.id_agent=e.id_agent LEFT JOIN tagent_module m ON m.id_agent_module=e.id_agent_module ");
     /// The query for the history database, which has no agent or module names.
-    OLD_EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, '', '', ", of_event!());
+    ARCHIVED_EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, '', '', ", of_event!());
     NAMES = "SELECT v.agent, v.module, COALESCE(a.alias, ''), COALESCE(m.name, '') FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (agent INT UNSIGNED PATH '$[0]', module INT UNSIGNED PATH '$[1]')) v LEFT JOIN tagent a ON a.id_agent=v.agent \
         LEFT JOIN tagent_module m ON m.id_agent_module=v.module";
@@ -58,9 +58,9 @@ pub const EVENT_KINDS: [(&str, &str); 4] = [
     ("agents", "new_agent,error,configuration_change"),
 ];
 /// Timeout for reading archived events. The CLI stops waiting for a response after three seconds.
-const SOON: Duration = Duration::from_secs(2);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of events that a search scans at most.
-const SEARCHED: u64 = 200_000;
+const MAX_SEARCHED_EVENTS: u64 = 200_000;
 
 /// An event as displayed.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -87,7 +87,8 @@ pub struct EventRow {
     /// The users' notes, oldest first.
     pub notes: Vec<EventNote>,
     /// Whether the event exists only in the history database, where it can no longer be changed or annotated.
-    pub moved: bool,
+    #[serde(rename = "moved")]
+    pub archived: bool,
 }
 
 /// Events from both databases.
@@ -96,9 +97,9 @@ pub struct EventList {
     /// The events, newest first.
     pub rows: Vec<EventRow>,
     /// Whether the history database was queried because the main database did not have all the events.
-    pub went_back: bool,
+    pub queried_history: bool,
     /// Whether the history database is unreachable, so that old events may be missing.
-    pub away: bool,
+    pub history_unavailable: bool,
 }
 
 /// A user's note on an event.
@@ -120,50 +121,54 @@ const EVENT_TAILS: [&str; 3] = [
 ];
 
 /// The search conditions. The scan uses the event id, and its lower bound ends the search for rare matches.
-const FOUND_EVENTS: &str = "WHERE e.id_event<? AND e.id_event>=? AND (?=0 OR e.id_agent=?) AND (?=0 OR e.id_agent_module=?) \
+const SEARCH_TAIL: &str = "WHERE e.id_event<? AND e.id_event>=? AND (?=0 OR e.id_agent=?) AND (?=0 OR e.id_agent_module=?) \
     AND (?='' OR FIND_IN_SET(e.severity, ?)) AND (?='' OR FIND_IN_SET(e.event_type, ?)) AND e.event LIKE ? ORDER BY e.id_event DESC LIMIT ?";
 
 /// Returns the SQL texts that this file builds at run time.
 #[cfg(feature = "testdb")]
-pub(crate) fn texts() -> Vec<String> {
-    EVENT_TAILS.iter().chain([&FOUND_EVENTS]).map(|tail| format!("{EVENTS}{tail}")).collect()
+pub(crate) fn sql_texts() -> Vec<String> {
+    EVENT_TAILS.iter().chain([&SEARCH_TAIL]).map(|tail| format!("{EVENTS}{tail}")).collect()
 }
 
 /// Maps a user-facing name to its stored values. An empty name matches anything.
-fn stored(what: &str, word: &str, known: &[(&str, &'static str)]) -> Result<&'static str, StoreError> {
-    match known.iter().find(|(known, _)| *known == word) {
-        None if !word.is_empty() => {
-            let words: Vec<&str> = known.iter().map(|(word, _)| *word).collect();
+fn stored_values(
+    field: &str,
+    input: &str,
+    known: &[(&str, &'static str)],
+) -> Result<&'static str, StoreError> {
+    match known.iter().find(|(known, _)| *known == input) {
+        None if !input.is_empty() => {
+            let names: Vec<&str> = known.iter().map(|(input, _)| *input).collect();
             Err(StoreError::Invalid(format!(
-                "unknown {what} {word:?}; valid values are {}",
-                words.join(", ")
+                "unknown {field} {input:?}; valid values are {}",
+                names.join(", ")
             )))
         }
-        found => Ok(found.map_or("", |(_, stored)| *stored)),
+        found => Ok(found.map_or("", |(_, values)| *values)),
     }
 }
 
 /// Searches events by severity, category or text. `newest` is the id of the newest event in the other
 /// database.
-async fn found_events(
+async fn search_events(
     c: &mut MySqlConnection,
     select: &str,
     f: &EventFilter,
     newest: Option<u64>,
 ) -> Result<Vec<EventRow>, StoreError> {
-    let severities = stored("severity", &f.severity, &EVENT_SEVERITIES)?;
-    let types = stored("kind", &f.kind, &EVENT_KINDS)?;
+    let severities = stored_values("severity", &f.severity, &EVENT_SEVERITIES)?;
+    let types = stored_values("kind", &f.kind, &EVENT_KINDS)?;
     let newest = newest.max(sqlx::query_scalar(NEWEST_EVENT).fetch_one(&mut *c).await?);
     let before = f.before.unwrap_or(u64::MAX).min(newest.unwrap_or(0) + 1);
     let (agent, module) = (f.agent.map_or(0, |id| id.0), f.module.map_or(0, |id| id.0));
-    let query = sqlx::query(AssertSqlSafe(format!("{select}{FOUND_EVENTS}")));
-    let query = query.bind(before).bind(before.saturating_sub(SEARCHED)).bind(agent).bind(agent);
+    let query = sqlx::query(AssertSqlSafe(format!("{select}{SEARCH_TAIL}")));
+    let query = query.bind(before).bind(before.saturating_sub(MAX_SEARCHED_EVENTS)).bind(agent).bind(agent);
     let query = query.bind(module).bind(module).bind(severities).bind(severities).bind(types).bind(types);
-    let rows = query.bind(super::containing(&f.search)).bind(most(f)).fetch_all(&mut *c).await?;
+    let rows = query.bind(super::contains_pattern(&f.search)).bind(row_limit(f)).fetch_all(&mut *c).await?;
     rows.iter().map(event).collect()
 }
 
-fn most(f: &EventFilter) -> u32 {
+fn row_limit(f: &EventFilter) -> u32 {
     if f.limit == 0 { 100 } else { f.limit.min(10_000) }
 }
 
@@ -174,12 +179,12 @@ fn is_simple(f: &EventFilter) -> bool {
 async fn events(c: &mut MySqlConnection, f: &EventFilter) -> Result<Vec<EventRow>, StoreError> {
     let mut rows = match is_simple(f) {
         true => newest_events(c, EVENTS, f).await?,
-        false => found_events(c, EVENTS, f, None).await?,
+        false => search_events(c, EVENTS, f, None).await?,
     };
     let ids = serde_json::Value::from(rows.iter().map(|row| row.id).collect::<Vec<u64>>()).to_string();
     let notes: Vec<(u64, String, i64, String)> =
         match sqlx::query_as(EVENT_NOTES).bind(ids).fetch_all(&mut *c).await {
-            Err(error) if is_older(&error) => Vec::new(),
+            Err(error) if is_schema_outdated(&error) => Vec::new(),
             notes => notes?,
         };
     for (id, user, at, note) in notes {
@@ -204,7 +209,7 @@ async fn newest_events(
     if let Some(key) = key {
         query = query.bind(key);
     }
-    let rows = query.bind(f.before.unwrap_or(u64::MAX)).bind(most(f)).fetch_all(&mut *c).await?;
+    let rows = query.bind(f.before.unwrap_or(u64::MAX)).bind(row_limit(f)).fetch_all(&mut *c).await?;
     rows.iter().map(event).collect()
 }
 
@@ -226,22 +231,24 @@ fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
         data: r.take()?,
         module_status: r.status()?,
         notes: Vec::new(),
-        moved: false,
+        archived: false,
     })
 }
 
 /// Fills in the agent and module names of events by their ids.
-async fn name(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(), StoreError> {
-    let mut of: Vec<(u32, u32)> = rows.iter().map(|row| (row.agent.0, row.module.0)).collect();
-    of.sort_unstable();
-    of.dedup();
-    let json = serde_json::to_string(&of).unwrap_or_default();
+async fn add_names(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(), StoreError> {
+    let mut ids: Vec<(u32, u32)> = rows.iter().map(|row| (row.agent.0, row.module.0)).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let json = serde_json::to_string(&ids).unwrap_or_default();
     let names: Vec<(u32, u32, String, String)> = sqlx::query_as(NAMES).bind(json).fetch_all(&mut *c).await?;
-    let names: HashMap<(u32, u32), (String, String)> =
-        names.into_iter().map(|(agent, module, alias, name)| ((agent, module), (alias, name))).collect();
+    let names: HashMap<(u32, u32), (String, String)> = names
+        .into_iter()
+        .map(|(agent, module, alias, module_name)| ((agent, module), (alias, module_name)))
+        .collect();
     for row in rows {
-        if let Some((alias, name)) = names.get(&(row.agent.0, row.module.0)) {
-            (row.agent_alias, row.module_name) = (alias.clone(), name.clone());
+        if let Some((alias, module_name)) = names.get(&(row.agent.0, row.module.0)) {
+            (row.agent_alias, row.module_name) = (alias.clone(), module_name.clone());
         }
     }
     Ok(())
@@ -257,9 +264,10 @@ impl Store {
     /// events than requested, or if some in between may have been archived.
     pub async fn event_list(&self, f: &EventFilter) -> Result<EventList, StoreError> {
         let mut rows = self.events(f).await?;
-        let seam = self.seam_of_events().await?;
-        let is_all = rows.len() >= most(f) as usize && rows.iter().all(|row| row.utimestamp >= seam.moved);
-        if seam.moved == 0 || is_all {
+        let boundary = self.event_boundary().await?;
+        let is_complete = rows.len() >= row_limit(f) as usize
+            && rows.iter().all(|row| row.utimestamp >= boundary.archived_before);
+        if boundary.archived_before == 0 || is_complete {
             return Ok(EventList { rows, ..EventList::default() });
         }
         let newest: Option<u64> = match is_simple(f) {
@@ -268,31 +276,36 @@ impl Store {
                 .fetch_one(&mut *c)
                 .await?))?,
         };
-        let ask = async {
-            old!(self, &seam, |c| match is_simple(f) {
-                true => newest_events(c, OLD_EVENTS, f).await,
-                false => found_events(c, OLD_EVENTS, f, newest).await,
+        let history_query = async {
+            query_history!(self, &boundary, |c| match is_simple(f) {
+                true => newest_events(c, ARCHIVED_EVENTS, f).await,
+                false => search_events(c, ARCHIVED_EVENTS, f, newest).await,
             })
         };
-        let found = match timeout(SOON, ask).await {
+        let found = match timeout(HISTORY_TIMEOUT, history_query).await {
             Ok(found) => found,
             // A search can be slow on a healthy server, so do not mark it as unavailable: graphs keep
             // querying it.
             Err(_) if !is_simple(f) => None,
             Err(_) => {
-                let late = StoreError::Timeout { seconds: SOON.as_secs(), doing: "reading archived events" };
-                self.old_side_is_away(&seam, &late).await;
+                let timeout_error = StoreError::Timeout {
+                    seconds: HISTORY_TIMEOUT.as_secs(),
+                    doing: "reading archived events",
+                };
+                self.mark_history_unreachable(&boundary, &timeout_error).await;
                 None
             }
         };
-        let Some(mut there) = found else { return Ok(EventList { rows, went_back: true, away: true }) };
-        there.iter_mut().for_each(|row| row.moved = true);
-        read!(self, "reading agent and module names", |c| name(c, &mut there).await)?;
+        let Some(mut archived) = found else {
+            return Ok(EventList { rows, queried_history: true, history_unavailable: true });
+        };
+        archived.iter_mut().for_each(|row| row.archived = true);
+        read!(self, "reading agent and module names", |c| add_names(c, &mut archived).await)?;
         // If an event is in both databases, keep the first copy, which is from the main database.
-        rows.extend(there);
+        rows.extend(archived);
         rows.sort_by_key(|row| std::cmp::Reverse((row.id, row.utimestamp)));
         rows.dedup_by_key(|row| (row.id, row.utimestamp));
-        rows.truncate(most(f) as usize);
-        Ok(EventList { rows, went_back: true, away: false })
+        rows.truncate(row_limit(f) as usize);
+        Ok(EventList { rows, queried_history: true, history_unavailable: false })
     }
 }

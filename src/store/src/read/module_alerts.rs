@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::AlertMode;
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use elpis_monitor::alert::Rule;
 
 statements! {
-    ALERTS_OF_MODULE = "SELECT id_alert_template, disabled, standby, internal_counter, firings, begin, last_fired \
+    MODULE_ALERTS = "SELECT id_alert_template, disabled, standby, internal_counter, firings, begin, last_fired \
         FROM talert_template_modules WHERE id_agent_module=?";
 }
 
@@ -27,18 +27,18 @@ impl Store {
     /// Returns the enabled rules that apply to a module, sorted by name.
     pub async fn module_alerts(&self, row: &ModuleRow) -> Result<Vec<ModuleAlert>, StoreError> {
         let key = format!("id:{}", row.module.agent);
-        let (alerting, agent) = tokio::try_join!(self.alerting(None), self.agent_called(&key, 0))?;
+        let (alerting, agent) = tokio::try_join!(self.alerting(None), self.resolve_agent(&key, 0))?;
         let agent = agent.ok_or_else(|| StoreError::NotFound(format!("agent {}", row.module.agent)))?.agent;
         let states: Vec<(u32, u8, u8, u32, u32, i64, i64)> = read!(self, "reading a module's alerts", |c| {
-            match sqlx::query_as(ALERTS_OF_MODULE).bind(row.module.id.0).fetch_all(&mut *c).await {
-                Err(error) if is_older(&error) => Ok(Vec::new()),
+            match sqlx::query_as(MODULE_ALERTS).bind(row.module.id.0).fetch_all(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),
             }
         })?;
         let alert = |rule: Rule| {
             let state = states.iter().find(|(id, ..)| *id == rule.id).copied().unwrap_or_default();
             let (_, disabled, standby, matches, firings, begin, last_fired) = state;
-            let mode = AlertMode::of_flags(disabled != 0, standby != 0);
+            let mode = AlertMode::from_flags(disabled != 0, standby != 0);
             ModuleAlert { rule, mode, fired_since: (matches > 0 && firings > 0).then_some(begin), last_fired }
         };
         let applies = |rule: &Rule| !rule.disabled && rule.scope.covers(&agent, &row.module.name);

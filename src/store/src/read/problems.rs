@@ -3,9 +3,11 @@
 //! All problems are read with few columns, so that the counts are exact. Only those of one page are read in full.
 
 use super::*;
-use crate::agent_info::is_older;
-use crate::{MessageFilter, MessageRow};
-use elpis_monitor::alert::{Above, Alerting, Condition, Downtime, PRIORITIES, Rule, held_back_by};
+use crate::agent_info::is_schema_outdated;
+use crate::{NotificationFilter, NotificationRow};
+use elpis_monitor::alert::{
+    AlertingConfig, CascadeNode, Condition, Downtime, PRIORITIES, Rule, find_suppressing_ancestor,
+};
 use elpis_monitor::safe_mode;
 use sqlx::mysql::MySqlRow;
 use std::cmp::Reverse;
@@ -30,12 +32,12 @@ statements! {
         JOIN tagent a ON a.id_agent=w.id_agent AND a.disabled=0 AND a.quiet=0 \
         LEFT JOIN tmodule_state s ON s.id_agent_module=w.id_agent_module \
         WHERE w.internal_counter>0 AND (w.firings>0 OR w.internal_counter>t.min_alerts) AND w.disabled=0");
-    OWNERS = "SELECT id_agent_module, id_user, note, utimestamp, until FROM tproblem WHERE until=0 OR until>?";
+    ACKNOWLEDGEMENTS = "SELECT id_agent_module, id_user, note, utimestamp, until FROM tproblem WHERE until=0 OR until>?";
     MODULES_BY_ID = concat!(module_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j \
         ON j.id=m.id_agent_module");
     /// For each given module that is unknown because its agent stopped reporting, selects all unknown modules
     /// of that agent.
-    WHOLE_PROBLEMS = "SELECT DISTINCT o.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    NO_DATA_MODULES = "SELECT DISTINCT o.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=v.id AND s.status=3 \
         JOIN tagent a ON a.id_agent=s.id_agent AND a.last_contact>0 AND a.last_contact+2*a.`interval`<? \
         JOIN tmodule_state o ON o.id_agent=a.id_agent AND o.status=3 \
@@ -44,7 +46,7 @@ statements! {
 
 /// The acknowledgement of a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProblemOwner {
+pub struct Acknowledgement {
     /// The user's name.
     pub user: String,
     /// The user's note.
@@ -92,17 +94,17 @@ pub struct Problem {
     /// The last value as it was reported, and as it is displayed.
     pub value: (String, String),
     /// The threshold or the rule's condition that is met; may be empty.
-    pub limit: String,
+    pub threshold: String,
     /// The reason why the last check or sample failed.
     pub remark: String,
     /// The rules that have fired, highest priority first.
     pub alerts: Vec<FiredAlert>,
     /// The acknowledgement, if any.
-    pub owner: Option<ProblemOwner>,
+    pub acknowledgement: Option<Acknowledgement>,
     /// The notifications since the problem began, newest first.
-    pub told: Vec<MessageRow>,
+    pub notifications: Vec<NotificationRow>,
     /// The reason why notifications are suppressed; empty = they are not.
-    pub held: String,
+    pub suppressed_by: String,
 }
 
 /// Whether a problem needs attention.
@@ -119,8 +121,8 @@ pub enum Attention {
 impl Problem {
     /// Returns whether the problem needs attention.
     pub fn attention(&self) -> Attention {
-        match &self.owner {
-            _ if !self.held.is_empty() => Attention::Suppressed,
+        match &self.acknowledgement {
+            _ if !self.suppressed_by.is_empty() => Attention::Suppressed,
             Some(_) => Attention::Acknowledged,
             None => Attention::Unacknowledged,
         }
@@ -129,7 +131,7 @@ impl Problem {
     /// Returns `critical`, `warning` or `unknown`, or `alert_fired` if only a rule on the module's value
     /// makes this a problem.
     pub fn status_name(&self) -> &'static str {
-        if self.is_alert_only() { Shown::AlertFired.word() } else { self.status.word() }
+        if self.is_alert_only() { RollupStatus::AlertFired.as_str() } else { self.status.as_str() }
     }
 
     fn is_alert_only(&self) -> bool {
@@ -211,14 +213,14 @@ impl Collector {
         let is_paused = safe_mode::is_paused(status, &remark);
         let is_late =
             agent.last_contact > 0 && agent.last_contact + 2 * i64::from(agent.interval_s) < self.now;
-        let is_silent = is_late && status == Status::Unknown && !is_paused;
-        let key = (agent.id, if is_silent { ModuleId(0) } else { id });
+        let has_no_data = is_late && status == Status::Unknown && !is_paused;
+        let key = (agent.id, if has_no_data { ModuleId(0) } else { id });
         let problem = self.problems.entry(key).or_insert_with(|| Problem {
             agent: agent.id,
-            module: if is_silent { String::new() } else { name },
+            module: if has_no_data { String::new() } else { name },
             status,
-            since: if is_silent { agent.last_contact } else { since },
-            held: if is_paused { "safe mode".to_owned() } else { String::new() },
+            since: if has_no_data { agent.last_contact } else { since },
+            suppressed_by: if is_paused { "safe mode".to_owned() } else { String::new() },
             ..Problem::default()
         });
         if let Err(index) = problem.modules.binary_search(&id) {
@@ -252,12 +254,13 @@ fn suppression(
     problem: &Problem,
     agent: &Agent,
     downtimes: &[&Downtime],
-    cascade: &HashMap<AgentId, Above>,
+    cascade: &HashMap<AgentId, CascadeNode>,
 ) -> Option<String> {
     if let Some(downtime) = downtimes.iter().find(|one| one.scope.covers(agent, &problem.module)) {
         return Some(if downtime.name.is_empty() { "downtime" } else { &downtime.name }.to_owned());
     }
-    if let Some(parent) = held_back_by(agent.id, cascade).and_then(|parent| cascade.get(&parent)) {
+    if let Some(parent) = find_suppressing_ancestor(agent.id, cascade).and_then(|parent| cascade.get(&parent))
+    {
         return Some(format!("the parent agent {} is down", parent.name));
     }
     (!problem.alerts.is_empty() && problem.alerts.iter().all(|one| one.standby)).then(|| "standby".to_owned())
@@ -274,16 +277,16 @@ async fn collect(c: &mut MySqlConnection, now: i64) -> Result<Collector, StoreEr
         collector.problem(&mut Reader::new(&row))?;
     }
     let fired = match sqlx::query(FIRED_ALERTS).fetch_all(&mut *c).await {
-        Err(error) if is_older(&error) => return Ok(collector),
+        Err(error) if is_schema_outdated(&error) => return Ok(collector),
         rows => rows?,
     };
     fired.iter().try_for_each(|row| collector.add_alert(row))?;
-    let owners: Vec<(u32, String, String, i64, i64)> =
-        sqlx::query_as(OWNERS).bind(now).fetch_all(&mut *c).await?;
-    let owner =
-        |(module, user, note, since, until)| (ModuleId(module), ProblemOwner { user, note, since, until });
-    let mut owners: HashMap<ModuleId, ProblemOwner> = owners.into_iter().map(owner).collect();
-    collector.problems.values_mut().for_each(|problem| problem.owner = owners.remove(&problem.id()));
+    let acks: Vec<(u32, String, String, i64, i64)> =
+        sqlx::query_as(ACKNOWLEDGEMENTS).bind(now).fetch_all(&mut *c).await?;
+    let to_ack =
+        |(module, user, note, since, until)| (ModuleId(module), Acknowledgement { user, note, since, until });
+    let mut acks: HashMap<ModuleId, Acknowledgement> = acks.into_iter().map(to_ack).collect();
+    collector.problems.values_mut().for_each(|problem| problem.acknowledgement = acks.remove(&problem.id()));
     Ok(collector)
 }
 
@@ -292,7 +295,7 @@ impl Store {
     pub async fn problems(&self, now: i64, query: ProblemQuery) -> Result<ProblemPage, StoreError> {
         let (alerting, cascade) = (self.alerting(None).await?, self.cascade().await?);
         let (groups, zone) = (self.groups().await?, self.time_zone().await?);
-        let Alerting { rules, downtimes, .. } = alerting.unwrap_or_default();
+        let AlertingConfig { rules, downtimes, .. } = alerting.unwrap_or_default();
         let invalid = |rule: Rule| match rule.template.condition {
             Condition::Invalid { reason, .. } if !rule.disabled => Some((rule.template.name, reason)),
             _ => None,
@@ -308,7 +311,7 @@ impl Store {
             let found = agents
                 .get(&problem.agent)
                 .and_then(|agent| suppression(problem, agent, &downtimes, &cascade));
-            problem.held = found.unwrap_or(std::mem::take(&mut problem.held));
+            problem.suppressed_by = found.unwrap_or(std::mem::take(&mut problem.suppressed_by));
             *counts.entry(problem.attention()).or_default() += 1;
         }
         problems.sort_by_key(|one| {
@@ -332,29 +335,29 @@ impl Store {
     }
 
     async fn add_values(&self, problems: &mut [Problem]) -> Result<(), StoreError> {
-        let (silent, single): (Vec<&mut Problem>, Vec<&mut Problem>) =
+        let (no_data, single): (Vec<&mut Problem>, Vec<&mut Problem>) =
             problems.iter_mut().partition(|one| one.module.is_empty());
         let ids = json_ids(single.iter().map(|one| one.id()));
-        let agents = serde_json::Value::from_iter(silent.iter().map(|one| one.agent.0)).to_string();
+        let agents = serde_json::Value::from_iter(no_data.iter().map(|one| one.agent.0)).to_string();
         let (rows, earlier) = read!(self, "reading the values of problems", |c| {
             let rows = sqlx::query(MODULES_BY_ID).bind(ids).fetch_all(&mut *c).await?;
             let earlier: Vec<(u32, String, u8)> =
-                sqlx::query_as(WERE_WORSE).bind(agents).fetch_all(&mut *c).await?;
+                sqlx::query_as(FAILING_BEFORE_UNKNOWN).bind(agents).fetch_all(&mut *c).await?;
             Ok((rows.iter().map(rows::module).collect::<Result<Vec<_>, _>>()?, earlier))
         })?;
         let rows: HashMap<ModuleId, ModuleRow> = rows.into_iter().map(|row| (row.module.id, row)).collect();
         for problem in single {
             let Some(ModuleRow { module, state, .. }) = rows.get(&problem.id()) else { continue };
-            problem.value = (state.data.clone(), module.value_in_words(&state.data));
-            problem.limit = match problem.alerts.first().filter(|_| problem.is_alert_only()) {
+            problem.value = (state.data.clone(), module.format_value(&state.data));
+            problem.threshold = match problem.alerts.first().filter(|_| problem.is_alert_only()) {
                 Some(alert) => alert.condition.clone(),
-                None => module.limit_in_words(state.status),
+                None => module.describe_threshold(state.status),
             };
             problem.remark.clone_from(&state.last_error);
         }
-        for problem in silent {
+        for problem in no_data {
             let describe = |(_, name, status): &(u32, String, u8)| {
-                Some(format!("{name} was {}", Status::from_number(*status)?.word()))
+                Some(format!("{name} was {}", Status::from_number(*status)?.as_str()))
             };
             let earlier = earlier.iter().filter(|(agent, ..)| *agent == problem.agent.0).filter_map(describe);
             problem.value = (String::new(), "no data".to_owned());
@@ -365,21 +368,23 @@ impl Store {
 
     async fn add_notifications(&self, problems: &mut [Problem]) -> Result<(), StoreError> {
         let modules = problems.iter().flat_map(|one| &one.modules).copied().collect();
-        let filter = MessageFilter { modules, limit: MAX_NOTIFICATIONS, ..MessageFilter::default() };
+        let filter =
+            NotificationFilter { modules, limit: MAX_NOTIFICATIONS, ..NotificationFilter::default() };
         let by_module = problems
             .iter()
             .enumerate()
             .flat_map(|(index, one)| one.modules.iter().map(move |id| (*id, index)));
         let by_module: HashMap<ModuleId, usize> = by_module.collect();
-        for message in self.messages(&filter).await? {
-            let Some(problem) = by_module.get(&message.module).and_then(|index| problems.get_mut(*index))
+        for notification in self.notifications(&filter).await? {
+            let Some(problem) =
+                by_module.get(&notification.module).and_then(|index| problems.get_mut(*index))
             else {
                 continue;
             };
             let began =
                 problem.alerts.iter().map(|one| one.since).fold(problem.since.saturating_sub(60), i64::min);
-            if message.queued_ms.div_euclid(1000) >= began && problem.told.len() < 10 {
-                problem.told.push(message);
+            if notification.queued_ms.div_euclid(1000) >= began && problem.notifications.len() < 10 {
+                problem.notifications.push(notification);
             }
         }
         Ok(())
@@ -389,11 +394,11 @@ impl Store {
     /// that covers all its unknown modules.
     pub async fn modules_of_problems(&self, ids: &[ModuleId], now: i64) -> Result<Vec<ModuleId>, StoreError> {
         let list = json_ids(ids.iter().copied());
-        let of_agents: Vec<u32> = read!(self, "reading the modules of problems", |c| {
-            Ok(sqlx::query_scalar(WHOLE_PROBLEMS).bind(list).bind(now).fetch_all(&mut *c).await?)
+        let agent_modules: Vec<u32> = read!(self, "reading the modules of problems", |c| {
+            Ok(sqlx::query_scalar(NO_DATA_MODULES).bind(list).bind(now).fetch_all(&mut *c).await?)
         })?;
         let mut modules: Vec<ModuleId> =
-            of_agents.into_iter().map(ModuleId).chain(ids.iter().copied()).collect();
+            agent_modules.into_iter().map(ModuleId).chain(ids.iter().copied()).collect();
         modules.sort_unstable();
         modules.dedup();
         Ok(modules)

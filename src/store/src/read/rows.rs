@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ServerKind;
-use crate::agent_info::is_older;
+use crate::agent_info::is_schema_outdated;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::HashSet;
 
@@ -21,7 +21,7 @@ pub struct AgentFilter {
 
 impl Default for AgentFilter {
     fn default() -> AgentFilter {
-        AgentFilter { search: String::new(), group: None, limit: MOST, offset: 0 }
+        AgentFilter { search: String::new(), group: None, limit: MAX_ROWS, offset: 0 }
     }
 }
 
@@ -33,9 +33,9 @@ pub struct AgentRow {
     /// The name of the agent's group.
     pub group: String,
     /// The number of enabled modules in each status.
-    pub counts: Counts,
+    pub counts: StatusCounts,
     /// The agent's roll-up status.
-    pub shown: Shown,
+    pub status: RollupStatus,
 }
 
 /// A filter for modules.
@@ -53,13 +53,13 @@ pub struct ModuleFilter {
 
 impl Default for ModuleFilter {
     fn default() -> ModuleFilter {
-        ModuleFilter { agent: None, kind: None, limit: MOST, offset: 0 }
+        ModuleFilter { agent: None, kind: None, limit: MAX_ROWS, offset: 0 }
     }
 }
 
 /// A filter for modules by name patterns. `*` matches any text, and an empty pattern matches everything.
 #[derive(Clone, Debug, Default)]
-pub struct Like {
+pub struct ModulePattern {
     /// The pattern for the module's name.
     pub name: String,
     /// The pattern for the agent's name or alias.
@@ -110,9 +110,9 @@ pub struct GroupRow {
     /// The number of agents in the group.
     pub agents: u32,
     /// The number of their modules in each status.
-    pub counts: Counts,
+    pub counts: StatusCounts,
     /// The most severe roll-up status of the group's agents.
-    pub shown: Shown,
+    pub status: RollupStatus,
 }
 
 /// The sort order of an agent list.
@@ -120,27 +120,27 @@ pub struct GroupRow {
 pub enum AgentOrder {
     /// Most severe status first.
     #[default]
-    Worst,
+    Severity,
     /// By alias.
     Name,
     /// Oldest last contact first.
-    Heard,
+    LastContact,
 }
 
 /// A summary of all agents, modules and groups.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Overview {
     /// The number of agents in each roll-up status.
-    pub agents: BTreeMap<Shown, u32>,
+    pub agents: BTreeMap<RollupStatus, u32>,
     /// The number of modules in each status.
-    pub modules: Counts,
+    pub modules: StatusCounts,
     /// The groups that have agents, most severe status first.
     pub groups: Vec<GroupRow>,
 }
 
-fn counts(r: &mut Reader<'_>, agent: AgentId, fired: &Fired) -> Result<Counts, sqlx::Error> {
+fn counts(r: &mut Reader<'_>, agent: AgentId, fired: &FiredCounts) -> Result<StatusCounts, sqlx::Error> {
     let mut next = || r.take::<i64>();
-    Ok(Counts {
+    Ok(StatusCounts {
         normal: next()?,
         critical: next()?,
         warning: next()?,
@@ -152,31 +152,31 @@ fn counts(r: &mut Reader<'_>, agent: AgentId, fired: &Fired) -> Result<Counts, s
 
 /// Returns an agent's roll-up status with a grace period. After a takeover, modules get one extra interval to
 /// report, and so does their agent.
-fn shown(counts: &Counts, agent: &Agent, synchronous: bool, now: i64) -> Shown {
+fn shown(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
     let grace_s = if counts.unknown > 0 { 0 } else { i64::from(agent.interval_s) };
-    Shown::of_agent(counts, agent, synchronous, now - grace_s)
+    RollupStatus::for_agent(counts, agent, synchronous, now - grace_s)
 }
 
 /// An agent's roll-up data for the overview.
-pub(super) struct RolledUp {
+pub(super) struct AgentRollup {
     pub(super) agent: Agent,
-    pub(super) counts: Counts,
-    pub(super) shown: Shown,
+    pub(super) counts: StatusCounts,
+    pub(super) status: RollupStatus,
 }
 
 /// For each agent, the number of modules with fired, unacknowledged alerts.
-pub(super) type Fired = HashMap<AgentId, i64>;
+pub(super) type FiredCounts = HashMap<AgentId, i64>;
 
-fn by_agent(fired: Result<Vec<(u32, i64)>, sqlx::Error>) -> Result<Fired, sqlx::Error> {
+fn by_agent(fired: Result<Vec<(u32, i64)>, sqlx::Error>) -> Result<FiredCounts, sqlx::Error> {
     let fired = match fired {
-        Err(error) if is_older(&error) => Vec::new(),
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
         fired => fired?,
     };
     Ok(fired.into_iter().map(|(agent, modules)| (AgentId(agent), modules)).collect())
 }
 
 /// Reads the fired alert counts of all agents.
-pub(super) async fn fired(c: &mut MySqlConnection) -> Result<Fired, sqlx::Error> {
+pub(super) async fn fired(c: &mut MySqlConnection) -> Result<FiredCounts, sqlx::Error> {
     by_agent(sqlx::query_as(FIRED_AGENTS).fetch_all(&mut *c).await)
 }
 
@@ -188,21 +188,21 @@ pub(super) async fn agents(
 ) -> Result<Vec<AgentRow>, StoreError> {
     let ids: Vec<u32> = rows.iter().map(|row| Reader::new(row).take()).collect::<Result<_, _>>()?;
     let ids = serde_json::Value::from(ids).to_string();
-    let fired = by_agent(sqlx::query_as(FIRED_OF).bind(ids).fetch_all(&mut *c).await)?;
+    let fired = by_agent(sqlx::query_as(FIRED_BY_AGENT_IDS).bind(ids).fetch_all(&mut *c).await)?;
     rows.iter().map(|row| agent(row, now, &fired)).collect()
 }
 
-pub(super) fn agent(row: &MySqlRow, now: i64, fired: &Fired) -> Result<AgentRow, StoreError> {
+pub(super) fn agent(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<AgentRow, StoreError> {
     let mut r = Reader::new(row);
     let (agent, _) = columns::agent(&mut r)?;
     let group = r.take()?;
     let counts = counts(&mut r, agent.id, fired)?;
     let synchronous: bool = r.take::<i64>()? != 0;
-    let shown = shown(&counts, &agent, synchronous, now);
-    Ok(AgentRow { agent, group, counts, shown })
+    let status = shown(&counts, &agent, synchronous, now);
+    Ok(AgentRow { agent, group, counts, status })
 }
 
-pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &Fired) -> Result<RolledUp, StoreError> {
+pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<AgentRollup, StoreError> {
     let mut r = Reader::new(row);
     let mut agent = Agent { id: AgentId(r.take()?), ..Agent::default() };
     agent.group = GroupId(r.take()?);
@@ -211,17 +211,17 @@ pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &Fired) -> Result<RolledU
     agent.disabled = r.flag()?;
     let counts = counts(&mut r, agent.id, fired)?;
     let synchronous: bool = r.take::<i64>()? != 0;
-    let shown = shown(&counts, &agent, synchronous, now);
-    Ok(RolledUp { agent, counts, shown })
+    let status = shown(&counts, &agent, synchronous, now);
+    Ok(AgentRollup { agent, counts, status })
 }
 
 pub(super) fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
     let mut r = Reader::new(row);
     let module = columns::module(&mut r)?;
-    let seen = (r.take::<Option<i64>>()?.unwrap_or(0), r.take::<Option<i64>>()?.unwrap_or(0));
+    let last_times = (r.take::<Option<i64>>()?.unwrap_or(0), r.take::<Option<i64>>()?.unwrap_or(0));
     let stored = r.take::<Option<Vec<u8>>>()?.and_then(|entry| crate::states::stored(&entry));
     let (running_by, agent, agent_alias) = (r.take()?, r.take()?, r.take()?);
-    let state = columns::state(&mut r, &module, seen, stored)?;
+    let state = columns::state(&mut r, &module, last_times, stored)?;
     Ok(ModuleRow { module, state, agent, agent_alias, running_by, fired: false })
 }
 
@@ -234,7 +234,7 @@ pub(super) async fn modules(
     let ids: Vec<u32> = rows.iter().map(|row| row.module.id.0).collect();
     let ids = serde_json::Value::from(ids).to_string();
     let fired: Vec<u32> = match sqlx::query_scalar(FIRED_MODULES).bind(ids).fetch_all(&mut *c).await {
-        Err(error) if is_older(&error) => Vec::new(),
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
         fired => fired?,
     };
     let fired: HashSet<u32> = fired.into_iter().collect();

@@ -27,7 +27,7 @@ fn ping(name: &str) -> Module {
     Module { check: Some(check), interval_s: 10, ..Module::with_defaults(AgentId(0), name, icmp) }
 }
 
-fn full(name: &str) -> Module {
+fn fully_configured_module(name: &str) -> Module {
     let base = Module::with_defaults(AgentId(0), name, ModuleType::from_name("generic_data_inc").unwrap());
     Module {
         description: "d \u{1F600}".into(),
@@ -77,35 +77,54 @@ fn full(name: &str) -> Module {
 }
 
 #[tokio::test]
-async fn what_is_created_is_loaded_and_creating_again_changes_nothing() {
+async fn created_agent_round_trips_and_creation_is_idempotent() {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     store.register(&writer()).await.unwrap();
     let a = Agent { mode: AgentMode::AutoDisable, timezone_offset_h: -3, os: 9, ..agent("Büro-1") };
-    let made = store.create_agent(&writer(), &a, &[full("one"), full("two"), ping("ping")]).await.unwrap();
-    assert_eq!(made.agent, Agent { id: made.agent.id, ..a.clone() });
-    assert_eq!(made.next_position, 3);
-    let names: Vec<_> = made.modules.iter().map(|(m, _)| (m.name.as_str(), m.position)).collect();
+    let created = store
+        .create_agent(
+            &writer(),
+            &a,
+            &[fully_configured_module("one"), fully_configured_module("two"), ping("ping")],
+        )
+        .await
+        .unwrap();
+    assert_eq!(created.agent, Agent { id: created.agent.id, ..a.clone() });
+    assert_eq!(created.next_position, 3);
+    let names: Vec<_> = created.modules.iter().map(|(m, _)| (m.name.as_str(), m.position)).collect();
     assert_eq!(names, [("one", 0), ("two", 1), ("ping", 2)]);
-    let (one, state) = &made.modules[0];
-    assert_eq!(*one, Module { id: one.id, agent: made.agent.id, ..full("one") });
+    let (one, state) = &created.modules[0];
+    assert_eq!(*one, Module { id: one.id, agent: created.agent.id, ..fully_configured_module("one") });
     assert_eq!(*state, ModuleState::new(one));
-    let again = store.create_agent(&writer(), &agent("Büro-1"), &[full("two"), full("three")]).await.unwrap();
-    assert_eq!((again.agent.id, again.modules.len(), again.next_position), (made.agent.id, 4, 4));
+    let again = store
+        .create_agent(
+            &writer(),
+            &agent("Büro-1"),
+            &[fully_configured_module("two"), fully_configured_module("three")],
+        )
+        .await
+        .unwrap();
+    assert_eq!((again.agent.id, again.modules.len(), again.next_position), (created.agent.id, 4, 4));
     let more = store
-        .create_modules(&writer(), made.agent.id, &[ping("p2"), full("one"), ping("p2")], 6000)
+        .create_modules(
+            &writer(),
+            created.agent.id,
+            &[ping("p2"), fully_configured_module("one"), ping("p2")],
+            6000,
+        )
         .await
         .unwrap();
     assert_eq!(more.iter().map(|m| m.position).collect::<Vec<_>>(), [4, 0, 4]);
     // Names are case-sensitive.
     let other = store.create_agent(&writer(), &agent("BÜRO-1"), &[]).await.unwrap();
-    assert_ne!(other.agent.id, made.agent.id);
+    assert_ne!(other.agent.id, created.agent.id);
 
     let shard = a.shard().number();
-    let held = store.load_shards(&[shard, 0, 1]).await.unwrap();
-    assert_eq!(held.len(), 1);
+    let shard_agents = store.load_shards(&[shard, 0, 1]).await.unwrap();
+    assert_eq!(shard_agents.len(), 1);
     let modules =
-        held[0].modules.iter().filter_map(|(m, _)| Some((m.name.as_str(), m.check.clone()?.target)));
+        shard_agents[0].modules.iter().filter_map(|(m, _)| Some((m.name.as_str(), m.check.clone()?.target)));
     let checks: Vec<_> = modules.collect();
     assert_eq!(checks, [("ping", "127.0.0.1".to_owned()), ("p2", "127.0.0.1".to_owned())]);
     assert_eq!(store.load_agents(&[other.agent.id]).await.unwrap()[0].modules, []);
@@ -119,15 +138,15 @@ async fn what_is_created_is_loaded_and_creating_again_changes_nothing() {
         ["5000|10", "6000|10"]
     );
     let changes = store.changes_since(0).await.unwrap();
-    assert!(changes.agents.contains(&(shard, made.agent.id)));
+    assert!(changes.agents.contains(&(shard, created.agent.id)));
     let sql = "SELECT COUNT(*) FROM tagent WHERE shard = CONV(LEFT(MD5(name), 3), 16, 10)";
     assert_eq!(db.rows(sql).await.unwrap(), ["2"]);
     let long = store.create_agent(&writer(), &agent(&"x".repeat(256)), &[]).await;
-    assert!(matches!(long, Err(CommitError::NotDone(StoreError::Invalid(_)))));
+    assert!(matches!(long, Err(CommitError::NotCommitted(StoreError::Invalid(_)))));
 }
 
 /// Returns a store, and a function that returns the number of commits attempted since its previous call.
-async fn counted(db: &TestDb) -> (Store, impl Fn() -> u64) {
+async fn store_with_commit_counter(db: &TestDb) -> (Store, impl Fn() -> u64) {
     let commits = Arc::new(AtomicU64::new(0));
     let count = commits.clone();
     let gate = Arc::new(move || {
@@ -138,20 +157,22 @@ async fn counted(db: &TestDb) -> (Store, impl Fn() -> u64) {
 }
 
 #[tokio::test]
-async fn many_are_made_in_one_transaction_and_what_cannot_be_spoils_no_other() {
+async fn bulk_creation_uses_one_transaction_and_isolates_failures() {
     let db = TestDb::fresh().await.unwrap();
-    let (store, commits) = counted(&db).await;
+    let (store, commits) = store_with_commit_counter(&db).await;
     store.register(&writer()).await.unwrap();
-    let wanted = |name: &str| New::Agent(Box::new(agent(name)), vec![full("one"), ping("ping")]);
-    let many: Vec<New> = (0..300).map(|i| wanted(&format!("agent {i}"))).collect();
+    let new_agent = |name: &str| {
+        CreateRequest::Agent(Box::new(agent(name)), vec![fully_configured_module("one"), ping("ping")])
+    };
+    let requests: Vec<CreateRequest> = (0..300).map(|i| new_agent(&format!("agent {i}"))).collect();
     commits();
     for _ in 0..2 {
-        let made = store.create(&writer(), &many, 5000).await.unwrap();
+        let created = store.create(&writer(), &requests, 5000).await.unwrap();
         assert_eq!(commits(), 1);
-        for (at, made) in made.into_iter().enumerate() {
-            let Ok(Made::Agent(made)) = made else { panic!("{made:?}") };
-            assert_eq!((made.agent.name.clone(), made.next_position), (format!("agent {at}"), 2));
-            let names: Vec<_> = made.modules.iter().map(|(module, _)| module.name.as_str()).collect();
+        for (at, created) in created.into_iter().enumerate() {
+            let Ok(Created::Agent(created)) = created else { panic!("{created:?}") };
+            assert_eq!((created.agent.name.clone(), created.next_position), (format!("agent {at}"), 2));
+            let names: Vec<_> = created.modules.iter().map(|(module, _)| module.name.as_str()).collect();
             assert_eq!(names, ["one", "ping"]);
         }
     }
@@ -161,24 +182,28 @@ async fn many_are_made_in_one_transaction_and_what_cannot_be_spoils_no_other() {
     assert_eq!(count("SELECT COUNT(*), COUNT(DISTINCT id) FROM tchange").await, "600|300");
 
     // Simulate a column that is too short for a name.
-    let refuse = "CREATE TRIGGER refuse BEFORE INSERT ON tagent FOR EACH ROW \
+    let reject_trigger = "CREATE TRIGGER refuse BEFORE INSERT ON tagent FOR EACH ROW \
         IF NEW.name='poison' THEN SIGNAL SQLSTATE '22001' SET MESSAGE_TEXT='too long'; END IF";
-    db.execute(refuse).await.unwrap();
-    let mut many: Vec<New> = (0..100).map(|i| wanted(&format!("later {i}"))).collect();
-    many[17] = wanted("poison");
-    many[40] = wanted(&"x".repeat(256));
-    many[41] = New::Modules(AgentId(1_000_000), vec![full("of nobody")]);
-    many[42] = New::Modules(AgentId(1), vec![full("three"), full("one")]);
-    many[43] = wanted("later 42");
-    many[44] = wanted("later 42 ");
-    let made = store.create(&writer(), &many, 5000).await.unwrap();
+    db.execute(reject_trigger).await.unwrap();
+    let mut requests: Vec<CreateRequest> = (0..100).map(|i| new_agent(&format!("later {i}"))).collect();
+    requests[17] = new_agent("poison");
+    requests[40] = new_agent(&"x".repeat(256));
+    requests[41] = CreateRequest::Modules(AgentId(1_000_000), vec![fully_configured_module("of nobody")]);
+    requests[42] = CreateRequest::Modules(
+        AgentId(1),
+        vec![fully_configured_module("three"), fully_configured_module("one")],
+    );
+    requests[43] = new_agent("later 42");
+    requests[44] = new_agent("later 42 ");
+    let created = store.create(&writer(), &requests, 5000).await.unwrap();
     assert!(commits() < 20);
-    let failed: Vec<_> = (0..).zip(&made).filter_map(|(at, made)| Some((at, made.as_ref().err()?))).collect();
-    let [(17, refused), (40, StoreError::Invalid(_)), (41, StoreError::NotFound(_))] = &failed[..] else {
+    let failed: Vec<_> =
+        (0..).zip(&created).filter_map(|(at, created)| Some((at, created.as_ref().err()?))).collect();
+    let [(17, rejected), (40, StoreError::Invalid(_)), (41, StoreError::NotFound(_))] = &failed[..] else {
         panic!("{failed:?}")
     };
-    assert!(refused.is_for_good() && refused.to_string().contains("too long"), "{refused}");
-    let Ok(Made::Modules(AgentId(1), modules)) = &made[42] else { panic!("{:?}", made[42]) };
+    assert!(rejected.is_permanent() && rejected.to_string().contains("too long"), "{rejected}");
+    let Ok(Created::Modules(AgentId(1), modules)) = &created[42] else { panic!("{:?}", created[42]) };
     assert_eq!(modules.iter().map(|module| module.position).collect::<Vec<_>>(), [2, 0]);
     // The 94 unmodified entries, plus one agent listed under two names that the database treats as equal.
     assert_eq!(count("SELECT COUNT(*), SUM(notinit_count) FROM tagent_count").await, "395|791");
@@ -187,16 +212,19 @@ async fn many_are_made_in_one_transaction_and_what_cannot_be_spoils_no_other() {
 }
 
 #[tokio::test]
-async fn the_view_and_the_loader_agree_after_stored_unchanged_and_failed_samples() {
+async fn view_matches_loader_after_stored_unchanged_and_failed_samples() {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     store.register(&writer()).await.unwrap();
-    let made = store.create_agent(&writer(), &agent("a"), &[full("data"), ping("ping")]).await.unwrap();
-    let loaded = store.load_agents(&[made.agent.id]).await.unwrap().remove(0);
+    let created = store
+        .create_agent(&writer(), &agent("a"), &[fully_configured_module("data"), ping("ping")])
+        .await
+        .unwrap();
+    let loaded = store.load_agents(&[created.agent.id]).await.unwrap().remove(0);
     let (module, mut state) = loaded.modules[1].clone();
-    let mut seen = loaded.seen.clone();
+    let mut last_samples = loaded.last_samples.clone();
     let settings = store.settings().await.unwrap();
-    assert_eq!(settings, Settings::default());
+    assert_eq!(settings, GlobalSettings::default());
     for (slot, raw) in [(1000, Some("1")), (1010, Some("1")), (1020, None), (1030, None), (1040, Some("0"))] {
         let ctx = Context { now: slot + 2, local_offset_s: 0, mute: false, settings: &settings };
         let outcome = match raw {
@@ -207,20 +235,20 @@ async fn the_view_and_the_loader_agree_after_stored_unchanged_and_failed_samples
             None => process_error(&loaded.agent, &module, &state, slot, "no answer", &ctx),
         };
         state = outcome.state;
-        seen.record(&module, &state);
+        last_samples.record(&module, &state);
         let mut batch = Batch::new(writer());
         batch.flush = Some(Flush { number: slot as u64, executions: vec![(module.id, slot)], now: slot + 2 });
-        batch.states.heard(made.agent.id, ServerKind::Network, slot + 2, &seen);
+        batch.states.record_contact(created.agent.id, ServerKind::Network, slot + 2, &last_samples);
         if outcome.state_row_changed {
-            batch.states.save(made.agent.id, module.id, state.clone());
+            batch.states.save(created.agent.id, module.id, state.clone());
         }
         assert_eq!(store.commit(&batch).await.unwrap(), Committed::Done);
-        agree(&db, &store, &module, &state).await;
+        assert_state_consistent(&db, &store, &module, &state).await;
     }
 }
 
 /// Asserts that the loader, the page queries and the SQL view all return `state` for the module.
-async fn agree(db: &TestDb, store: &Store, module: &Module, state: &ModuleState) {
+async fn assert_state_consistent(db: &TestDb, store: &Store, module: &Module, state: &ModuleState) {
     let loaded = store.load_agents(&[module.agent]).await.unwrap().remove(0);
     let found = loaded.modules.iter().find(|(one, _)| one.id == module.id).unwrap();
     assert_eq!(&found.1, state, "state returned by the loader");
@@ -238,22 +266,23 @@ async fn agree(db: &TestDb, store: &Store, module: &Module, state: &ModuleState)
 }
 
 #[tokio::test]
-async fn a_value_in_the_row_of_its_agent_is_found_by_everybody() {
+async fn value_packed_into_the_agent_row_is_visible_to_all_readers() {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     store.register(&writer()).await.unwrap();
     let plain = |name| Module::with_defaults(AgentId(0), name, ModuleType::GENERIC_DATA);
-    let limited = Module {
+    let with_threshold = Module {
         position: 1,
         warning: Threshold { min: 50.0, max: 0.0, ..Threshold::default() },
         ..plain("limited")
     };
-    let made = store.create_agent(&writer(), &agent("a"), &[plain("first"), limited]).await.unwrap();
-    let loaded = store.load_agents(&[made.agent.id]).await.unwrap().remove(0);
+    let created =
+        store.create_agent(&writer(), &agent("a"), &[plain("first"), with_threshold]).await.unwrap();
+    let loaded = store.load_agents(&[created.agent.id]).await.unwrap().remove(0);
     let (module, mut state) = loaded.modules[1].clone();
-    let mut seen = loaded.seen.clone();
+    let mut last_samples = loaded.last_samples.clone();
     let settings = store.settings().await.unwrap();
-    let own = format!("SELECT data FROM tmodule_state WHERE id_agent_module={}", module.id);
+    let own_row_sql = format!("SELECT data FROM tmodule_state WHERE id_agent_module={}", module.id);
     // (time, value, whether all nodes support values in the agent's row, expected value in the module's own
     // row). The first sample after a status change still updates a counter.
     let samples = [
@@ -274,30 +303,30 @@ async fn a_value_in_the_row_of_its_agent_is_found_by_everybody() {
         (1780, "8", true, "8.00000"),
         (1840, "9", true, "8.00000"),
     ];
-    for (number, (time, raw, is_known, row)) in (1..).zip(samples) {
-        store.set_values_known(is_known);
+    for (number, (time, raw, is_supported, row)) in (1..).zip(samples) {
+        store.set_packing_supported(is_supported);
         let ctx = Context { now: time + 2, local_offset_s: 0, mute: false, settings: &settings };
         let reading = Reading { time, raw: raw.into(), given_status: None };
         let outcome = process(&loaded.agent, &module, &state, &reading, &ctx);
         state = outcome.state;
-        seen.record(&module, &state);
+        last_samples.record(&module, &state);
         let mut batch = Batch::new(writer());
         batch.flush = Some(Flush { number, executions: vec![], now: time + 2 });
         if outcome.only_value_changed {
             batch.states.save_value(&module, state.clone());
         } else if outcome.state_row_changed {
-            batch.states.save(made.agent.id, module.id, state.clone());
+            batch.states.save(created.agent.id, module.id, state.clone());
         }
-        batch.states.heard(made.agent.id, ServerKind::Data, time + 2, &seen);
+        batch.states.record_contact(created.agent.id, ServerKind::Data, time + 2, &last_samples);
         assert_eq!(store.commit(&batch).await.unwrap(), Committed::Done);
-        agree(&db, &store, &module, &state).await;
-        assert_eq!(db.rows(&own).await.unwrap(), [row], "at {time}");
+        assert_state_consistent(&db, &store, &module, &state).await;
+        assert_eq!(db.rows(&own_row_sql).await.unwrap(), [row], "at {time}");
     }
     // A node with an older version rejoins.
     let shards = [loaded.agent.shard().number()];
     assert_eq!(store.unpack_values(&writer(), &shards).await.unwrap(), 1);
     assert_eq!(store.unpack_values(&writer(), &shards).await.unwrap(), 0);
-    let own = format!("SELECT data, last_try FROM tmodule_state WHERE id_agent_module={}", module.id);
-    assert_eq!(db.rows(&own).await.unwrap(), ["9.00000|1840"]);
-    agree(&db, &store, &module, &state).await;
+    let own_row_sql = format!("SELECT data, last_try FROM tmodule_state WHERE id_agent_module={}", module.id);
+    assert_eq!(db.rows(&own_row_sql).await.unwrap(), ["9.00000|1840"]);
+    assert_state_consistent(&db, &store, &module, &state).await;
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 const NOW: i64 = 1_795_000_000;
 
-async fn set_up() -> (TestDb, Store, Writer) {
+async fn setup() -> (TestDb, Store, Writer) {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     let writer = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
@@ -15,12 +15,12 @@ async fn set_up() -> (TestDb, Store, Writer) {
     (db, store, writer)
 }
 
-fn by(operation: &str, key: u8) -> By {
+fn audit_context(operation: &str, key: u8) -> AuditContext {
     let operation = operation.to_owned();
-    By { user: "kim".into(), means: "page", address: "10.0.0.9".into(), operation, key: [key; 16] }
+    AuditContext { user: "kim".into(), source: "page", address: "10.0.0.9".into(), operation, key: [key; 16] }
 }
 
-fn wanted(list: &[(&str, &str)]) -> Wanted {
+fn setting_values(list: &[(&str, &str)]) -> SettingValues {
     list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -31,29 +31,29 @@ fn check(agent: &str, name: &str, kind: &str) -> NewCheck {
     NewCheck { agent: Some(agent.into()), module }
 }
 
-fn said<T: std::fmt::Debug>(result: Result<T, CommitError>) -> String {
+fn error_text<T: std::fmt::Debug>(result: Result<T, CommitError>) -> String {
     result.unwrap_err().to_string()
 }
 
 #[tokio::test]
-async fn settings_change_with_their_row_of_audit_and_are_undone() {
-    let (db, store, w) = set_up().await;
+async fn setting_changes_are_audited_and_can_be_undone() {
+    let (db, store, w) = setup().await;
     let ping = store.add_check(&w, &check("web-1", "ping", "remote_icmp"), NOW).await.unwrap();
     let seq = store.last_change().await.unwrap();
-    let list = wanted(&[("critical", "90.."), ("interval", "60"), ("unit", "ms")]);
-    let order = SetModules(vec![Change::new(ping.id, list)]);
+    let list = setting_values(&[("critical", "90.."), ("interval", "60"), ("unit", "ms")]);
+    let command = SetModules(vec![SettingsUpdate::new(ping.id, list)]);
 
-    let tried = store.try_out(&w, &order, NOW).await.unwrap();
-    assert_eq!(tried.touched.len(), 1);
+    let preview = store.dry_run(&w, &command, NOW).await.unwrap();
+    assert_eq!(preview.affected.len(), 1);
     assert_eq!(
         store.module(ping.id).await.unwrap().unwrap().module,
         ping,
         "a dry run must not change anything"
     );
-    let done = store.order(&w, &by("module set", 1), &order, NOW).await.unwrap();
-    let stands = store.module(ping.id).await.unwrap().unwrap().module;
+    let result = store.execute(&w, &audit_context("module set", 1), &command, NOW).await.unwrap();
+    let current = store.module(ping.id).await.unwrap().unwrap().module;
     assert_eq!(
-        (stands.critical.shown().as_str(), stands.interval_s, stands.unit.as_str()),
+        (current.critical.format().as_str(), current.interval_s, current.unit.as_str()),
         ("90..", 60, "ms")
     );
     assert_eq!(
@@ -61,15 +61,15 @@ async fn settings_change_with_their_row_of_audit_and_are_undone() {
         1,
         "the owning data server should be notified"
     );
-    let due = db.rows("SELECT interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
-    assert_eq!(due, ["300", "60"]);
+    let intervals = db.rows("SELECT interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
+    assert_eq!(intervals, ["300", "60"]);
     // Repeating the command changes nothing, whether it is a retry or a second request.
-    let again = store.order(&w, &by("module set", 1), &order, NOW).await.unwrap();
-    assert!(again.touched.is_empty() && again.audit.is_none());
+    let repeated = store.execute(&w, &audit_context("module set", 1), &command, NOW).await.unwrap();
+    assert!(repeated.affected.is_empty() && repeated.audit_id.is_none());
 
     let audit =
         store.audit(&AuditFilter { user: "kim".into(), limit: 9, ..AuditFilter::default() }).await.unwrap();
-    assert_eq!((audit.len(), audit[0].id), (1, done.audit.unwrap()));
+    assert_eq!((audit.len(), audit[0].id), (1, result.audit_id.unwrap()));
     assert_eq!(
         audit[0].summary,
         "module ping of web-1 changed: unit \"\" → \"ms\", interval \"0\" → \"60\", critical \"none\" → \"90..\""
@@ -80,84 +80,100 @@ async fn settings_change_with_their_row_of_audit_and_are_undone() {
     );
 
     // A change can be undone only while the values are still as that command left them.
-    let other = SetModules(vec![Change::new(ping.id, wanted(&[("interval", "30")]))]);
-    store.ordered(&w, &other, NOW).await.unwrap();
-    let no = said(store.order(&w, &by("undo", 2), &Undo(done.audit.unwrap()), NOW).await);
-    assert!(no.contains("changed meanwhile: its interval is \"30\" now"), "{no}");
-    let back = SetModules(vec![Change::new(ping.id, wanted(&[("interval", "60")]))]);
-    store.ordered(&w, &back, NOW).await.unwrap();
-    store.order(&w, &by("undo", 3), &Undo(done.audit.unwrap()), NOW).await.unwrap();
-    let stands = store.module(ping.id).await.unwrap().unwrap().module;
-    assert_eq!((stands.critical, stands.interval_s, stands.unit.as_str()), (Threshold::default(), 0, ""));
+    let other = SetModules(vec![SettingsUpdate::new(ping.id, setting_values(&[("interval", "30")]))]);
+    store.run_command(&w, &other, NOW).await.unwrap();
+    let error =
+        error_text(store.execute(&w, &audit_context("undo", 2), &Undo(result.audit_id.unwrap()), NOW).await);
+    assert!(error.contains("changed meanwhile: its interval is \"30\" now"), "{error}");
+    let revert = SetModules(vec![SettingsUpdate::new(ping.id, setting_values(&[("interval", "60")]))]);
+    store.run_command(&w, &revert, NOW).await.unwrap();
+    store.execute(&w, &audit_context("undo", 3), &Undo(result.audit_id.unwrap()), NOW).await.unwrap();
+    let current = store.module(ping.id).await.unwrap().unwrap().module;
+    assert_eq!((current.critical, current.interval_s, current.unit.as_str()), (Threshold::default(), 0, ""));
 
-    store.refuse(&w, &by("module set", 4), "only administrators change something", NOW).await.unwrap();
-    let refused = store.audit(&AuditFilter { limit: 1, ..AuditFilter::default() }).await.unwrap();
-    assert!(refused[0].refused && refused[0].summary.contains("administrators"));
+    store
+        .record_rejection(&w, &audit_context("module set", 4), "only administrators change something", NOW)
+        .await
+        .unwrap();
+    let denied = store.audit(&AuditFilter { limit: 1, ..AuditFilter::default() }).await.unwrap();
+    assert!(denied[0].refused && denied[0].summary.contains("administrators"));
 }
 
 #[tokio::test]
-async fn a_thousand_checks_change_in_one_transaction_or_not_at_all() {
-    let (db, store, w) = set_up().await;
+async fn thousand_checks_change_atomically() {
+    let (db, store, w) = setup().await;
     let checks: Vec<_> =
         (0..1000).map(|n| check(&format!("host-{}", n % 50), &format!("ping {n}"), "remote_icmp")).collect();
     let added = store.add_checks(&w, &checks, NOW).await.unwrap();
-    let all =
-        |list: &[(&str, &str)]| SetModules(added.iter().map(|m| Change::new(m.id, wanted(list))).collect());
-    let begin = Instant::now();
-    let order = all(&[("interval", "60"), ("warning", "50..")]);
-    let done = store.order(&w, &by("check set", 1), &order, NOW).await.unwrap();
-    println!("1,000 checks changed in {} ms", begin.elapsed().as_millis());
-    assert!(begin.elapsed().as_millis() < 2_000, "{:?}", begin.elapsed());
-    assert_eq!(done.touched.len(), 1000);
-    let counted = "SELECT COUNT(*), SUM(module_interval=60), SUM(min_warning=50) FROM tagent_module";
-    assert_eq!(db.rows(counted).await.unwrap(), ["1000|1000|1000"]);
+    let all = |list: &[(&str, &str)]| {
+        SetModules(added.iter().map(|m| SettingsUpdate::new(m.id, setting_values(list))).collect())
+    };
+    let start = Instant::now();
+    let command = all(&[("interval", "60"), ("warning", "50..")]);
+    let result = store.execute(&w, &audit_context("check set", 1), &command, NOW).await.unwrap();
+    println!("1,000 checks changed in {} ms", start.elapsed().as_millis());
+    assert!(start.elapsed().as_millis() < 2_000, "{:?}", start.elapsed());
+    assert_eq!(result.affected.len(), 1000);
+    let count_sql = "SELECT COUNT(*), SUM(module_interval=60), SUM(min_warning=50) FROM tagent_module";
+    assert_eq!(db.rows(count_sql).await.unwrap(), ["1000|1000|1000"]);
     let audit = db.rows("SELECT objects, summary FROM taudit WHERE operation='check set'").await.unwrap();
     assert_eq!(audit, ["1000|1000 modules changed: interval, warning"]);
 
     // One invalid change leaves all modules unchanged.
-    let mut order = all(&[("interval", "10")]);
-    order.0[999].wanted = wanted(&[("interval", "soon")]);
-    let no = said(store.ordered(&w, &order, NOW).await);
-    assert!(no.contains("module ping 999 of host-49: interval: \"soon\""), "{no}");
-    assert_eq!(db.rows(counted).await.unwrap(), ["1000|1000|1000"]);
-    store.order(&w, &by("undo", 2), &Undo(done.audit.unwrap()), NOW).await.unwrap();
-    assert_eq!(db.rows(counted).await.unwrap(), ["1000|0|0"]);
+    let mut command = all(&[("interval", "10")]);
+    command.0[999].values = setting_values(&[("interval", "soon")]);
+    let error = error_text(store.run_command(&w, &command, NOW).await);
+    assert!(error.contains("module ping 999 of host-49: interval: \"soon\""), "{error}");
+    assert_eq!(db.rows(count_sql).await.unwrap(), ["1000|1000|1000"]);
+    store.execute(&w, &audit_context("undo", 2), &Undo(result.audit_id.unwrap()), NOW).await.unwrap();
+    assert_eq!(db.rows(count_sql).await.unwrap(), ["1000|0|0"]);
 }
 
 #[tokio::test]
-async fn disabled_modules_do_not_count_and_names_stay_unique() {
-    let (_db, store, w) = set_up().await;
+async fn disabled_modules_are_not_counted_and_names_stay_unique() {
+    let (_db, store, w) = setup().await;
     let one = store.add_check(&w, &check("a", "one", "remote_icmp"), NOW).await.unwrap();
     let two = store.add_check(&w, &check("a", "two", "remote_icmp"), NOW).await.unwrap();
     let set = async |id, name: &str, value: &str| {
-        store.ordered(&w, &SetModules(vec![Change::new(id, wanted(&[(name, value)]))]), NOW).await
+        store
+            .run_command(
+                &w,
+                &SetModules(vec![SettingsUpdate::new(id, setting_values(&[(name, value)]))]),
+                NOW,
+            )
+            .await
     };
-    let counted = async || store.agent("a", NOW).await.unwrap().unwrap().counts.not_init;
-    assert_eq!(counted().await, 2);
+    let not_init_count = async || store.agent("a", NOW).await.unwrap().unwrap().counts.not_init;
+    assert_eq!(not_init_count().await, 2);
     set(one.id, "disabled", "yes").await.unwrap();
-    assert_eq!(counted().await, 1);
+    assert_eq!(not_init_count().await, 1);
     set(one.id, "disabled", "no").await.unwrap();
-    assert_eq!(counted().await, 2);
-    let taken = said(set(two.id, "name", "One").await);
-    assert!(taken.contains("two modules named"), "{taken}");
+    assert_eq!(not_init_count().await, 2);
+    let duplicate = error_text(set(two.id, "name", "One").await);
+    assert!(duplicate.contains("two modules named"), "{duplicate}");
     set(two.id, "name", "three").await.unwrap();
-    assert!(said(set(ModuleId(999), "unit", "s").await).contains("no module 999"));
+    assert!(error_text(set(ModuleId(999), "unit", "s").await).contains("no module 999"));
     // Changing the target forces the check to run immediately.
     set(two.id, "target", "10.0.0.2").await.unwrap();
     assert!(store.module(two.id).await.unwrap().unwrap().module.check.unwrap().forced);
 }
 
 #[tokio::test]
-async fn agents_and_groups_are_set_up_by_name() {
-    let (db, store, w) = set_up().await;
-    let switch =
-        store.ordered(&w, &AddAgent { name: "switch".into(), wanted: Wanted::new() }, NOW).await.unwrap().0;
+async fn configures_agents_and_groups_by_name() {
+    let (db, store, w) = setup().await;
+    let switch = store
+        .run_command(&w, &AddAgent { name: "switch".into(), values: SettingValues::new() }, NOW)
+        .await
+        .unwrap()
+        .0;
     let web = store.add_check(&w, &check("web", "ping", "remote_icmp"), NOW).await.unwrap().agent;
-    let group =
-        AddGroup { name: "Shop".into(), wanted: wanted(&[("parent", "Web"), ("group_password", "s3cret")]) };
-    store.ordered(&w, &group, NOW).await.unwrap();
+    let group = AddGroup {
+        name: "Shop".into(),
+        values: setting_values(&[("parent", "Web"), ("group_password", "s3cret")]),
+    };
+    store.run_command(&w, &group, NOW).await.unwrap();
     let set = async |id, list: &[(&str, &str)]| {
-        store.ordered(&w, &SetAgents(vec![Change::new(id, wanted(list))]), NOW).await
+        store.run_command(&w, &SetAgents(vec![SettingsUpdate::new(id, setting_values(list))]), NOW).await
     };
     let list = [
         ("alias", "Web shop"),
@@ -174,92 +190,95 @@ async fn agents_and_groups_are_set_up_by_name() {
     );
     // The agent's checks use its new interval, and its reports can no longer override that interval.
     assert_eq!(db.rows("SELECT interval_s FROM trun_schedule ORDER BY seq").await.unwrap(), ["300", "60"]);
-    let own = store.agent_own(web).await.unwrap();
-    assert!(own.keeps(ModuleId(0), "interval") && own.fields == [("Rack".to_owned(), "12".to_owned())]);
+    let overrides = store.agent_overrides(web).await.unwrap();
+    assert!(
+        overrides.is_pinned(ModuleId(0), "interval")
+            && overrides.fields == [("Rack".to_owned(), "12".to_owned())]
+    );
     set(web, &[("interval", "file")]).await.unwrap();
-    assert!(!store.agent_own(web).await.unwrap().keeps(ModuleId(0), "interval"));
+    assert!(!store.agent_overrides(web).await.unwrap().is_pinned(ModuleId(0), "interval"));
 
     // After the undo, the agent's reports determine its address again.
-    let address = async || store.agent("web", NOW).await.unwrap().unwrap().agent;
-    let before = address().await;
-    let order = SetAgents(vec![Change::new(web, wanted(&[("address", "10.0.0.5")]))]);
-    let moved = store.order(&w, &by("agent set", 7), &order, NOW).await.unwrap();
-    assert!(!before.fixed_ip && address().await.fixed_ip);
-    let undo = Undo(moved.audit.unwrap());
-    assert!(store.order(&w, &by("undo", 8), &undo, NOW).await.unwrap().done);
-    assert_eq!(address().await, before);
+    let load_agent = async || store.agent("web", NOW).await.unwrap().unwrap().agent;
+    let before = load_agent().await;
+    let command = SetAgents(vec![SettingsUpdate::new(web, setting_values(&[("address", "10.0.0.5")]))]);
+    let moved = store.execute(&w, &audit_context("agent set", 7), &command, NOW).await.unwrap();
+    assert!(!before.fixed_ip && load_agent().await.fixed_ip);
+    let undo = Undo(moved.audit_id.unwrap());
+    assert!(store.execute(&w, &audit_context("undo", 8), &undo, NOW).await.unwrap().output);
+    assert_eq!(load_agent().await, before);
     // The response was lost, and the client retries the command.
-    let again = said(store.order(&w, &by("undo", 8), &undo, NOW).await);
-    assert!(again.contains("it was carried out"), "{again}");
+    let repeated = error_text(store.execute(&w, &audit_context("undo", 8), &undo, NOW).await);
+    assert!(repeated.contains("it was carried out"), "{repeated}");
     // A name that matches only another agent's alias is still available.
-    let other = AddAgent { name: "WEB SHOP".into(), wanted: wanted(&[("group", "Nowhere")]) };
-    assert!(said(store.ordered(&w, &other, NOW).await).contains("`elpis group add` makes one"));
-    let other = AddAgent { wanted: wanted(&[("group", "Shop")]), ..other };
-    let (other, new) = store.ordered(&w, &other, NOW).await.unwrap();
+    let other = AddAgent { name: "WEB SHOP".into(), values: setting_values(&[("group", "Nowhere")]) };
+    assert!(error_text(store.run_command(&w, &other, NOW).await).contains("`elpis group add` makes one"));
+    let other = AddAgent { values: setting_values(&[("group", "Shop")]), ..other };
+    let (other, new) = store.run_command(&w, &other, NOW).await.unwrap();
     assert!(new && other != web, "the failed command should not have created the agent");
-    store.ordered(&w, &DeleteAgent(other), NOW).await.unwrap();
+    store.run_command(&w, &DeleteAgent(other), NOW).await.unwrap();
 
-    for (result, part) in [
+    for (result, expected) in [
         (set(switch, &[("parent", "web")]).await, "stands below it"),
         (set(web, &[("group", "Shops")]).await, "`elpis group add` makes one"),
         (set(web, &[("mode", "wild")]).await, "is not learning, fixed or auto-disable"),
     ] {
-        let why = said(result);
-        assert!(why.contains(part), "{why}");
+        let error = error_text(result);
+        assert!(error.contains(expected), "{error}");
     }
-    for (name, part) in
+    for (name, expected) in
         [("Shop", "1 agents"), ("Web", "1 groups"), ("Unknown", "names no group"), ("None", "no group")]
     {
-        let why = said(store.ordered(&w, &DeleteGroup(name.into()), NOW).await);
-        assert!(why.contains(part), "{name}: {why}");
+        let error = error_text(store.run_command(&w, &DeleteGroup(name.into()), NOW).await);
+        assert!(error.contains(expected), "{name}: {error}");
     }
     set(web, &[("group", "Web")]).await.unwrap();
-    let rename = SetGroup { group: "Shop".into(), wanted: wanted(&[("name", "Store")]) };
-    store.ordered(&w, &rename, NOW).await.unwrap();
-    store.ordered(&w, &DeleteGroup("Store".into()), NOW).await.unwrap();
+    let rename = SetGroup { group: "Shop".into(), values: setting_values(&[("name", "Store")]) };
+    store.run_command(&w, &rename, NOW).await.unwrap();
+    store.run_command(&w, &DeleteGroup("Store".into()), NOW).await.unwrap();
     let secret = db.rows("SELECT COUNT(*) FROM taudit WHERE detail LIKE '%s3cret%'").await.unwrap();
     assert_eq!(secret, ["0"], "the audit log must not contain secrets");
 }
 
 #[tokio::test]
-async fn what_holds_for_all_agents_is_changed_and_kept_secret() {
-    let (db, store, w) = set_up().await;
-    assert_eq!(store.general().await.unwrap().rules, Settings::default());
+async fn changes_general_settings_without_leaking_secrets() {
+    let (db, store, w) = setup().await;
+    assert_eq!(store.general_settings().await.unwrap().monitoring, GlobalSettings::default());
     let set = async |list: &[(&str, &str)]| {
-        store.ordered(&w, &SetGeneral(Change::new((), wanted(list))), NOW).await
+        store.run_command(&w, &SetGeneral(SettingsUpdate::new((), setting_values(list))), NOW).await
     };
     let list = [("timezone", "Europe/Berlin"), ("unknown_events", "no"), ("agents_password", "s3cret")];
     set(&list).await.unwrap();
     set(&[("text_going_unknown", "gone: _module_"), ("graph_precision", "2")]).await.unwrap();
-    let rules = Settings {
+    let rules = GlobalSettings {
         timezone: "Europe/Berlin".into(),
         unknown_events: false,
         text_unknown: "gone: _module_".into(),
         graph_precision: 2,
-        ..Settings::default()
+        ..GlobalSettings::default()
     };
     assert_eq!(store.settings().await.unwrap(), rules, "settings as the services read them");
-    assert_eq!(store.general().await.unwrap().agents_password.expose(), "s3cret");
+    assert_eq!(store.general_settings().await.unwrap().agents_password.expose(), "s3cret");
     set(&[("text_going_unknown", "")]).await.unwrap();
-    assert_eq!(store.settings().await.unwrap().text_unknown, Settings::default().text_unknown);
-    assert!(said(set(&[("unknown_interval", "0")]).await).contains("no whole number from 1 to 100"));
+    assert_eq!(store.settings().await.unwrap().text_unknown, GlobalSettings::default().text_unknown);
+    assert!(error_text(set(&[("unknown_interval", "0")]).await).contains("no whole number from 1 to 100"));
     assert_eq!(store.graph_points().await.unwrap(), 150);
     set(&[("graph_res", "5")]).await.unwrap();
     assert_eq!(
-        (store.graph_points().await.unwrap(), store.general().await.unwrap().graph_resolution),
+        (store.graph_points().await.unwrap(), store.general_settings().await.unwrap().graph_resolution),
         (250, 5)
     );
-    assert!(said(set(&[("graph_res", "21")]).await).contains("from 1 to 20"));
+    assert!(error_text(set(&[("graph_res", "21")]).await).contains("from 1 to 20"));
     set(&[("backup_folder", "s3://site/a/b"), ("s3_secret_key", "s3cret")]).await.unwrap();
-    let general = store.general().await.unwrap();
+    let general = store.general_settings().await.unwrap();
     assert_eq!(
-        (general.backups.folder.as_str(), general.s3_secret_key.expose()),
+        (general.backups.destination.as_str(), general.s3_secret_key.expose()),
         ("s3://site/a/b", "s3cret")
     );
     set(&[("backup_folder", "sftp://me@nas:2222/~/srv")]).await.unwrap();
-    let open = db.rows("SELECT COUNT(*) FROM tconfig WHERE token='s3_secret_key'").await.unwrap();
-    assert_eq!(open, ["0"], "the secret must not be in tconfig, which every service can read");
-    for odd in [
+    let exposed = db.rows("SELECT COUNT(*) FROM tconfig WHERE token='s3_secret_key'").await.unwrap();
+    assert_eq!(exposed, ["0"], "the secret must not be in tconfig, which every service can read");
+    for invalid in [
         "backups",
         "s3://",
         "s3://Site",
@@ -269,80 +288,90 @@ async fn what_holds_for_all_agents_is_changed_and_kept_secret() {
         "sftp://nas/srv",
         "sftp://me:word@nas/srv",
     ] {
-        assert!(said(set(&[("backup_folder", odd)]).await).contains("is no"), "{odd}");
+        assert!(error_text(set(&[("backup_folder", invalid)]).await).contains("is no"), "{invalid}");
     }
     let secret = db.rows("SELECT COUNT(*) FROM taudit WHERE detail LIKE '%s3cret%'").await.unwrap();
     assert_eq!(secret, ["0"], "the audit log must not contain secrets");
 }
 
 #[tokio::test]
-async fn the_last_administrator_stays_one() {
-    let (_db, store, w) = set_up().await;
+async fn last_administrator_cannot_be_demoted_or_deleted() {
+    let (_db, store, w) = setup().await;
     let user = |name: &str, is_admin| {
         AddUser(User { name: name.into(), full_name: String::new(), password: Secret::new("x"), is_admin })
     };
-    store.ordered(&w, &user("kim", true), NOW).await.unwrap();
-    store.ordered(&w, &user("sasha", false), NOW).await.unwrap();
-    assert!(said(store.ordered(&w, &user("sasha", true), NOW).await).contains("already"));
+    store.run_command(&w, &user("kim", true), NOW).await.unwrap();
+    store.run_command(&w, &user("sasha", false), NOW).await.unwrap();
+    assert!(error_text(store.run_command(&w, &user("sasha", true), NOW).await).contains("already"));
     let set = |name: &str, is_admin| SetUser { name: name.into(), is_admin };
-    assert!(said(store.ordered(&w, &set("kim", false), NOW).await).contains("only administrator"));
-    assert!(said(store.ordered(&w, &DeleteUser("kim".into()), NOW).await).contains("only administrator"));
-    store.ordered(&w, &set("sasha", true), NOW).await.unwrap();
-    store.ordered(&w, &DeleteUser("kim".into()), NOW).await.unwrap();
+    assert!(error_text(store.run_command(&w, &set("kim", false), NOW).await).contains("only administrator"));
+    assert!(
+        error_text(store.run_command(&w, &DeleteUser("kim".into()), NOW).await)
+            .contains("only administrator")
+    );
+    store.run_command(&w, &set("sasha", true), NOW).await.unwrap();
+    store.run_command(&w, &DeleteUser("kim".into()), NOW).await.unwrap();
     assert!(store.user("kim").await.unwrap().is_none());
-    store.ordered(&w, &user("kim", false), NOW).await.unwrap();
+    store.run_command(&w, &user("kim", false), NOW).await.unwrap();
     assert!(!store.user("kim").await.unwrap().unwrap().is_admin);
 }
 
 #[tokio::test]
-async fn a_configuration_applied_twice_changes_nothing_the_second_time() {
-    let (_db, store, w) = set_up().await;
+async fn applying_a_configuration_is_idempotent() {
+    let (_db, store, w) = setup().await;
     let ping = check("", "ping", "remote_icmp").module;
     let cpu = Module::with_defaults(AgentId(0), "cpu", ModuleType::GENERIC_DATA);
     let module = |base: &Module, list: &[(&str, &str)]| ConfigModule {
         base: base.clone(),
-        is_typed: true,
-        wanted: wanted(list),
+        has_explicit_type: true,
+        values: setting_values(list),
     };
     let modules = vec![module(&ping, &[("interval", "30")]), module(&cpu, &[("critical", "90..")])];
     let config = Config {
         groups: vec![
-            ConfigGroup { name: "Inner".into(), wanted: wanted(&[("parent", "Outer")]) },
-            ConfigGroup { name: "Outer".into(), wanted: Wanted::new() },
+            ConfigGroup { name: "Inner".into(), values: setting_values(&[("parent", "Outer")]) },
+            ConfigGroup { name: "Outer".into(), values: SettingValues::new() },
         ],
-        agents: vec![ConfigAgent { name: "web".into(), wanted: wanted(&[("group", "Inner")]), modules }],
+        agents: vec![ConfigAgent {
+            name: "web".into(),
+            values: setting_values(&[("group", "Inner")]),
+            modules,
+        }],
     };
     let apply = async |config: &Config, key| {
-        store.order(&w, &by("config apply", key), &ApplyConfig(config), NOW).await
+        store.execute(&w, &audit_context("config apply", key), &ApplyConfig(config), NOW).await
     };
-    let touched = apply(&config, 1).await.unwrap().touched;
-    assert_eq!(touched.len(), 2 + 1 + 1 + 2, "{touched:?}");
-    assert_eq!(apply(&config, 2).await.unwrap().touched, []);
+    let changes = apply(&config, 1).await.unwrap().affected;
+    assert_eq!(changes.len(), 2 + 1 + 1 + 2, "{changes:?}");
+    assert_eq!(apply(&config, 2).await.unwrap().affected, []);
     let mut other = config.clone();
-    other.agents[0].modules[1].wanted = wanted(&[("critical", "95..")]);
-    assert_eq!(apply(&other, 3).await.unwrap().touched.len(), 1);
+    other.agents[0].modules[1].values = setting_values(&[("critical", "95..")]);
+    assert_eq!(apply(&other, 3).await.unwrap().affected.len(), 1);
     other.agents[0].modules[1].base = check("", "cpu", "remote_icmp").module;
-    let no = said(apply(&other, 4).await);
-    assert!(no.contains("has a module \"cpu\" of the type generic_data"), "{no}");
+    let error = error_text(apply(&other, 4).await);
+    assert!(error.contains("has a module \"cpu\" of the type generic_data"), "{error}");
 
     let copy = CopyChecks { from: "web".into(), to: "web-2".into() };
-    store.ordered(&w, &AddAgent { name: "web-2".into(), wanted: Wanted::new() }, NOW).await.unwrap();
-    assert_eq!(store.ordered(&w, &copy, NOW).await.unwrap(), 1);
-    assert_eq!(store.ordered(&w, &copy, NOW).await.unwrap(), 0);
+    store
+        .run_command(&w, &AddAgent { name: "web-2".into(), values: SettingValues::new() }, NOW)
+        .await
+        .unwrap();
+    assert_eq!(store.run_command(&w, &copy, NOW).await.unwrap(), 1);
+    assert_eq!(store.run_command(&w, &copy, NOW).await.unwrap(), 0);
 
     // Settings may refer to objects that are defined later in the same file.
-    let behind = |name: &str, parent: &str, module: &str| ConfigAgent {
+    let dependent_agent = |name: &str, parent: &str, module: &str| ConfigAgent {
         name: name.into(),
-        wanted: wanted(&[("parent", parent), ("cascade_module", module)]),
+        values: setting_values(&[("parent", parent), ("cascade_module", module)]),
         modules: Vec::new(),
     };
-    let mut below = config.clone();
-    below.agents[0].modules.push(module(&check("", "uplink", "remote_icmp").module, &[]));
-    below.agents.insert(0, behind("server", "web", "uplink"));
-    below.agents.insert(0, behind("alone", "server", "ping"));
-    assert_eq!(apply(&below, 5).await.unwrap().touched.len(), 2 + 1 + 1);
-    assert_eq!(apply(&below, 6).await.unwrap().touched, []);
-    below.agents[1] = behind("server", "web", "fan");
-    let no = said(apply(&below, 7).await);
-    assert!(no.contains("agent server: its parent web has no module \"fan\""), "{no}");
+    let mut with_dependents = config.clone();
+    with_dependents.agents[0].modules.push(module(&check("", "uplink", "remote_icmp").module, &[]));
+    with_dependents.agents.insert(0, dependent_agent("server", "web", "uplink"));
+    with_dependents.agents.insert(0, dependent_agent("alone", "server", "ping"));
+    assert_eq!(apply(&with_dependents, 5).await.unwrap().affected.len(), 2 + 1 + 1);
+    assert_eq!(apply(&with_dependents, 6).await.unwrap().affected, []);
+    with_dependents.agents[1] = dependent_agent("server", "web", "fan");
+    let error = error_text(apply(&with_dependents, 7).await);
+    assert!(error.contains("agent server: its parent web has no module \"fan\""), "{error}");
 }

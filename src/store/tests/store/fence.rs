@@ -1,6 +1,6 @@
 //! Tests for fencing and batch commits against a real MariaDB.
 
-use elpis_monitor::{AgentId, Counts, ModuleId, ModuleState, Value};
+use elpis_monitor::{AgentId, ModuleId, ModuleState, StatusCounts, Value};
 use elpis_store::testdb::TestDb;
 use elpis_store::*;
 use std::sync::Arc;
@@ -15,24 +15,24 @@ fn batch(writer: Writer, key: u8) -> Batch {
     let module = ModuleId(u32::from(key));
     let state =
         ModuleState { data: format!("{key}.00000"), utimestamp: 1000, timestamp: 990, ..Default::default() };
-    let mut seen = Seen::default();
-    seen.set(ServerKind::Data, 0, state.utimestamp, state.timestamp);
+    let mut last_samples = LastSamples::default();
+    last_samples.set(ServerKind::Data, 0, state.utimestamp, state.timestamp);
     let mut states = States::default();
-    states.base(module, 5.0, 990);
+    states.set_base(module, 5.0, 990);
     states.save(AgentId(1), module, state);
-    states.heard(AgentId(1), ServerKind::Data, 1000, &seen);
+    states.record_contact(AgentId(1), ServerKind::Data, 1000, &last_samples);
     Batch {
         reports: vec![[key; 32]],
         rows: vec![Row { module, utimestamp: 990, n: 0, value: Value::Number(f64::from(key)) }],
         states,
-        counts: vec![(AgentId(1), Counts { normal: 1, not_init: -1, ..Default::default() })],
-        agents: vec![AgentSeen { agent: AgentId(1), last_contact: 1000, ..Default::default() }],
+        counts: vec![(AgentId(1), StatusCounts { normal: 1, not_init: -1, ..Default::default() })],
+        agents: vec![AgentUpdate { agent: AgentId(1), last_contact: 1000, ..Default::default() }],
         ..Batch::new(writer)
     }
 }
 
 /// Returns a database that contains the agent that the test batches refer to.
-async fn with_agent() -> TestDb {
+async fn db_with_agent() -> TestDb {
     let db = TestDb::fresh().await.unwrap();
     db.execute("INSERT INTO tagent (id_agent, name, shard) VALUES (1, 'a', 0)").await.unwrap();
     db
@@ -43,8 +43,8 @@ async fn count(db: &TestDb, table: &str) -> String {
 }
 
 #[tokio::test]
-async fn stale_sessions_and_processes_write_nothing() {
-    let db = with_agent().await;
+async fn stale_sessions_and_incarnations_are_fenced() {
+    let db = db_with_agent().await;
     let store = db.store_with(Arc::new(|| Some(2))).await.unwrap();
     assert!(matches!(store.commit(&batch(writer(2, 7), 1)).await, Err(CommitError::Fenced)));
     store.register(&writer(2, 7)).await.unwrap();
@@ -63,11 +63,11 @@ async fn stale_sessions_and_processes_write_nothing() {
 }
 
 #[tokio::test]
-async fn without_a_lease_nothing_is_committed() {
-    let db = with_agent().await;
+async fn commit_requires_a_lease() {
+    let db = db_with_agent().await;
     let session = Arc::new(AtomicU64::new(1));
-    let held = Arc::clone(&session);
-    let gate: Gate = Arc::new(move || Some(held.load(Ordering::SeqCst)).filter(|s| *s != 0));
+    let lease_session = Arc::clone(&session);
+    let gate: LeaseCheck = Arc::new(move || Some(lease_session.load(Ordering::SeqCst)).filter(|s| *s != 0));
     let store = db.store_with(gate).await.unwrap();
     store.register(&writer(1, 1)).await.unwrap();
     session.store(0, Ordering::SeqCst);
@@ -80,18 +80,21 @@ async fn without_a_lease_nothing_is_committed() {
 }
 
 #[tokio::test]
-async fn a_batch_counts_once_by_report_and_by_flush() {
-    let db = with_agent().await;
+async fn batches_are_deduplicated_by_report_key_and_flush_number() {
+    let db = db_with_agent().await;
     let store = db.store().await.unwrap();
     store.register(&writer(1, 1)).await.unwrap();
     let one = batch(writer(1, 1), 1);
     assert_eq!(store.commit(&one).await.unwrap(), Committed::Done);
     assert_eq!(store.commit(&one).await.unwrap(), Committed::AlreadyDone);
-    let known = store.known_reports(&[[1; 32], [2; 32]]).await.unwrap();
+    let known = store.recorded_reports(&[[1; 32], [2; 32]]).await.unwrap();
     assert_eq!(known, [[1; 32]].into());
     // A batch with some reports already committed is rejected, because it was computed from stale states.
-    let half = Batch { reports: vec![[1; 32], [2; 32]], ..batch(writer(1, 1), 2) };
-    assert!(matches!(store.commit(&half).await, Err(CommitError::NotDone(StoreError::PartlyKnown))));
+    let partly_known = Batch { reports: vec![[1; 32], [2; 32]], ..batch(writer(1, 1), 2) };
+    assert!(matches!(
+        store.commit(&partly_known).await,
+        Err(CommitError::NotCommitted(StoreError::PartiallyRecorded))
+    ));
     let flush = Batch {
         reports: Vec::new(),
         flush: Some(Flush { number: 4, executions: vec![(ModuleId(3), 960)], now: 1000 }),
@@ -102,18 +105,18 @@ async fn a_batch_counts_once_by_report_and_by_flush() {
     assert_eq!(db.rows("SELECT normal_count, notinit_count FROM tagent_count").await.unwrap(), ["2|-2"]);
     assert_eq!(db.rows("SELECT id_agent_module, data FROM tagent_data").await.unwrap(), ["1|1", "3|3"]);
     let unkeyed = Batch { reports: Vec::new(), ..batch(writer(1, 1), 5) };
-    assert!(matches!(store.commit(&unkeyed).await, Err(CommitError::NotDone(StoreError::Invalid(_)))));
+    assert!(matches!(store.commit(&unkeyed).await, Err(CommitError::NotCommitted(StoreError::Invalid(_)))));
 }
 
 #[tokio::test]
-async fn a_takeover_waits_for_a_transaction_in_flight_and_then_shuts_it_out() {
-    let db = with_agent().await;
+async fn takeover_waits_for_an_in_flight_transaction_and_then_fences_the_writer() {
+    let db = db_with_agent().await;
     let store = db.store().await.unwrap();
     store.register(&writer(1, 1)).await.unwrap();
     // Simulate a client that stalls between its fence check and its COMMIT, with the session settings that
     // the store uses.
     use sqlx::Executor;
-    let mut stopped = db.connection().await.unwrap();
+    let mut stalled = db.connection().await.unwrap();
     for sql in [
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
         "SET SESSION idle_transaction_timeout=1",
@@ -121,20 +124,20 @@ async fn a_takeover_waits_for_a_transaction_in_flight_and_then_shuts_it_out() {
         "SELECT 1 FROM cluster_fence WHERE writer='n1/data-server' AND session=1 AND incarnation=1 LOCK IN SHARE MODE",
         "INSERT INTO treport_done VALUES (REPEAT('x', 32), 1)",
     ] {
-        stopped.execute(sql).await.unwrap();
+        stalled.execute(sql).await.unwrap();
     }
     let start = Instant::now();
     store.raise(&[("n1/data-server".to_owned(), 2)]).await.unwrap();
     let waited = start.elapsed();
     assert!(waited > Duration::from_millis(300) && waited < Duration::from_secs(4), "{waited:?}");
-    assert!(stopped.execute("COMMIT").await.is_err());
+    assert!(stalled.execute("COMMIT").await.is_err());
     assert_eq!(count(&db, "treport_done").await, "0");
     assert!(matches!(store.commit(&batch(writer(1, 1), 1)).await, Err(CommitError::Fenced)));
 }
 
 #[tokio::test]
-async fn an_agents_times_never_go_back_whatever_else_it_teaches() {
-    let db = with_agent().await;
+async fn agent_contact_times_never_decrease_even_when_other_fields_change() {
+    let db = db_with_agent().await;
     let store = db.store().await.unwrap();
     store.register(&writer(1, 1)).await.unwrap();
     for (key, last_contact, last_remote_contact, address, expected) in [
@@ -144,8 +147,8 @@ async fn an_agents_times_never_go_back_whatever_else_it_teaches() {
         (4, 105, 85, None, "110|95|10.0.0.1"),
     ] {
         let (agent, address) = (AgentId(1), address.map(str::to_owned));
-        let seen = AgentSeen { agent, last_contact, last_remote_contact, address, ..Default::default() };
-        store.commit(&Batch { agents: vec![seen], ..batch(writer(1, 1), key) }).await.unwrap();
+        let update = AgentUpdate { agent, last_contact, last_remote_contact, address, ..Default::default() };
+        store.commit(&Batch { agents: vec![update], ..batch(writer(1, 1), key) }).await.unwrap();
         let rows = db.rows("SELECT last_contact, last_remote_contact, address FROM tagent").await;
         assert_eq!(rows.unwrap(), [expected]);
     }

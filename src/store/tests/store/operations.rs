@@ -19,7 +19,7 @@ fn ping(target: &str) -> NewCheck {
     NewCheck { agent: None, module }
 }
 
-async fn set_up() -> (TestDb, Store, Writer) {
+async fn setup() -> (TestDb, Store, Writer) {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     for name in ["n1/console", "n1/network-server", "n2/network-server", "job/purge"] {
@@ -29,7 +29,7 @@ async fn set_up() -> (TestDb, Store, Writer) {
 }
 
 /// Commits a status change of one module, as its owner would.
-async fn becomes(store: &Store, module: &Module, number: u64, from: Status, to: Status) {
+async fn commit_status_change(store: &Store, module: &Module, number: u64, from: Status, to: Status) {
     let state = ModuleState {
         status: to,
         data: "1.00000".into(),
@@ -40,20 +40,20 @@ async fn becomes(store: &Store, module: &Module, number: u64, from: Status, to: 
     let mut batch = Batch::new(writer("n1/network-server"));
     batch.flush = Some(Flush { number, executions: Vec::new(), now: NOW });
     batch.states.save(module.agent, module.id, state);
-    batch.counts.push((module.agent, Counts::change(from, to)));
+    batch.counts.push((module.agent, StatusCounts::change(from, to)));
     assert_eq!(store.commit(&batch).await.unwrap(), Committed::Done);
 }
 
 #[tokio::test]
-async fn a_check_is_added_once_forced_and_deleted() {
-    let (db, store, w) = set_up().await;
+async fn adds_a_check_once_forces_it_and_deletes_it() {
+    let (db, store, w) = setup().await;
     let seq = store.last_change().await.unwrap();
     let added = store.add_check(&w, &ping("10.0.0.1"), NOW).await.unwrap();
     assert_eq!(store.add_check(&w, &ping("10.0.0.1"), NOW).await.unwrap(), added);
     let agent = store.agent("10.0.0.1", NOW).await.unwrap().unwrap();
     assert_eq!(
-        (agent.agent.address.as_str(), agent.counts.not_init, agent.shown),
-        ("10.0.0.1", 1, Shown::NotInit)
+        (agent.agent.address.as_str(), agent.counts.not_init, agent.status),
+        ("10.0.0.1", 1, RollupStatus::NotInit)
     );
     assert_eq!(store.agent(&agent.agent.id.to_string(), NOW).await.unwrap().unwrap(), agent);
     let changes = store.changes_since(seq).await.unwrap();
@@ -67,36 +67,36 @@ async fn a_check_is_added_once_forced_and_deleted() {
     store.commit(&batch).await.unwrap();
     assert_eq!(db.rows("SELECT SUM(flag) FROM tagent_module").await.unwrap(), ["0"]);
 
-    becomes(&store, &added, 1, Status::NotInit, Status::Critical).await;
+    commit_status_change(&store, &added, 1, Status::NotInit, Status::Critical).await;
     store.delete_module(&w, added.id, NOW + 60).await.unwrap();
     assert!(matches!(
         store.delete_module(&w, added.id, NOW).await,
-        Err(CommitError::NotDone(StoreError::NotFound(_)))
+        Err(CommitError::NotCommitted(StoreError::NotFound(_)))
     ));
     assert!(matches!(
         store.force_run(&w, added.id).await,
-        Err(CommitError::NotDone(StoreError::NotFound(_)))
+        Err(CommitError::NotCommitted(StoreError::NotFound(_)))
     ));
     assert_eq!(store.module(added.id).await.unwrap(), None);
     assert_eq!(store.load_agents(&[agent.agent.id]).await.unwrap()[0].modules, []);
-    assert_eq!(store.agent("10.0.0.1", NOW).await.unwrap().unwrap().counts, Counts::default());
+    assert_eq!(store.agent("10.0.0.1", NOW).await.unwrap().unwrap().counts, StatusCounts::default());
     let schedule =
         db.rows("SELECT utimestamp-1795000000, interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
     assert_eq!(schedule, ["0|10", "60|0"]);
     // The name can be reused, but positions never are.
-    let again = store.add_check(&w, &ping("10.0.0.1"), NOW + 70).await.unwrap();
-    assert_eq!((again.name.as_str(), again.position), ("ping", 1));
+    let readded = store.add_check(&w, &ping("10.0.0.1"), NOW + 70).await.unwrap();
+    assert_eq!((readded.name.as_str(), readded.position), ("ping", 1));
 
     // The old owner had not seen the deletion yet. The purge corrects the counts that its late status change
     // left wrong.
-    becomes(&store, &added, 2, Status::Critical, Status::Normal).await;
+    commit_status_change(&store, &added, 2, Status::Critical, Status::Normal).await;
     let purge = writer("job/purge");
     let early = store.purge(&purge, NOW + 100).await.unwrap();
     assert_eq!(early.recounted, 0);
     let purged = store.purge(&purge, NOW + 200).await.unwrap();
     assert_eq!(purged.recounted, 1);
     let counts = store.agent("10.0.0.1", NOW).await.unwrap().unwrap().counts;
-    assert_eq!(counts, Counts { not_init: 1, ..Counts::default() });
+    assert_eq!(counts, StatusCounts { not_init: 1, ..StatusCounts::default() });
 
     store.delete_agent(&w, agent.agent.id, NOW + 80).await.unwrap();
     assert!(store.agent("10.0.0.1", NOW).await.unwrap().is_none());
@@ -107,8 +107,8 @@ async fn a_check_is_added_once_forced_and_deleted() {
 }
 
 #[tokio::test]
-async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() {
-    let (db, store, w) = set_up().await;
+async fn adds_thousands_of_checks_and_lists_the_worst_problems_first() {
+    let (db, store, w) = setup().await;
     let checks: Vec<_> = (0..1200)
         .map(|i| {
             let mut check = ping(&format!("10.1.0.{}", i % 40));
@@ -124,7 +124,7 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
     for (number, to) in
         [(3, Status::Unknown), (7, Status::Warning), (50, Status::Critical), (60, Status::Normal)]
     {
-        becomes(&store, &added[number], number as u64, Status::NotInit, to).await;
+        commit_status_change(&store, &added[number], number as u64, Status::NotInit, to).await;
     }
     let overview = store.overview(NOW + 10).await.unwrap();
     let query = ProblemQuery { limit: 10, ..ProblemQuery::default() };
@@ -136,16 +136,16 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
     );
     assert_eq!(
         overview.modules,
-        Counts { normal: 1, critical: 1, warning: 1, unknown: 1, not_init: 1196, fired: 0 }
+        StatusCounts { normal: 1, critical: 1, warning: 1, unknown: 1, not_init: 1196, fired: 0 }
     );
-    assert_eq!(overview.agents[&Shown::Critical], 1);
+    assert_eq!(overview.agents[&RollupStatus::Critical], 1);
     assert_eq!(
-        (overview.groups.len(), overview.groups[0].agents, overview.groups[0].shown),
-        (1, 40, Shown::Critical)
+        (overview.groups.len(), overview.groups[0].agents, overview.groups[0].status),
+        (1, 40, RollupStatus::Critical)
     );
     // After 15 minutes all agents count as not reporting, which is a single cause per agent.
-    let silent = store.overview(NOW + 901).await.unwrap();
-    assert_eq!(silent.agents, [(Shown::Unknown, 40)].into());
+    let not_reporting = store.overview(NOW + 901).await.unwrap();
+    assert_eq!(not_reporting.agents, [(RollupStatus::Unknown, 40)].into());
     let problems = store.problems(NOW + 901, query).await.unwrap().problems;
     assert_eq!(problems.iter().map(|one| one.module.is_empty()).collect::<Vec<_>>(), [false, false, true]);
 
@@ -159,8 +159,8 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
             .unwrap()
             .is_empty()
     );
-    let of = ModuleFilter { agent: Some(added[0].agent), limit: 5, ..ModuleFilter::default() };
-    assert_eq!(store.modules(&of).await.unwrap().len(), 5);
+    let agent_filter = ModuleFilter { agent: Some(added[0].agent), limit: 5, ..ModuleFilter::default() };
+    assert_eq!(store.modules(&agent_filter).await.unwrap().len(), 5);
     assert_eq!(
         store
             .modules(&ModuleFilter { kind: Some(ServerKind::Data), ..Default::default() })
@@ -174,21 +174,21 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
     assert_eq!(db.rows("SELECT COUNT(*) FROM trun_schedule").await.unwrap(), ["1200"]);
 
     // A new agent interval reschedules the checks that inherit it.
-    let mut follows = ping("10.1.0.1");
-    follows.module = Module { name: "follows".into(), interval_s: 0, ..follows.module };
-    let follows = store.add_check(&w, &follows, NOW).await.unwrap();
+    let mut inheriting = ping("10.1.0.1");
+    inheriting.module = Module { name: "follows".into(), interval_s: 0, ..inheriting.module };
+    let inheriting = store.add_check(&w, &inheriting, NOW).await.unwrap();
     let mut batch = Batch::new(writer("n1/network-server"));
     for (interval_s, contact) in [(Some(120), 5), (None, 9)] {
-        batch.agents.push(AgentSeen {
-            agent: follows.agent,
+        batch.agents.push(AgentUpdate {
+            agent: inheriting.agent,
             last_contact: NOW + contact,
             interval_s,
             agent_version: Some("v".into()),
             ..Default::default()
         });
     }
-    batch.modules.push(ModuleSeen {
-        module: follows.id,
+    batch.modules.push(ModuleUpdate {
+        module: inheriting.id,
         description: Some("text".into()),
         ..Default::default()
     });
@@ -196,17 +196,17 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
     store.commit(&batch).await.unwrap();
     let sql = format!(
         "SELECT utimestamp-{NOW}, interval_s FROM trun_schedule WHERE id_agent_module={} ORDER BY seq",
-        follows.id
+        inheriting.id
     );
     assert_eq!(db.rows(&sql).await.unwrap(), ["0|300", "9|120"]);
     let agent = store.agent("10.1.0.1", NOW).await.unwrap().unwrap().agent;
     assert_eq!((agent.interval_s, agent.last_contact, agent.agent_version.as_str()), (120, NOW + 9, "v"));
-    assert_eq!(store.module(follows.id).await.unwrap().unwrap().module.description, "text");
+    assert_eq!(store.module(inheriting.id).await.unwrap().unwrap().module.description, "text");
 }
 
 #[tokio::test]
-async fn a_server_has_one_row_that_follows_it() {
-    let (db, store, _) = set_up().await;
+async fn each_server_has_one_row_that_tracks_its_status() {
+    let (db, store, _) = setup().await;
     let row = ServerRow {
         name: "n1".into(),
         kind: ServerKind::Network,
@@ -241,7 +241,7 @@ async fn a_server_has_one_row_that_follows_it() {
 
 #[tokio::test]
 async fn undelivered_notifications_count_until_their_channel_works_again() {
-    let (db, store, _) = set_up().await;
+    let (db, store, _) = setup().await;
     db.execute("INSERT INTO talert_actions (id, name, target) VALUES (1, 'Chat', ''), (2, 'Mail', '')")
         .await
         .unwrap();
@@ -267,8 +267,8 @@ async fn undelivered_notifications_count_until_their_channel_works_again() {
 }
 
 #[tokio::test]
-async fn events_and_samples_are_read_as_written() {
-    let (_db, store, w) = set_up().await;
+async fn events_and_samples_round_trip() {
+    let (_db, store, w) = setup().await;
     let added = store.add_check(&w, &ping("10.0.0.1"), NOW).await.unwrap();
     let event = |text: &str, validates_earlier| Event {
         agent: added.agent,
@@ -298,8 +298,8 @@ async fn events_and_samples_are_read_as_written() {
     batch.rows.push(Row { module: added.id, utimestamp: NOW, n: 0, value: Value::Text("ä".into()) });
     store.commit(&batch).await.unwrap();
     let events = store.events(&EventFilter { module: Some(added.id), ..Default::default() }).await.unwrap();
-    let seen: Vec<_> = events.iter().map(|e| (e.text.as_str(), e.status)).collect();
-    assert_eq!(seen, [("three", 0), ("two", 1), ("one", 1)]);
+    let statuses: Vec<_> = events.iter().map(|e| (e.text.as_str(), e.status)).collect();
+    assert_eq!(statuses, [("three", 0), ("two", 1), ("one", 1)]);
     assert_eq!((events[0].agent_alias.as_str(), events[0].module_name.as_str()), ("10.0.0.1", "ping"));
     let page =
         EventFilter { agent: Some(added.agent), before: Some(events[1].id), limit: 1, ..Default::default() };
@@ -317,22 +317,22 @@ async fn events_and_samples_are_read_as_written() {
         let events = store.events(&filter).await.unwrap();
         assert_eq!(events.iter().map(|event| event.text.as_str()).collect::<Vec<_>>(), found, "{filter:?}");
     }
-    let odd = EventFilter { severity: "urgent".into(), ..Default::default() };
-    assert!(store.events(&odd).await.unwrap_err().to_string().contains("there are critical, warning"));
+    let invalid = EventFilter { severity: "urgent".into(), ..Default::default() };
+    assert!(store.events(&invalid).await.unwrap_err().to_string().contains("there are critical, warning"));
 
     let samples = store.samples(&added, NOW, NOW + 100, 100).await.unwrap();
     assert_eq!(samples.rows.len(), 10);
     assert_eq!(samples.before, Some((NOW - 5, Value::Number(f64::MAX))));
-    assert_eq!((samples.after, samples.cut), (Some((NOW + 100, Value::Number(10.0))), false));
+    assert_eq!((samples.after, samples.truncated), (Some((NOW + 100, Value::Number(10.0))), false));
     let few = store.samples(&added, NOW, NOW + 100, 3).await.unwrap();
-    assert_eq!((few.rows.len(), few.cut), (3, true));
+    assert_eq!((few.rows.len(), few.truncated), (3, true));
     let text = Module { module_type: ModuleType::from_name("remote_tcp_string").unwrap(), ..added };
     assert_eq!(store.samples(&text, 0, NOW + 1, 9).await.unwrap().rows, [(NOW, Value::Text("ä".into()))]);
 }
 
 #[tokio::test]
-async fn the_ledger_finds_a_planted_gap_and_a_planted_double() {
-    let (db, store, w) = set_up().await;
+async fn run_history_check_detects_a_gap_and_a_duplicate() {
+    let (db, store, w) = setup().await;
     let module = store.add_check(&w, &ping("10.0.0.1"), NOW).await.unwrap();
     let first = schedule::next_slot(module.id, 10, NOW + 10);
     let slots: Vec<i64> = (0..60).map(|i| first + i * 10).collect();
@@ -346,19 +346,19 @@ async fn the_ledger_finds_a_planted_gap_and_a_planted_double() {
         store.commit(&batch).await.unwrap();
     }
     let (from, to) = (first, slots[59] + 1);
-    let report = store.ledger_check(from, to).await.unwrap();
+    let report = store.check_run_history(from, to).await.unwrap();
     assert_eq!((report.due, report.recorded, report.missed, report.recorded_twice), (60, 58, 2, 0));
     assert_eq!((report.longest_gap_ms, report.by_node["n1"], report.by_node["n2"]), (30_000, 28, 30));
-    let mut double = Batch::new(writer("n2/network-server"));
-    double.flush = Some(Flush { number: 99, executions: vec![(module.id, slots[40])], now: slots[41] });
-    store.commit(&double).await.unwrap();
-    assert_eq!(store.ledger_check(from, to).await.unwrap().recorded_twice, 1);
+    let mut duplicate = Batch::new(writer("n2/network-server"));
+    duplicate.flush = Some(Flush { number: 99, executions: vec![(module.id, slots[40])], now: slots[41] });
+    store.commit(&duplicate).await.unwrap();
+    assert_eq!(store.check_run_history(from, to).await.unwrap().recorded_twice, 1);
     db.execute("UPDATE trun_ledger SET packed=X'09FF' WHERE number=99").await.unwrap();
-    assert!(matches!(store.ledger_check(from, to).await, Err(StoreError::Invalid(_))));
+    assert!(matches!(store.check_run_history(from, to).await, Err(StoreError::Invalid(_))));
     // With the run history disabled, only counts are stored.
-    store.set_ledger(false);
-    double.flush = Some(Flush { number: 100, executions: vec![(module.id, slots[41])], now: slots[41] });
-    store.commit(&double).await.unwrap();
+    store.set_list_runs(false);
+    duplicate.flush = Some(Flush { number: 100, executions: vec![(module.id, slots[41])], now: slots[41] });
+    store.commit(&duplicate).await.unwrap();
     assert_eq!(
         db.rows("SELECT executions, LENGTH(packed) FROM trun_ledger WHERE number=100").await.unwrap(),
         ["1|0"]
@@ -366,8 +366,8 @@ async fn the_ledger_finds_a_planted_gap_and_a_planted_double() {
 }
 
 #[tokio::test]
-async fn the_purge_drops_what_is_old_and_keeps_months_ahead() {
-    let (db, store, w) = set_up().await;
+async fn purge_drops_old_partitions_and_creates_future_ones() {
+    let (db, store, w) = setup().await;
     let clock: i64 = db.rows("SELECT UNIX_TIMESTAMP()").await.unwrap()[0].parse().unwrap();
     let module = store.add_check(&w, &ping("10.0.0.1"), clock).await.unwrap();
     let partitions = "SELECT COUNT(*) FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name='tagent_data'";
@@ -407,8 +407,8 @@ async fn the_purge_drops_what_is_old_and_keeps_months_ahead() {
 /// MariaDB's statistics thread may lock its tables while partitions are created and dropped. That must not
 /// cause samples to be lost.
 #[tokio::test]
-async fn months_wait_for_what_holds_the_tables_of_statistics() {
-    let (db, store, w) = set_up().await;
+async fn partition_changes_wait_for_locked_statistics_tables() {
+    let (db, store, w) = setup().await;
     let clock: i64 = db.rows("SELECT UNIX_TIMESTAMP()").await.unwrap()[0].parse().unwrap();
     let module = store.add_check(&w, &ping("10.0.0.1"), clock).await.unwrap();
     let mut batch = Batch::new(writer("n1/network-server"));
@@ -421,8 +421,8 @@ async fn months_wait_for_what_holds_the_tables_of_statistics() {
         let store = store.clone();
         tokio::spawn(async move { store.purge(&writer("job/purge"), clock + 31 * 86_400).await.unwrap() })
     };
-    let waits = "SELECT COUNT(*) FROM information_schema.processlist WHERE db=DATABASE() AND info LIKE 'ALTER TABLE tagent_data %'";
-    while db.rows(waits).await.unwrap() == ["0"] {
+    let waiting_sql = "SELECT COUNT(*) FROM information_schema.processlist WHERE db=DATABASE() AND info LIKE 'ALTER TABLE tagent_data %'";
+    while db.rows(waiting_sql).await.unwrap() == ["0"] {
         assert!(!purge.is_finished(), "the purge did not wait");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
@@ -439,9 +439,9 @@ async fn months_wait_for_what_holds_the_tables_of_statistics() {
 }
 
 #[tokio::test]
-async fn what_an_operator_keeps_for_shorter_goes_with_the_next_purge() {
-    let (db, store, w) = set_up().await;
-    assert_eq!(store.keep_days().await.unwrap(), KeepDays { samples: 45, texts: 7, events: 7 });
+async fn shorter_retention_applies_at_the_next_purge() {
+    let (db, store, w) = setup().await;
+    assert_eq!(store.retention().await.unwrap(), Retention { samples: 45, texts: 7, events: 7 });
     let old = NOW - 3 * 86_400;
     db.execute(&format!("INSERT INTO tagent_data_string VALUES (1, {old}, 0, 'x')")).await.unwrap();
     let texts = async || db.rows("SELECT COUNT(*) FROM tagent_data_string").await.unwrap();
@@ -449,26 +449,26 @@ async fn what_an_operator_keeps_for_shorter_goes_with_the_next_purge() {
     store.purge(&purge, NOW).await.unwrap();
     assert_eq!(texts().await, ["1"]);
 
-    let keep = KeepDays { texts: 2, events: 0, ..KeepDays::default() };
-    store.ordered(&w, &SetKeepDays(keep), NOW).await.unwrap();
-    assert_eq!(store.keep_days().await.unwrap(), keep);
+    let retention = Retention { texts: 2, events: 0, ..Retention::default() };
+    store.run_command(&w, &SetRetention(retention), NOW).await.unwrap();
+    assert_eq!(store.retention().await.unwrap(), retention);
     store.purge(&purge, NOW).await.unwrap();
     assert_eq!(texts().await, ["0"]);
-    let beyond = KeepDays { samples: 36_501, ..keep };
+    let too_long = Retention { samples: 36_501, ..retention };
     assert!(matches!(
-        store.ordered(&w, &SetKeepDays(beyond), NOW).await,
-        Err(CommitError::NotDone(StoreError::Invalid(_)))
+        store.run_command(&w, &SetRetention(too_long), NOW).await,
+        Err(CommitError::NotCommitted(StoreError::Invalid(_)))
     ));
     db.execute("UPDATE tconfig SET value='soon' WHERE token='string_purge'").await.unwrap();
     assert_eq!(
-        store.keep_days().await.unwrap(),
-        KeepDays { texts: 7, ..keep },
+        store.retention().await.unwrap(),
+        Retention { texts: 7, ..retention },
         "an invalid value should fall back to the default"
     );
 }
 
 #[tokio::test]
-async fn a_name_is_a_name_and_an_id_says_so() {
+async fn agent_lookup_by_id_requires_the_id_prefix() {
     let db = TestDb::fresh().await.unwrap();
     db.execute(
         "INSERT INTO tagent (id_agent, name, alias, shard) VALUES (17, 'till', 'Till', 0), (2, '17', 'printer', 0), \
@@ -478,16 +478,16 @@ async fn a_name_is_a_name_and_an_id_says_so() {
     .unwrap();
     let store = db.store().await.unwrap();
     for (key, id) in [("17", 2), ("id:17", 17), ("Till", 17), ("id:3", 3), ("4", 0), ("id:9", 0)] {
-        let found = store.agent_called(key, 0).await.unwrap();
+        let found = store.resolve_agent(key, 0).await.unwrap();
         assert_eq!(found.map_or(0, |row| row.agent.id.0), id, "{key}");
     }
     // Read-only lookups accept a bare ID if no agent has it as its name.
     assert_eq!(store.agent("4", 0).await.unwrap().map(|row| row.agent.id.0), Some(4));
-    assert!(store.agent_called("twin", 0).await.unwrap_err().to_string().contains("a, b"));
+    assert!(store.resolve_agent("twin", 0).await.unwrap_err().to_string().contains("a, b"));
 }
 
 #[tokio::test]
-async fn months_tell_how_quickly_numbers_grow() {
+async fn estimates_sample_growth_from_partition_sizes() {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
     let none = store.sample_sizes().await.unwrap();
@@ -511,8 +511,8 @@ async fn months_tell_how_quickly_numbers_grow() {
     .unwrap();
     db.execute("ANALYZE TABLE tagent_data").await.unwrap();
     let sizes = store.sample_sizes().await.unwrap();
-    assert_eq!((sizes.oldest, sizes.due_a_day), (Some(NOW - 2 * 86_400), 288.0 + 1440.0));
+    assert_eq!((sizes.oldest, sizes.expected_per_day), (Some(NOW - 2 * 86_400), 288.0 + 1440.0));
     let growth = sizes.growth(NOW).unwrap();
     assert!((100.0..=200.0).contains(&growth.rows) && growth.bytes > 0.0, "{growth:?}");
-    assert!(sizes.saved(NOW).unwrap() > 0.8);
+    assert!(sizes.saved_fraction(NOW).unwrap() > 0.8);
 }

@@ -9,7 +9,7 @@ const NOW: i64 = 1_795_000_000;
 
 /// Creates agents 1 and 2 in groups 10 and 11. Each has a numeric module (1, 3), a text module (2, 4), 3,000
 /// numeric samples, 20 text samples and 4 events.
-async fn world() -> (TestDb, Store, Writer, Writer) {
+async fn setup() -> (TestDb, Store, Writer, Writer) {
     let db = TestDb::fresh().await.unwrap();
     for sql in [
         "INSERT INTO tagent (id_agent, name, alias, shard, id_group) VALUES (1, 'a', 'a', 0, 10), (2, 'b', 'b', 0, 11)".to_owned(),
@@ -28,96 +28,111 @@ async fn world() -> (TestDb, Store, Writer, Writer) {
     let store = db.store().await.unwrap();
     let console = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
     store.register(&console).await.unwrap();
-    let job = Writer::of_job("purge", 1);
-    store.take_job(&job, "Deletes", "n1").await.unwrap();
+    let job = Writer::for_job("purge", 1);
+    store.acquire_job(&job, "Deletes", "n1").await.unwrap();
     // Disable automatic retention.
-    let keep = KeepDays { samples: 0, texts: 0, events: 0 };
-    store.ordered(&console, &SetKeepDays(keep), NOW).await.unwrap();
+    let retention = Retention { samples: 0, texts: 0, events: 0 };
+    store.run_command(&console, &SetRetention(retention), NOW).await.unwrap();
     (db, store, console, job)
 }
 
 /// Returns the number of numeric samples, text samples and events of each agent.
-async fn left(db: &TestDb) -> Vec<String> {
-    let of = |table: &str, agent: i32| {
+async fn remaining_rows(db: &TestDb) -> Vec<String> {
+    let count_sql = |table: &str, agent: i32| {
         format!(
             "(SELECT COUNT(*) FROM {table} d JOIN tagent_module m USING (id_agent_module) WHERE m.id_agent={agent})"
         )
     };
     let row = |agent| {
-        let [numbers, texts] = ["tagent_data", "tagent_data_string"].map(|table| of(table, agent));
+        let [numbers, texts] = ["tagent_data", "tagent_data_string"].map(|table| count_sql(table, agent));
         format!("SELECT {numbers}, {texts}, (SELECT COUNT(*) FROM tevent WHERE id_agent={agent})")
     };
     db.rows(&format!("{} UNION ALL {}", row(1), row(2))).await.unwrap()
 }
 
-fn order(of: PurgeOf, counted: PurgeCount) -> OrderPurge {
-    OrderPurge { of, whose: "agent a".into(), days: 10, counted }
+fn purge_command(scope: PurgeSelection, counted: PurgeCount) -> RequestPurge {
+    RequestPurge { selection: scope, description: "agent a".into(), days: 10, counts: counted }
 }
 
 #[tokio::test]
-async fn what_was_counted_goes_and_nothing_else() {
-    let (db, store, console, job) = world().await;
-    assert_eq!(left(&db).await, ["3000|20|4", "3000|20|4"]);
-    let of = |agent: Option<u32>, group: Option<u32>, name: Option<&str>| {
+async fn manual_purge_deletes_exactly_the_counted_rows() {
+    let (db, store, console, job) = setup().await;
+    assert_eq!(remaining_rows(&db).await, ["3000|20|4", "3000|20|4"]);
+    let scope = |agent: Option<u32>, group: Option<u32>, name: Option<&str>| {
         let kind = name.map(|name| ModuleType::from_name(name).unwrap());
-        PurgeOf::new(agent.map(AgentId), group.map(GroupId), kind, 10, NOW).unwrap()
+        PurgeSelection::new(agent.map(AgentId), group.map(GroupId), kind, 10, NOW).unwrap()
     };
-    let count = async |of: PurgeOf| {
-        let PurgeCount { numbers, texts, events } = store.count_purge(&of).await.unwrap();
+    let count = async |scope: PurgeSelection| {
+        let PurgeCount { numbers, texts, events } = store.count_purge(&scope).await.unwrap();
         (numbers, texts, events)
     };
-    assert_eq!(count(of(Some(1), None, None)).await, (2000, 10, 1));
-    assert_eq!(count(of(None, Some(11), None)).await, (2000, 10, 1));
-    assert_eq!(count(of(None, None, Some("generic_data_string"))).await, (0, 20, 0));
-    assert_eq!(count(of(Some(1), Some(11), None)).await, (0, 0, 0), "both filters must match");
+    assert_eq!(count(scope(Some(1), None, None)).await, (2000, 10, 1));
+    assert_eq!(count(scope(None, Some(11), None)).await, (2000, 10, 1));
+    assert_eq!(count(scope(None, None, Some("generic_data_string"))).await, (0, 20, 0));
+    assert_eq!(count(scope(Some(1), Some(11), None)).await, (0, 0, 0), "both filters must match");
     for (agent, days) in [(None, 10), (Some(AgentId(1)), 0), (Some(AgentId(1)), 36_501)] {
-        assert!(matches!(PurgeOf::new(agent, None, None, days, NOW), Err(StoreError::Invalid(_))));
+        assert!(matches!(PurgeSelection::new(agent, None, None, days, NOW), Err(StoreError::Invalid(_))));
     }
 
-    let first = of(Some(1), None, None);
+    let first = scope(Some(1), None, None);
     let counted = store.count_purge(&first).await.unwrap();
-    store.ordered(&console, &order(first, counted), NOW).await.unwrap();
-    assert!(store.job(&job).await.unwrap().asked > 0, "a purge run should be requested immediately");
-    assert_eq!(left(&db).await, ["3000|20|4", "3000|20|4"], "nothing should be deleted until the job runs");
-    let said = db.rows("SELECT summary FROM taudit ORDER BY id_audit DESC LIMIT 1").await.unwrap();
-    assert_eq!(said, ["data older than 10 days of agent a deleted: 2000 numbers, 10 texts, 1 events"]);
+    store.run_command(&console, &purge_command(first, counted), NOW).await.unwrap();
+    assert!(store.job(&job).await.unwrap().requested_at > 0, "a purge run should be requested immediately");
+    assert_eq!(
+        remaining_rows(&db).await,
+        ["3000|20|4", "3000|20|4"],
+        "nothing should be deleted until the job runs"
+    );
+    let summary = db.rows("SELECT summary FROM taudit ORDER BY id_audit DESC LIMIT 1").await.unwrap();
+    assert_eq!(summary, ["data older than 10 days of agent a deleted: 2000 numbers, 10 texts, 1 events"]);
 
     let purged = store.purge(&job, NOW).await.unwrap();
-    assert_eq!((purged.rows["tagent_data"], purged.more), (2000, false));
-    assert_eq!(left(&db).await, ["1000|10|3", "3000|20|4"]);
+    assert_eq!((purged.rows["tagent_data"], purged.has_more), (2000, false));
+    assert_eq!(remaining_rows(&db).await, ["1000|10|3", "3000|20|4"]);
 
     // A manual purge runs only once: samples that arrive later for the same period are kept.
     db.execute(&format!("INSERT INTO tagent_data VALUES (1, {NOW} - 20 * {DAY}, 0, 1)")).await.unwrap();
     store
-        .ordered(&console, &order(of(None, None, Some("remote_icmp")), PurgeCount::default()), NOW)
+        .run_command(
+            &console,
+            &purge_command(scope(None, None, Some("remote_icmp")), PurgeCount::default()),
+            NOW,
+        )
         .await
         .unwrap();
     store.purge(&job, NOW).await.unwrap();
-    assert_eq!(left(&db).await, ["1001|10|3", "1000|20|3"]);
+    assert_eq!(remaining_rows(&db).await, ["1001|10|3", "1000|20|3"]);
 }
 
 #[tokio::test]
-async fn maintenance_runs_once_at_a_time() {
-    let (db, store, console, purge) = world().await;
+async fn housekeeping_runs_do_not_overlap() {
+    let (db, store, console, purge) = setup().await;
     let run = async |compaction, force| {
         store
-            .ordered(&console, &RunMaintenance { compaction, force }, NOW)
+            .run_command(&console, &RunHousekeeping { compaction, force }, NOW)
             .await
             .map_err(|error| error.to_string())
     };
-    let nobody = run(true, false).await.unwrap_err();
-    assert!(nobody.contains("no worker has taken it yet"), "{nobody}");
-    assert_eq!(store.job(&purge).await.unwrap().asked, 0, "a rejected request must not trigger any job");
-    let compaction = Writer::of_job(COMPACTION, 1);
-    store.take_job(&compaction, "Thins out", "n1").await.unwrap();
-    assert_eq!(run(true, false).await.unwrap(), MAINTENANCE);
+    let no_worker = run(true, false).await.unwrap_err();
+    assert!(no_worker.contains("no worker has taken it yet"), "{no_worker}");
+    assert_eq!(
+        store.job(&purge).await.unwrap().requested_at,
+        0,
+        "a rejected request must not trigger any job"
+    );
+    let compaction = Writer::for_job(COMPACTION_JOB, 1);
+    store.acquire_job(&compaction, "Thins out", "n1").await.unwrap();
+    assert_eq!(run(true, false).await.unwrap(), HOUSEKEEPING_JOBS);
     for _ in 0..2 {
         let busy = run(true, false).await.unwrap_err();
         assert!(busy.contains("under way already"), "{busy}");
         store.begin_job(&purge, NOW).await.unwrap();
     }
     assert_eq!(run(false, true).await.unwrap(), ["purge"]);
-    assert!(store.job(&purge).await.unwrap().asked > 0, "another run should be queued after the current one");
+    assert!(
+        store.job(&purge).await.unwrap().requested_at > 0,
+        "another run should be queued after the current one"
+    );
     for job in [&purge, &compaction] {
         store.begin_job(job, NOW).await.unwrap();
         store.end_job(job, 5, &Ok("done".into())).await.unwrap();

@@ -17,7 +17,7 @@ async fn every_statement_prepares() {
 }
 
 #[tokio::test]
-async fn migrating_makes_the_database_once_and_refuses_a_newer_one() {
+async fn migration_creates_the_schema_once_and_rejects_a_newer_one() {
     let db = TestDb::empty().await.unwrap();
     let endpoint = db.endpoint();
     let (one, two) = tokio::join!(migrate(&endpoint), migrate(&endpoint));
@@ -33,19 +33,19 @@ async fn migrating_makes_the_database_once_and_refuses_a_newer_one() {
 }
 
 #[tokio::test]
-async fn an_interrupted_migration_is_begun_anew() {
+async fn interrupted_migration_is_restarted() {
     let db = TestDb::fresh().await.unwrap();
     db.execute("INSERT INTO tagent (name, shard) VALUES ('web ', 7)").await.unwrap();
     db.execute("DELETE FROM _sqlx_migrations WHERE version>3").await.unwrap();
     db.execute("UPDATE _sqlx_migrations SET success=0 WHERE version=3").await.unwrap();
-    let done = migrate(&db.endpoint()).await.unwrap();
-    assert_eq!((done.from, done.to), (Some(2), 12));
+    let migrated = migrate(&db.endpoint()).await.unwrap();
+    assert_eq!((migrated.from, migrated.to), (Some(2), 12));
     // The owners of both the old and the new shard are notified.
     let moved = db.rows("SELECT CONCAT(name, ':'), shard FROM tagent").await.unwrap();
     let shard = elpis_monitor::Shard::of_agent("web").number();
     assert_eq!(moved, [format!("web:|{shard}")]);
-    let told = db.rows("SELECT shard FROM tchange ORDER BY seq").await.unwrap();
-    assert_eq!(told, ["7".to_owned(), shard.to_string()]);
+    let changed_shards = db.rows("SELECT shard FROM tchange ORDER BY seq").await.unwrap();
+    assert_eq!(changed_shards, ["7".to_owned(), shard.to_string()]);
 }
 
 #[tokio::test]

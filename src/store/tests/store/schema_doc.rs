@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// Descriptions of all tables and columns, in the order in which the document lists the tables.
-const WORDS: &str = include_str!("schema_words.txt");
-const PLACE: &str = "../../docs/schema.md";
+const DESCRIPTIONS: &str = include_str!("schema_words.txt");
+const DOC_PATH: &str = "../../docs/schema.md";
 
 /// Columns that reference another table, with that table. There are no foreign keys: writers lock rows in a
 /// fixed order instead.
-const NAMES: [(&str, &str); 8] = [
+const REFERENCES: [(&str, &str); 8] = [
     ("id_agent", "tagent"),
     ("id_agent_module", "tagent_module"),
     ("id_alert_action", "talert_actions"),
@@ -28,9 +28,9 @@ struct Table {
     columns: BTreeMap<&'static str, &'static str>,
 }
 
-fn words() -> Vec<Table> {
+fn parse_descriptions() -> Vec<Table> {
     let mut tables: Vec<Table> = Vec::new();
-    for line in WORDS.lines().filter(|line| !line.is_empty()) {
+    for line in DESCRIPTIONS.lines().filter(|line| !line.is_empty()) {
         if let Some((name, sentence)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
             tables.push(Table { name, sentence, columns: BTreeMap::new() });
         } else {
@@ -52,19 +52,21 @@ async fn rows(db: &TestDb, sql: &str) -> Vec<Vec<String>> {
     rows.iter().map(|row| row.split('|').map(str::to_owned).collect()).collect()
 }
 
-async fn document(db: &TestDb) -> String {
-    let of_schema = "table_schema=DATABASE() ORDER BY table_name";
-    let kinds: BTreeMap<String, String> =
-        rows(db, &format!("SELECT table_name, table_type FROM information_schema.tables WHERE {of_schema}"))
-            .await
-            .into_iter()
-            .map(|row| (row[0].clone(), row[1].clone()))
-            .collect();
+async fn render_document(db: &TestDb) -> String {
+    let schema_filter = "table_schema=DATABASE() ORDER BY table_name";
+    let kinds: BTreeMap<String, String> = rows(
+        db,
+        &format!("SELECT table_name, table_type FROM information_schema.tables WHERE {schema_filter}"),
+    )
+    .await
+    .into_iter()
+    .map(|row| (row[0].clone(), row[1].clone()))
+    .collect();
     let columns = rows(
         db,
         &format!(
             "SELECT table_name, column_name, column_type, is_nullable FROM information_schema.columns \
-             WHERE {of_schema}, ordinal_position"
+             WHERE {schema_filter}, ordinal_position"
         ),
     )
     .await;
@@ -75,16 +77,16 @@ async fn document(db: &TestDb) -> String {
          ORDER BY table_name, index_name<>'PRIMARY', index_name",
     )
     .await;
-    let tables = words();
-    let told: BTreeSet<&str> = tables.iter().map(|table| table.name).collect();
-    let there: BTreeSet<&str> = kinds.keys().map(String::as_str).collect();
-    assert_eq!(told, there, "schema_words.txt (left) and the database (right) have different tables");
+    let tables = parse_descriptions();
+    let described: BTreeSet<&str> = tables.iter().map(|table| table.name).collect();
+    let existing: BTreeSet<&str> = kinds.keys().map(String::as_str).collect();
+    assert_eq!(described, existing, "schema_words.txt (left) and the database (right) have different tables");
     let mut text = String::from(
         "# Schema\n\nGenerated from a migrated database by `src/store/tests/schema_doc.rs` (`UPDATE=1` writes it); the words \
          come from\n`schema_words.txt` beside it. Times are Unix seconds by the server's clock unless stated otherwise. \
          Names are\ncompared byte by byte; texts are UTF-8. There are no foreign keys.\n\n",
     );
-    text.push_str(&diagram(&tables, &columns, &kinds));
+    text.push_str(&render_diagram(&tables, &columns, &kinds));
     for table in &tables {
         let view = kinds[table.name] == "VIEW";
         write!(text, "\n## {}{}\n{}\n\n", table.name, if view { " (view)" } else { "" }, table.sentence)
@@ -92,13 +94,13 @@ async fn document(db: &TestDb) -> String {
         text.push_str("| column | type | what |\n|---|---|---|\n");
         let mut rest: BTreeSet<&str> = table.columns.keys().copied().collect();
         for column in columns.iter().filter(|column| column[0] == table.name) {
-            let words = table.columns.get(column[1].as_str());
-            let words = words.unwrap_or_else(|| {
+            let description = table.columns.get(column[1].as_str());
+            let description = description.unwrap_or_else(|| {
                 panic!("schema_words.txt has no description of {}.{}", column[0], column[1])
             });
             rest.remove(column[1].as_str());
             let null = if column[3] == "YES" && !view { ", may be NULL" } else { "" };
-            writeln!(text, "| {} | {}{null} | {words} |", column[1], column[2]).unwrap();
+            writeln!(text, "| {} | {}{null} | {description} |", column[1], column[2]).unwrap();
         }
         assert!(
             rest.is_empty(),
@@ -122,35 +124,35 @@ async fn document(db: &TestDb) -> String {
 }
 
 /// Returns a Mermaid diagram of the tables and the references between them.
-fn diagram(tables: &[Table], columns: &[Vec<String>], kinds: &BTreeMap<String, String>) -> String {
+fn render_diagram(tables: &[Table], columns: &[Vec<String>], kinds: &BTreeMap<String, String>) -> String {
     let mut text = String::from("```mermaid\nerDiagram\n");
     for column in columns.iter().filter(|column| kinds[&column[0]] != "VIEW") {
-        let target = NAMES.iter().find(|(name, _)| *name == column[1]);
+        let target = REFERENCES.iter().find(|(name, _)| *name == column[1]);
         if let Some((name, target)) = target.filter(|(_, target)| *target != column[0]) {
             writeln!(text, "  {target} ||--o{{ {} : {name}", column[0]).unwrap();
         }
     }
     let linked = |name: &str| text.contains(&format!(" {name} "));
-    let alone: Vec<String> = tables
+    let unlinked: Vec<String> = tables
         .iter()
         .filter(|table| kinds[table.name] != "VIEW" && !linked(table.name))
         .map(|table| format!("  {}\n", table.name))
         .collect();
-    text.push_str(&alone.concat());
+    text.push_str(&unlinked.concat());
     text.push_str("```\n");
     text
 }
 
 #[tokio::test]
-async fn the_document_shows_the_schema_as_it_is() {
+async fn schema_document_is_up_to_date() {
     let db = TestDb::fresh().await.unwrap();
-    let text = document(&db).await;
+    let text = render_document(&db).await;
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(PLACE, &text).unwrap();
+        std::fs::write(DOC_PATH, &text).unwrap();
     }
-    let stands = std::fs::read_to_string(PLACE).unwrap_or_default();
+    let current = std::fs::read_to_string(DOC_PATH).unwrap_or_default();
     assert!(
-        stands == text,
+        current == text,
         "docs/schema.md is out of date; run UPDATE=1 cargo test --workspace --test store schema_doc"
     );
 }

@@ -29,7 +29,7 @@ async fn writers_that_share_agents_in_any_order_never_deadlock() {
     };
     let first: Vec<_> = (0..AGENTS).map(|i| check(i, "first")).collect();
     store.add_checks(&console, &first, 1).await.unwrap();
-    let before = deadlocks(&db).await;
+    let before = deadlock_count(&db).await;
     let mut tasks = Vec::new();
     for (w, kind) in [
         ("n1/data-server", ServerKind::Data),
@@ -58,9 +58,13 @@ async fn writers_that_share_agents_in_any_order_never_deadlock() {
                         n: 0,
                         value: Value::Number(1.0),
                     });
-                    batch.counts.push((agent, Counts::change(Status::NotInit, Status::Normal)));
-                    batch.agents.push(AgentSeen { agent, last_contact: number as i64, ..Default::default() });
-                    batch.states.heard(agent, kind, 1, &Seen::default());
+                    batch.counts.push((agent, StatusCounts::change(Status::NotInit, Status::Normal)));
+                    batch.agents.push(AgentUpdate {
+                        agent,
+                        last_contact: number as i64,
+                        ..Default::default()
+                    });
+                    batch.states.record_contact(agent, kind, 1, &LastSamples::default());
                 }
                 assert_eq!(store.commit(&batch).await.unwrap(), Committed::Done);
             }
@@ -78,14 +82,14 @@ async fn writers_that_share_agents_in_any_order_never_deadlock() {
     for task in tasks {
         task.await.unwrap();
     }
-    assert_eq!(deadlocks(&db).await, before);
+    assert_eq!(deadlock_count(&db).await, before);
     let total: i64 = db.rows("SELECT CAST(SUM(normal_count) AS SIGNED) FROM tagent_count").await.unwrap()[0]
         .parse()
         .unwrap();
     assert_eq!(total, 3 * 60 * BATCHES as i64);
 }
 
-async fn deadlocks(db: &TestDb) -> u64 {
+async fn deadlock_count(db: &TestDb) -> u64 {
     let row = db.rows("SHOW GLOBAL STATUS LIKE 'Innodb_deadlocks'").await.unwrap().remove(0);
     row.rsplit('|').next().unwrap().parse().unwrap()
 }
@@ -101,11 +105,13 @@ async fn proxy(listener: UnixListener, to: PathBuf, armed: Arc<AtomicBool>) {
             let (mut client_in, mut client_out) = client.into_split();
             let (mut server_in, mut server_out) = server.into_split();
             let lost = Arc::new(AtomicBool::new(false));
-            let losing = Arc::clone(&lost);
-            let back = tokio::spawn(async move {
+            let drop_responses = Arc::clone(&lost);
+            let response_task = tokio::spawn(async move {
                 let mut bytes = vec![0; 1 << 16];
                 while let Ok(n @ 1..) = server_in.read(&mut bytes).await {
-                    if losing.load(Ordering::SeqCst) || client_out.write_all(&bytes[..n]).await.is_err() {
+                    if drop_responses.load(Ordering::SeqCst)
+                        || client_out.write_all(&bytes[..n]).await.is_err()
+                    {
                         break;
                     }
                 }
@@ -120,7 +126,7 @@ async fn proxy(listener: UnixListener, to: PathBuf, armed: Arc<AtomicBool>) {
                     break;
                 }
             }
-            back.abort();
+            response_task.abort();
         });
     }
 }
@@ -128,48 +134,49 @@ async fn proxy(listener: UnixListener, to: PathBuf, armed: Arc<AtomicBool>) {
 /// Checks that these futures are `Send`, because services move them between threads.
 #[allow(dead_code)] // compile-time check only
 fn futures_are_send(store: &'static Store, w: &'static Writer, b: &'static Batch, check: &'static NewCheck) {
-    fn send(_: impl Future + Send) {}
+    fn assert_send(_: impl Future + Send) {}
     let agent: &'static Agent = Box::leak(Box::default());
-    send(store.switch(Box::leak(Box::new(Endpoint {
+    assert_send(store.switch(Box::leak(Box::new(Endpoint {
         epoch: 1,
         url: String::new(),
         user: String::new(),
         password: Secret::new(""),
     }))));
-    send(store.register(w));
-    send(store.raise(&[]));
-    send(store.load_shards(&[]));
-    send(store.changes_since(1));
-    send(store.known_reports(&[]));
-    send(store.settings());
-    send(store.commit(b));
-    send(store.create_agent(w, agent, &[]));
-    send(store.create_modules(w, AgentId(1), &[], 1));
-    send(store.purge(w, 1));
-    send(store.add_checks(w, std::slice::from_ref(check), 1));
-    send(store.delete_module(w, ModuleId(1), 1));
-    send(store.delete_agent(w, AgentId(1), 1));
-    send(store.force_run(w, ModuleId(1)));
-    send(store.ledger_check(1, 2));
-    send(store.overview(1));
-    send(store.agent("", 1));
+    assert_send(store.register(w));
+    assert_send(store.raise(&[]));
+    assert_send(store.load_shards(&[]));
+    assert_send(store.changes_since(1));
+    assert_send(store.recorded_reports(&[]));
+    assert_send(store.settings());
+    assert_send(store.commit(b));
+    assert_send(store.create_agent(w, agent, &[]));
+    assert_send(store.create_modules(w, AgentId(1), &[], 1));
+    assert_send(store.purge(w, 1));
+    assert_send(store.add_checks(w, std::slice::from_ref(check), 1));
+    assert_send(store.delete_module(w, ModuleId(1), 1));
+    assert_send(store.delete_agent(w, AgentId(1), 1));
+    assert_send(store.force_run(w, ModuleId(1)));
+    assert_send(store.check_run_history(1, 2));
+    assert_send(store.overview(1));
+    assert_send(store.agent("", 1));
 }
 
 #[tokio::test]
-async fn a_commit_without_an_answer_is_unknown_and_counts_once() {
+async fn commit_without_a_response_has_an_unknown_outcome_and_applies_once() {
     let db = TestDb::fresh().await.unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let front = dir.path().join("s");
+    let proxy_socket = dir.path().join("s");
     let armed = Arc::new(AtomicBool::new(false));
     let mut endpoint = db.endpoint();
     let (base, socket) = endpoint.url.split_once("?socket=").unwrap();
-    let task = tokio::spawn(proxy(UnixListener::bind(&front).unwrap(), socket.into(), Arc::clone(&armed)));
-    endpoint.url = format!("{base}?socket={}", front.display());
+    let task =
+        tokio::spawn(proxy(UnixListener::bind(&proxy_socket).unwrap(), socket.into(), Arc::clone(&armed)));
+    endpoint.url = format!("{base}?socket={}", proxy_socket.display());
     let store = Store::connect(&endpoint, 2, Arc::new(|| Some(1))).await.unwrap();
     store.register(&writer("n1/data-server")).await.unwrap();
     let mut batch = Batch::new(writer("n1/data-server"));
     batch.reports.push([9; 32]);
-    batch.counts.push((AgentId(1), Counts { normal: 1, ..Counts::default() }));
+    batch.counts.push((AgentId(1), StatusCounts { normal: 1, ..StatusCounts::default() }));
     armed.store(true, Ordering::SeqCst);
     assert!(matches!(store.commit(&batch).await, Err(CommitError::Unknown(_))));
     assert_eq!(store.commit(&batch).await.unwrap(), Committed::AlreadyDone);

@@ -43,7 +43,7 @@ impl<'a> Command<'a> {
             return Command::Unknown;
         }
         if let Some(rest) = line.strip_prefix(b"SEND <") {
-            return send(rest).unwrap_or(Command::Unknown);
+            return parse_send(rest).unwrap_or(Command::Unknown);
         }
         if let Some(name) = line.strip_prefix(b"RECV <").and_then(|rest| rest.strip_suffix(b">")) {
             return Command::Recv { name };
@@ -59,10 +59,10 @@ impl<'a> Command<'a> {
     }
 }
 
-fn send(rest: &[u8]) -> Option<Command<'_>> {
-    const MIDDLE: &[u8] = b"> SIZE ";
-    let at = rest.windows(MIDDLE.len()).rposition(|part| part == MIDDLE)?;
-    let digits = &rest[at + MIDDLE.len()..];
+fn parse_send(rest: &[u8]) -> Option<Command<'_>> {
+    const SIZE_SEPARATOR: &[u8] = b"> SIZE ";
+    let at = rest.windows(SIZE_SEPARATOR.len()).rposition(|part| part == SIZE_SEPARATOR)?;
+    let digits = &rest[at + SIZE_SEPARATOR.len()..];
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }

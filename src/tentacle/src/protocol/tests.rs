@@ -4,38 +4,38 @@ use rstest::rstest;
 
 /// Runs a session against a small in-memory store. Returns the server's output (messages separated by "|",
 /// ending in "FIN" if it closed the connection) and the stored files.
-fn talk(
+fn run_session(
     password: Option<&str>,
     files: &[(&str, &str)],
     pieces: &[&[u8]],
 ) -> (String, Vec<(String, Vec<u8>)>) {
     let now = Instant::now();
-    let limits = Limits { size: 1000, ..Limits::default() };
+    let limits = Limits { max_file_size: 1000, ..Limits::default() };
     let mut session = Session::new(limits, password, now);
-    let (mut said, mut stored) = (Vec::new(), Vec::new());
+    let (mut output, mut stored) = (Vec::new(), Vec::new());
     let mut run = |session: &mut Session| {
-        while let Some(action) = session.action() {
+        while let Some(action) = session.next_action() {
             match action {
-                Action::Write(bytes) => said.push(String::from_utf8_lossy(&bytes).into_owned()),
-                Action::Offer { name, .. } => session.answer(
+                Action::Write(bytes) => output.push(String::from_utf8_lossy(&bytes).into_owned()),
+                Action::Offer { name, .. } => session.complete(
                     match files.iter().any(|file| file.0 == name) {
-                        true => Answer::Refused("file already exists"),
-                        false => Answer::Yes,
+                        true => ActionResult::Rejected("file already exists"),
+                        false => ActionResult::Accepted,
                     },
                     now,
                 ),
                 Action::Store { name, content } => {
                     stored.push((name, content));
-                    session.answer(Answer::Yes, now);
+                    session.complete(ActionResult::Accepted, now);
                 }
-                Action::Fetch { name } => session.answer(
+                Action::Fetch { name } => session.complete(
                     match files.iter().find(|file| file.0 == name) {
-                        Some(file) => Answer::Content(file.1.into()),
-                        None => Answer::Missing,
+                        Some(file) => ActionResult::Content(file.1.into()),
+                        None => ActionResult::Missing,
                     },
                     now,
                 ),
-                Action::Close(_) => said.push("FIN".into()),
+                Action::Close(_) => output.push("FIN".into()),
             }
         }
     };
@@ -43,7 +43,7 @@ fn talk(
         session.input(piece, now);
         run(&mut session);
     }
-    (said.join("|"), stored)
+    (output.join("|"), stored)
 }
 
 #[rstest]
@@ -84,10 +84,10 @@ fn talk(
 #[case::pass_unasked(&["PASS 9e769017c85f064977fe6a658f207fa6\n"], "FIN")]
 #[case::compressed(&["ZSEND <z.data> SIZE 190\n"], "FIN")]
 #[case::listing(&["LS <>\n"], "FIN")]
-fn transcripts(#[case] pieces: &[&str], #[case] expected: &str) {
+fn matches_protocol_transcripts(#[case] pieces: &[&str], #[case] expected: &str) {
     let pieces: Vec<&[u8]> = pieces.iter().map(|piece| piece.as_bytes()).collect();
-    let (said, _) = talk(None, &[("x", "12345"), ("y", "two")], &pieces);
-    assert_eq!(said, expected);
+    let (output, _) = run_session(None, &[("x", "12345"), ("y", "two")], &pieces);
+    assert_eq!(output, expected);
 }
 
 #[rstest]
@@ -97,9 +97,9 @@ fn transcripts(#[case] pieces: &[&str], #[case] expected: &str) {
 #[case(&["PASS 9e769017c85f064977fe6a658f207fa6 \n"], "FIN")]
 #[case(&["SEND <p.data> SIZE 4\n"], "FIN")]
 #[case(&["PASS 9e769017c85f064977fe6a658f207fa6\n", "PASS 9e769017c85f064977fe6a658f207fa6\n"], "PASS OK\n|FIN")]
-fn passwords(#[case] pieces: &[&str], #[case] expected: &str) {
+fn checks_password(#[case] pieces: &[&str], #[case] expected: &str) {
     let pieces: Vec<&[u8]> = pieces.iter().map(|piece| piece.as_bytes()).collect();
-    assert_eq!(talk(Some("secret"), &[], &pieces).0, expected);
+    assert_eq!(run_session(Some("secret"), &[], &pieces).0, expected);
 }
 
 #[rstest]
@@ -112,7 +112,7 @@ fn passwords(#[case] pieces: &[&str], #[case] expected: &str) {
 #[case("..", false)]
 #[case("nul\0", false)]
 #[case("cr\r", false)]
-fn names(#[case] name: &str, #[case] valid: bool) {
+fn validates_file_names(#[case] name: &str, #[case] valid: bool) {
     assert_eq!(file_name(name.as_bytes()).is_some(), valid);
     assert_eq!(file_name(b"a\xe9.data").as_deref(), Some("aé.data"));
     for forbidden in b"?[]/\\=+<>:;',*~" {
@@ -124,15 +124,15 @@ fn names(#[case] name: &str, #[case] valid: bool) {
 #[test]
 fn long_lines_end_the_session() {
     let line = |n: usize| [vec![b'a'; n - 1], vec![b'\n']].concat();
-    assert_eq!(talk(None, &[], &[&[b'a'; 1025]]).0, "FIN");
-    assert_eq!(talk(None, &[], &[&[b'a'; 1000]]).0, "");
+    assert_eq!(run_session(None, &[], &[&[b'a'; 1025]]).0, "FIN");
+    assert_eq!(run_session(None, &[], &[&[b'a'; 1000]]).0, "");
     let long = [b"SEND <".as_slice(), &[b'a'; 1500], b"> SIZE 1\n"].concat();
-    assert_eq!(talk(None, &[], &[&long]).0, "SEND ERR (invalid file name)\n");
-    assert_eq!(talk(None, &[], &[&line(2049)]).0, "FIN");
+    assert_eq!(run_session(None, &[], &[&long]).0, "SEND ERR (invalid file name)\n");
+    assert_eq!(run_session(None, &[], &[&line(2049)]).0, "FIN");
 }
 
 #[test]
-fn silence_and_dribbling_end_the_session_but_not_our_own_slowness() {
+fn idle_or_slow_peer_times_out_but_slow_server_does_not() {
     let start = Instant::now();
     let second = Duration::from_secs(1);
     let mut session = Session::new(Limits::default(), None, start);
@@ -145,19 +145,19 @@ fn silence_and_dribbling_end_the_session_but_not_our_own_slowness() {
         session.input(b"x", now);
         session.expire(now);
     }
-    assert_eq!(session.action(), Some(Action::Close(Closed::TimeOut)));
+    assert_eq!(session.next_action(), Some(Action::Close(Closed::TimeOut)));
 
     let mut session = Session::new(Limits::default(), None, start);
     session.input(b"SEND <a> SIZE 1\n", start);
     assert_eq!(session.deadline(), None);
     session.expire(start + 100 * second);
-    session.answer(Answer::Yes, start + 100 * second);
+    session.complete(ActionResult::Accepted, start + 100 * second);
     assert_eq!(session.deadline(), Some(start + 104 * second));
 }
 
 proptest! {
     #[test]
-    fn no_bytes_in_any_pieces_break_it(pieces in prop::collection::vec(prop_oneof![
+    fn handles_arbitrary_input_in_arbitrary_chunks(pieces in prop::collection::vec(prop_oneof![
         prop::collection::vec(any::<u8>(), 0..3000),
         Just(b"SEND <a.1.data> SIZE 900\n".to_vec()),
         Just(b"RECV <x>\n".to_vec()),
@@ -165,24 +165,24 @@ proptest! {
         Just(vec![b'x'; 900]),
     ], 0..20)) {
         let pieces: Vec<&[u8]> = pieces.iter().map(Vec::as_slice).collect();
-        let (_, stored) = talk(None, &[("x", "12345")], &pieces);
-        prop_assert!(stored.iter().all(|file| file.1.len() <= 1000 && valid_name(&file.0)));
+        let (_, stored) = run_session(None, &[("x", "12345")], &pieces);
+        prop_assert!(stored.iter().all(|file| file.1.len() <= 1000 && is_valid_name(&file.0)));
     }
 
     #[test]
     fn memory_stays_within_the_offered_size(pieces in prop::collection::vec(1usize..70_000, 0..30)) {
         let now = Instant::now();
-        let mut session = Session::new(Limits { size: 100_000, ..Limits::default() }, None, now);
+        let mut session = Session::new(Limits { max_file_size: 100_000, ..Limits::default() }, None, now);
         session.input(b"SEND <a> SIZE 100000\n", now);
-        session.answer(Answer::Yes, now);
+        session.complete(ActionResult::Accepted, now);
         for size in pieces {
             session.input(&vec![b'x'; size], now);
-            prop_assert!(session.buffer.len() <= 100_000 + AHEAD_BYTES);
+            prop_assert!(session.buffer.len() <= 100_000 + MAX_READ_AHEAD_BYTES);
         }
     }
 
     #[test]
-    fn a_payload_in_any_pieces_arrives_whole(content in prop::collection::vec(any::<u8>(), 1..900), cuts in prop::collection::vec(1usize..300, 1..9)) {
+    fn reassembles_payload_from_arbitrary_chunks(content in prop::collection::vec(any::<u8>(), 1..900), cuts in prop::collection::vec(1usize..300, 1..9)) {
         let command = format!("SEND <a> SIZE {}\n", content.len());
         let mut pieces: Vec<&[u8]> = vec![command.as_bytes()];
         let mut rest = content.as_slice();
@@ -192,8 +192,8 @@ proptest! {
             rest = tail;
         }
         pieces.push(rest);
-        let (said, stored) = talk(None, &[], &pieces);
-        prop_assert_eq!(said, "SEND OK\n|SEND OK\n");
+        let (output, stored) = run_session(None, &[], &pieces);
+        prop_assert_eq!(output, "SEND OK\n|SEND OK\n");
         prop_assert_eq!(stored, vec![("a".to_string(), content)]);
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn publish(
         loop {
             let intake = intake.clone();
             let mut measuring = tokio::task::spawn_blocking(move || {
-                (intake.waiting().0, intake.oldest_receive_ms(), disk_bytes(&intake))
+                (intake.backlog().0, intake.oldest_receive_ms(), disk_bytes(&intake))
             });
             let withdraw =
                 || progress.update_metrics(|m| (m.queued, m.lag_ms, m.disk_bytes) = (None, None, None));

@@ -9,32 +9,32 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Minimum interval between notices about the same address.
-const AGAIN: Duration = Duration::from_secs(3600);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum number of tracked addresses, and therefore of notices per interval.
-const MOST: usize = 50;
+const MAX_ADDRESSES: usize = 50;
 
 /// Reason why a connection was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TurnedAway {
+pub(super) enum Rejection {
     /// Plaintext from a network that must use TLS.
-    Plain,
+    TlsRequired,
     /// TLS, although it is not enabled on this server.
-    Tls,
+    TlsDisabled,
     /// TLS 1.1 or older, or equally outdated cipher suites.
-    Outdated,
+    OutdatedTls,
 }
 
-impl fmt::Display for TurnedAway {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            TurnedAway::Plain => {
+            Rejection::TlsRequired => {
                 "connects without TLS: set `server_ssl 1` in the agent's configuration, or add its \
                  network to the `plain` setting"
             }
-            TurnedAway::Tls => {
+            Rejection::TlsDisabled => {
                 "connects with TLS, which is not enabled on this server: start the server with --tls"
             }
-            TurnedAway::Outdated => {
+            Rejection::OutdatedTls => {
                 "does not support TLS 1.2 or newer: update the agent's OpenSSL, or allow it to connect \
                  without TLS"
             }
@@ -42,48 +42,48 @@ impl fmt::Display for TurnedAway {
     }
 }
 
-impl std::error::Error for TurnedAway {}
+impl std::error::Error for Rejection {}
 
-impl From<TurnedAway> for io::Error {
-    fn from(why: TurnedAway) -> io::Error {
+impl From<Rejection> for io::Error {
+    fn from(why: Rejection) -> io::Error {
         io::Error::other(why)
     }
 }
 
 /// Returns the rejection reason behind a connection error, if there is one.
-fn reason(error: &io::Error) -> Option<TurnedAway> {
+fn rejection_of(error: &io::Error) -> Option<Rejection> {
     let inner = error.get_ref()?;
     let outdated = matches!(inner.downcast_ref::<rustls::Error>(), Some(rustls::Error::PeerIncompatible(_)));
-    inner.downcast_ref::<TurnedAway>().copied().or_else(|| outdated.then_some(TurnedAway::Outdated))
+    inner.downcast_ref::<Rejection>().copied().or_else(|| outdated.then_some(Rejection::OutdatedTls))
 }
 
 /// Reports each rejected address at most once an hour.
 #[derive(Debug)]
-pub(super) struct Notices {
-    to: Option<mpsc::Sender<String>>,
-    told: Mutex<HashMap<IpAddr, Instant>>,
+pub(super) struct RejectionReporter {
+    sender: Option<mpsc::Sender<String>>,
+    reported: Mutex<HashMap<IpAddr, Instant>>,
 }
 
-impl Notices {
-    pub(super) fn new(to: Option<mpsc::Sender<String>>) -> Notices {
-        Notices { to, told: Mutex::default() }
+impl RejectionReporter {
+    pub(super) fn new(sender: Option<mpsc::Sender<String>>) -> RejectionReporter {
+        RejectionReporter { sender, reported: Mutex::default() }
     }
 
     /// Reports a failed connection if it is a rejection and within the rate limit. Returns whether it was
     /// reported.
-    pub(super) fn take(&self, peer: IpAddr, error: &io::Error) -> bool {
-        let Some(why) = reason(error) else { return false };
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.retain(|_, at| at.elapsed() < AGAIN);
-        if told.len() >= MOST || told.contains_key(&peer) {
+    pub(super) fn report(&self, peer: IpAddr, error: &io::Error) -> bool {
+        let Some(why) = rejection_of(error) else { return false };
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        reported.retain(|_, at| at.elapsed() < REPEAT_INTERVAL);
+        if reported.len() >= MAX_ADDRESSES || reported.contains_key(&peer) {
             return false;
         }
-        told.insert(peer, Instant::now());
+        reported.insert(peer, Instant::now());
         let peer = peer.to_canonical();
         tracing::warn!(%peer, "agent connection rejected: the client {why}");
-        if let Some(to) = &self.to {
+        if let Some(sender) = &self.sender {
             // If the channel is full or closed, the notice is still in the log.
-            let _ = to.try_send(format!("{peer} {why}"));
+            let _ = sender.try_send(format!("{peer} {why}"));
         }
         true
     }

@@ -15,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Timeout for connecting to the other node.
-const REACH: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent relay connections.
-const MOST: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 
 /// Binds the socket for local services, creating its directory if necessary.
 pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
@@ -39,56 +39,56 @@ pub(super) async fn serve(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let slots = Arc::new(Semaphore::new(MOST));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     while let Some(stream) = accept_local(&listener, &stop).await {
-        let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
+        let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
         let (cluster, peers, stop) = (cluster.clone(), peers.clone(), stop.clone());
         tasks.spawn(async move {
             if let Some(Err(error)) = stop.run_until_cancelled(relay(stream, &cluster, &peers)).await {
                 // Debug level only: the connecting service logs the failure itself, once.
                 tracing::debug!(%error, "relay to the data server of another node closed");
             }
-            drop(slot);
+            drop(permit);
         });
     }
 }
 
 /// Relays one connection. Its first eight bytes are the ID of the target node.
 async fn relay(mut stream: UnixStream, cluster: &Cluster, peers: &Peers) -> io::Result<()> {
-    let id = timeout(REACH, stream.read_u64()).await??;
+    let id = timeout(CONNECT_TIMEOUT, stream.read_u64()).await??;
     let map = cluster.map();
     let node = map.nodes.get(&id).filter(|node| node.live && !node.spool_address.is_empty());
     let node = node.ok_or_else(|| io::Error::other(format!("node {id} is unavailable")))?;
-    let reach = async {
-        let mut far = peers.connect(node).await?;
-        write(&mut far, Request::Judge, &[]).await?;
-        match read(&mut far).await? {
-            (Reply::Judge, _) => Ok(far),
+    let connect = async {
+        let mut remote = peers.connect(node).await?;
+        write(&mut remote, Request::DataServer, &[]).await?;
+        match read(&mut remote).await? {
+            (Reply::DataServer, _) => Ok(remote),
             (Reply::Refused(why), _) => Err(io::Error::other(why)),
             _ => Err(io::Error::other("unexpected reply from the other node")),
         }
     };
-    let mut far = timeout(REACH, reach).await??;
-    copy_bidirectional(&mut stream, &mut far).await.map(|_| ())
+    let mut remote = timeout(CONNECT_TIMEOUT, connect).await??;
+    copy_bidirectional(&mut stream, &mut remote).await.map(|_| ())
 }
 
 /// Connects a service on another node to the local data server.
-pub(super) async fn to_judge(
-    mut far: impl AsyncRead + AsyncWrite + Unpin,
-    judge: Option<PathBuf>,
+pub(super) async fn to_data_server(
+    mut remote: impl AsyncRead + AsyncWrite + Unpin,
+    data_server_socket: Option<PathBuf>,
 ) -> io::Result<()> {
-    let there = match &judge {
+    let connection = match &data_server_socket {
         Some(socket) => UnixStream::connect(socket).await,
         None => Err(io::ErrorKind::NotFound.into()),
     };
-    match there {
-        Ok(mut near) => {
-            write(&mut far, Reply::Judge, &[]).await?;
-            copy_bidirectional(&mut far, &mut near).await.map(|_| ())
+    match connection {
+        Ok(mut local) => {
+            write(&mut remote, Reply::DataServer, &[]).await?;
+            copy_bidirectional(&mut remote, &mut local).await.map(|_| ())
         }
         Err(error) => {
             write(
-                &mut far,
+                &mut remote,
                 Reply::Refused(format!("the data server on this node is unavailable: {error}")),
                 &[],
             )

@@ -1,7 +1,7 @@
 //! Serves one agent connection: drives the sans-I/O session over a socket and performs its actions.
 
 use super::Shared;
-use crate::protocol::{Action, Answer, Closed, Session};
+use crate::protocol::{Action, ActionResult, Closed, Session};
 use crate::spool::SpoolError;
 use std::io;
 use std::net::IpAddr;
@@ -12,8 +12,8 @@ use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 /// Timeout for a write to the peer.
-const WRITE: Duration = Duration::from_secs(60);
-const DATA_ALONE: &str = "only data files are taken";
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+const REPORTS_ONLY: &str = "only data files are taken";
 
 pub(super) async fn run(
     shared: &Shared,
@@ -23,13 +23,13 @@ pub(super) async fn run(
 ) -> io::Result<()> {
     let config = &shared.config;
     let password = shared.password.borrow().clone();
-    let mut session = Session::new(config.session.clone(), password.as_deref(), Instant::now());
+    let mut session = Session::new(config.session_limits.clone(), password.as_deref(), Instant::now());
     let mut chunk = Vec::with_capacity(16 * 1024);
     loop {
-        while let Some(action) = session.action() {
-            let answer = match action {
+        while let Some(action) = session.next_action() {
+            let result = match action {
                 Action::Write(bytes) => {
-                    timeout(WRITE, async {
+                    timeout(WRITE_TIMEOUT, async {
                         stream.write_all(&bytes).await?;
                         stream.flush().await
                     })
@@ -41,7 +41,7 @@ pub(super) async fn run(
                         Closed::Quit => tracing::debug!(%peer, "session ended"),
                         why => tracing::info!(%peer, ?why, "session closed"),
                     }
-                    let _ = timeout(WRITE, stream.shutdown()).await;
+                    let _ = timeout(WRITE_TIMEOUT, stream.shutdown()).await;
                     return Ok(());
                 }
                 Action::Offer { name, size } => {
@@ -51,7 +51,7 @@ pub(super) async fn run(
                 Action::Store { name, content } => store(shared, peer, name, content).await,
                 Action::Fetch { name } => fetch(shared, name).await,
             };
-            session.answer(answer, Instant::now());
+            session.complete(result, Instant::now());
         }
         let Some(deadline) = session.deadline() else {
             return Err(io::Error::other("session has neither a deadline nor a pending action"));
@@ -69,15 +69,17 @@ pub(super) async fn run(
     }
 }
 
-fn offer(shared: &Shared, name: &str) -> Answer {
+fn offer(shared: &Shared, name: &str) -> ActionResult {
     if (shared.shard_of)(name).is_some() {
         // Duplicate reports are detected by content, after the upload.
-        return Answer::Yes;
+        return ActionResult::Accepted;
     }
     match path(shared, name) {
-        None => Answer::Refused(DATA_ALONE),
-        Some(path) if path.exists() && !shared.config.overwrite => Answer::Refused("file already exists"),
-        Some(_) => Answer::Yes,
+        None => ActionResult::Rejected(REPORTS_ONLY),
+        Some(path) if path.exists() && !shared.config.overwrite => {
+            ActionResult::Rejected("file already exists")
+        }
+        Some(_) => ActionResult::Accepted,
     }
 }
 
@@ -86,48 +88,48 @@ fn path(shared: &Shared, name: &str) -> Option<PathBuf> {
     shared.config.files.as_ref().map(|files| shared.filters.path(files, name))
 }
 
-async fn store(shared: &Shared, peer: IpAddr, name: String, content: Vec<u8>) -> Answer {
+async fn store(shared: &Shared, peer: IpAddr, name: String, content: Vec<u8>) -> ActionResult {
     let bytes = content.len();
     let Some(shard) = (shared.shard_of)(&name) else {
-        let Some(path) = path(shared, &name) else { return Answer::Refused(DATA_ALONE) };
+        let Some(path) = path(shared, &name) else { return ActionResult::Rejected(REPORTS_ONLY) };
         let overwrite = shared.config.overwrite;
         let written =
             tokio::task::spawn_blocking(move || super::files::write(&path, &content, overwrite)).await;
         return match written.unwrap_or_else(|e| Err(io::Error::other(e))) {
             Ok(()) => {
                 tracing::info!(%peer, name, bytes, "file stored");
-                Answer::Yes
+                ActionResult::Accepted
             }
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                Answer::Refused("file already exists")
+                ActionResult::Rejected("file already exists")
             }
             Err(error) => {
                 tracing::warn!(%peer, name, bytes, %error, "cannot store file");
-                Answer::Refused("file could not be written")
+                ActionResult::Rejected("file could not be written")
             }
         };
     };
-    match shared.copies.accept(name.clone(), content, shard, (shared.cluster.now_ms)()).await {
-        Ok(copied) => {
-            tracing::debug!(%peer, name, bytes, shard, second_copy = copied, "file accepted");
-            Answer::Yes
+    match shared.replicator.accept(name.clone(), content, shard, (shared.cluster.now_ms)()).await {
+        Ok(replicated) => {
+            tracing::debug!(%peer, name, bytes, shard, second_copy = replicated, "file accepted");
+            ActionResult::Accepted
         }
         Err(error) => {
             tracing::warn!(%peer, name, bytes, %error, "file rejected");
             match error {
-                SpoolError::Exists(_) => Answer::Refused("file already exists"),
-                SpoolError::Full(_) => Answer::Refused("no room on the server"),
-                _ => Answer::Refused("file could not be written"),
+                SpoolError::Exists(_) => ActionResult::Rejected("file already exists"),
+                SpoolError::Full(_) => ActionResult::Rejected("no room on the server"),
+                _ => ActionResult::Rejected("file could not be written"),
             }
         }
     }
 }
 
-async fn fetch(shared: &Shared, name: String) -> Answer {
-    let Some(path) = path(shared, &name) else { return Answer::Missing };
+async fn fetch(shared: &Shared, name: String) -> ActionResult {
+    let Some(path) = path(shared, &name) else { return ActionResult::Missing };
     let read = tokio::task::spawn_blocking(move || super::files::read(&path)).await;
     match read {
-        Ok(Ok(content)) => Answer::Content(content),
-        _ => Answer::Missing,
+        Ok(Ok(content)) => ActionResult::Content(content),
+        _ => ActionResult::Missing,
     }
 }

@@ -30,7 +30,7 @@ fn prepare(name: &str) -> Server {
     let (address, spool_address) = (free_address(), free_address());
     let mut config = ServerConfig::new(address, folder.path().join("spool"), key.clone());
     config.spool_listen = Some(spool_address);
-    config.tls = Some(AgentTls { cert: folder.path().join("cert.pem"), key, given: None, ca: None });
+    config.tls = Some(AgentTls { cert: folder.path().join("cert.pem"), key, custom_cert: None, ca: None });
     let node = Node {
         name: name.into(),
         session: 1,
@@ -47,7 +47,7 @@ impl Server {
         Spool::open(self.folder.path().join("spool"), Limits::default()).unwrap()
     }
 
-    fn start(&self, id: NodeId, map: &watch::Sender<Arc<Map>>, stop: &CancellationToken) {
+    fn start(&self, id: NodeId, map: &watch::Sender<Arc<ClusterMap>>, stop: &CancellationToken) {
         let cluster = Cluster { node: id, map: map.subscribe(), now_ms: Arc::new(|| 1_000) };
         let shard_of: ShardOf = Arc::new(|name| name.ends_with(".data").then_some(5));
         tokio::spawn(run(self.config.clone(), cluster, shard_of, stop.clone()));
@@ -55,24 +55,30 @@ impl Server {
 
     fn client(&self, tls: Tls) -> ClientConfig {
         let address = format!("localhost:{}", self.address.port());
-        ClientConfig { address, tls, password: None, idle: Duration::from_secs(20), size: 1 << 20 }
+        ClientConfig {
+            address,
+            tls,
+            password: None,
+            idle_timeout: Duration::from_secs(20),
+            max_file_size: 1 << 20,
+        }
     }
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begin = Instant::now();
-    while !holds() {
-        assert!(begin.elapsed() < Duration::from_secs(20), "timed out waiting for {what}");
+async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < Duration::from_secs(20), "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-async fn open(address: SocketAddr) -> TcpStream {
-    let begin = Instant::now();
+async fn connect(address: SocketAddr) -> TcpStream {
+    let started = Instant::now();
     loop {
         match TcpStream::connect(address).await {
             Ok(stream) => return stream,
-            Err(_) if begin.elapsed() < Duration::from_secs(20) => {
+            Err(_) if started.elapsed() < Duration::from_secs(20) => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             Err(error) => panic!("{error}"),
@@ -80,9 +86,9 @@ async fn open(address: SocketAddr) -> TcpStream {
     }
 }
 
-fn map_of(servers: &[&Server], owner: NodeId, epoch: u64) -> Arc<Map> {
+fn map_of(servers: &[&Server], owner: NodeId, epoch: u64) -> Arc<ClusterMap> {
     let nodes = servers.iter().zip(1..).map(|(server, id)| (id, server.node.clone())).collect();
-    Arc::new(Map { nodes, shards: vec![Owner { node: owner, epoch }; 4096], ..Map::default() })
+    Arc::new(ClusterMap { nodes, shards: vec![Owner { node: owner, epoch }; 4096], ..ClusterMap::default() })
 }
 
 #[tokio::test]
@@ -92,8 +98,8 @@ async fn transcripts_over_a_socket_and_files_over_tls() {
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
-    let mut stream = open(server.address).await;
-    for (said, expected) in [
+    let mut stream = connect(server.address).await;
+    for (sent, expected) in [
         ("SEND <hello.data> SIZE 17\n", "SEND OK\n"),
         ("Hello, Tentacle!\n", "SEND OK\n"),
         ("SEND <a.conf> SIZE 3\n", "SEND OK\n"),
@@ -106,10 +112,10 @@ async fn transcripts_over_a_socket_and_files_over_tls() {
         ("RECV OK\n", "abc"),
         ("RECV <nope>\n", "RECV ERR (file does not exist)\n"),
     ] {
-        stream.write_all(said.as_bytes()).await.unwrap();
+        stream.write_all(sent.as_bytes()).await.unwrap();
         let mut reply = vec![0; expected.len()];
         stream.read_exact(&mut reply).await.unwrap();
-        assert_eq!(String::from_utf8_lossy(&reply), expected, "after {said:?}");
+        assert_eq!(String::from_utf8_lossy(&reply), expected, "after {sent:?}");
     }
     stream.write_all(b"QUIT\n").await.unwrap();
     assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
@@ -124,13 +130,13 @@ async fn transcripts_over_a_socket_and_files_over_tls() {
     let again =
         client::send_contents(&server.client(Tls::Unverified), &[("t.data".into(), vec![b'y'])]).await;
     assert!(
-        matches!(again, Err(ClientError::Refused { reply, .. }) if reply == "SEND ERR (file already exists)")
+        matches!(again, Err(ClientError::Rejected { reply, .. }) if reply == "SEND ERR (file already exists)")
     );
     stop.cancel();
 }
 
 #[tokio::test]
-async fn the_password_in_a_file_is_followed() {
+async fn reloads_password_file() {
     let mut server = prepare("a");
     let file = server.folder.path().join("agents.password");
     std::fs::write(&file, "one\n").unwrap();
@@ -138,86 +144,86 @@ async fn the_password_in_a_file_is_followed() {
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
-    drop(open(server.address).await);
-    let is_taken = async |name: &str, password: Option<&str>| {
+    drop(connect(server.address).await);
+    let is_accepted = async |name: &str, password: Option<&str>| {
         let config = ClientConfig { password: password.map(str::to_owned), ..server.client(Tls::Unverified) };
         client::send_contents(&config, &[(name.into(), b"x".to_vec())]).await.is_ok()
     };
-    assert!(!is_taken("a.data", None).await && is_taken("b.data", Some("one")).await);
+    assert!(!is_accepted("a.data", None).await && is_accepted("b.data", Some("one")).await);
     std::fs::write(&file, "two").unwrap();
-    let begin = Instant::now();
-    while !is_taken(&format!("{}.data", begin.elapsed().as_millis()), Some("two")).await {
-        assert!(begin.elapsed() < Duration::from_secs(20), "the new password never took effect");
+    let started = Instant::now();
+    while !is_accepted(&format!("{}.data", started.elapsed().as_millis()), Some("two")).await {
+        assert!(started.elapsed() < Duration::from_secs(20), "the new password never took effect");
     }
-    assert!(!is_taken("c.data", Some("one")).await);
+    assert!(!is_accepted("c.data", Some("one")).await);
     std::fs::remove_file(&file).unwrap();
-    while !is_taken(&format!("{}.data", begin.elapsed().as_millis()), None).await {
-        assert!(begin.elapsed() < Duration::from_secs(40), "a password is still required");
+    while !is_accepted(&format!("{}.data", started.elapsed().as_millis()), None).await {
+        assert!(started.elapsed() < Duration::from_secs(40), "a password is still required");
     }
     stop.cancel();
 }
 
 #[tokio::test]
-async fn configurations_are_neither_taken_nor_given_unless_a_folder_is_named() {
+async fn rejects_configuration_files_without_files_directory() {
     let server = prepare("a");
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
-    let mut stream = open(server.address).await;
+    let mut stream = connect(server.address).await;
     // An agent with remote configuration requests its checksum, finds none, offers its own configuration, and
     // then sends its report.
-    for (said, expected) in [
+    for (sent, expected) in [
         ("RECV <a.md5>\n", "RECV ERR (file does not exist)\n"),
         ("SEND <a.conf> SIZE 3\n", "SEND ERR (only data files are taken)\n"),
         ("SEND <hello.data> SIZE 2\n", "SEND OK\n"),
         ("x\n", "SEND OK\n"),
     ] {
-        stream.write_all(said.as_bytes()).await.unwrap();
+        stream.write_all(sent.as_bytes()).await.unwrap();
         let mut reply = vec![0; expected.len()];
         stream.read_exact(&mut reply).await.unwrap();
-        assert_eq!(String::from_utf8_lossy(&reply), expected, "after {said:?}");
+        assert_eq!(String::from_utf8_lossy(&reply), expected, "after {sent:?}");
     }
     stop.cancel();
 }
 
 #[tokio::test]
-async fn who_speaks_outdated_tls_is_told_with_its_address() {
+async fn reports_outdated_tls_client_with_its_address() {
     let mut server = prepare("a");
-    let (to, mut told) = mpsc::channel(4);
-    server.config.turned_away = Some(to);
+    let (notice_tx, mut notices) = mpsc::channel(4);
+    server.config.rejection_notices = Some(notice_tx);
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
     // A TLS 1.1 ClientHello with one cipher suite, as sent by OpenSSL 0.9.8.
-    let mut greeting = vec![0x16, 3, 1, 0, 45, 1, 0, 0, 41, 3, 2];
-    greeting.extend([7; 32]);
-    greeting.extend([0, 0, 2, 0, 0x2f, 1, 0]);
+    let mut client_hello = vec![0x16, 3, 1, 0, 45, 1, 0, 0, 41, 3, 2];
+    client_hello.extend([7; 32]);
+    client_hello.extend([0, 0, 2, 0, 0x2f, 1, 0]);
     for _ in 0..3 {
-        let mut stream = open(server.address).await;
-        stream.write_all(&greeting).await.unwrap();
+        let mut stream = connect(server.address).await;
+        stream.write_all(&client_hello).await.unwrap();
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest).await;
     }
-    let text = told.recv().await.unwrap();
+    let text = notices.recv().await.unwrap();
     assert!(text.starts_with("127.0.0.1 does not support TLS 1.2"), "{text}");
     // Reported only once, regardless of the number of attempts.
-    assert!(told.try_recv().is_err());
+    assert!(notices.try_recv().is_err());
     stop.cancel();
 }
 
 #[tokio::test]
-async fn who_comes_without_tls_from_a_network_that_is_not_named_is_refused() {
+async fn rejects_plaintext_from_unlisted_network() {
     let mut server = prepare("a");
-    server.config.plain_from = vec![([10, 0, 0, 0].into(), 8)];
+    server.config.plaintext_networks = vec![([10, 0, 0, 0].into(), 8)];
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
-    let mut stream = open(server.address).await;
+    let mut stream = connect(server.address).await;
     stream.write_all(b"SEND <hello.data> SIZE 1\n").await.unwrap();
     // The connection is closed without any protocol reply.
-    let mut said = Vec::new();
-    let _ = stream.read_to_end(&mut said).await;
-    assert!(said.is_empty(), "{}", String::from_utf8_lossy(&said));
+    let mut received = Vec::new();
+    let _ = stream.read_to_end(&mut received).await;
+    assert!(received.is_empty(), "{}", String::from_utf8_lossy(&received));
     let secured = server.client(Tls::Unverified);
     client::send_contents(&secured, &[("t.data".into(), b"x".to_vec())]).await.unwrap();
     assert_eq!(server.spool().entries(5).unwrap().len(), 1);
@@ -225,18 +231,18 @@ async fn who_comes_without_tls_from_a_network_that_is_not_named_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_at_once_are_all_accepted_and_share_what_they_cost() {
+async fn accepts_concurrent_uploads_in_sender_order() {
     const SENDERS: usize = 64;
     let server = prepare("a");
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
-    open(server.address).await;
+    connect(server.address).await;
     let mut senders = tokio::task::JoinSet::new();
     for sender in 0..SENDERS {
         let config = server.client(Tls::Off);
         // The large file is synced separately.
-        let size = if sender == 7 { crate::spool::LARGE } else { 1 + sender };
+        let size = if sender == 7 { crate::spool::LARGE_FILE_BYTES } else { 1 + sender };
         let files: Vec<_> = (0..5).map(|k| (format!("{sender}.{k}.data"), vec![b'x'; size])).collect();
         senders.spawn(async move { client::send_contents(&config, &files).await });
     }
@@ -259,22 +265,24 @@ async fn many_at_once_are_all_accepted_and_share_what_they_cost() {
 }
 
 #[tokio::test]
-async fn two_copies_deletion_on_both_and_take_over() {
+async fn replicates_deletes_and_takes_over_entries() {
     let (a, b) = (prepare("a"), prepare("b"));
     let map = watch::Sender::new(map_of(&[&a, &b], 2, 1));
     let stop = CancellationToken::new();
     a.start(1, &map, &stop);
     b.start(2, &map, &stop);
-    until("readiness of the owner", || b.spool().readiness().get(&5) == Some(&1)).await;
-    open(a.address).await;
+    wait_until("readiness of the owner", || b.spool().readiness().get(&5) == Some(&1)).await;
+    connect(a.address).await;
 
     // Received by a and owned by b: both nodes have the file when the client gets the acknowledgement.
     client::send_contents(&a.client(Tls::Off), &[("one.data".into(), b"1".to_vec())]).await.unwrap();
     let at_b = b.spool().entries(5).unwrap();
     assert_eq!((a.spool().entries(5).unwrap().len(), at_b.len()), (1, 1));
-    b.spool().done(&at_b[0]).unwrap();
-    until("deletion on both nodes", || !a.spool().has_work(5) && b.spool().handed_done().unwrap().is_empty())
-        .await;
+    b.spool().mark_done(&at_b[0]).unwrap();
+    wait_until("deletion on both nodes", || {
+        !a.spool().has_work(5) && b.spool().done_entries().unwrap().is_empty()
+    })
+    .await;
 
     // Ownership moves. Before it becomes ready, the new owner has every entry, including those accepted while
     // it was down.
@@ -285,22 +293,22 @@ async fn two_copies_deletion_on_both_and_take_over() {
     let id = b.spool().entries(5).unwrap()[0].id;
     assert!(!a.spool().has_work(5));
     map.send_replace(map_of(&[&a, &b], 1, 2));
-    until("readiness of the new owner", || a.spool().readiness().get(&5) == Some(&2)).await;
+    wait_until("readiness of the new owner", || a.spool().readiness().get(&5) == Some(&2)).await;
     let entries = a.spool().entries(5).unwrap();
     assert_eq!(a.spool().read(&entries[0]).unwrap().content, b"2");
 
     // After forwarding, the entry has the same ID under the correct shard on both nodes, and is gone from the
     // old shard.
     a.spool().forward(&entries[0], 9).unwrap();
-    until("forwarding", || a.spool().handed_forward().unwrap().is_empty()).await;
-    assert!(a.spool().has(9, id) && b.spool().has(9, id) && !b.spool().has(5, id));
+    wait_until("forwarding", || a.spool().forward_entries().unwrap().is_empty()).await;
+    assert!(a.spool().is_pending(9, id) && b.spool().is_pending(9, id) && !b.spool().is_pending(5, id));
     assert!(a.spool().read(&a.spool().entries(9).unwrap()[0]).unwrap().header.forwarded);
     stop.cancel();
 }
 
 /// Sends one file from each of 32 concurrent senders and returns the sorted file names.
-async fn send_at_once(server: &Server) -> Vec<String> {
-    open(server.address).await;
+async fn send_concurrently(server: &Server) -> Vec<String> {
+    connect(server.address).await;
     let names: Vec<String> = (10..42).map(|sender| format!("{sender}.data")).collect();
     let mut senders = tokio::task::JoinSet::new();
     for (size, name) in (1..).zip(&names) {
@@ -321,14 +329,14 @@ fn names_at(servers: &[&Server]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_the_owner_refuses_of_a_group_goes_to_another_node() {
+async fn replicas_rejected_by_owner_go_to_another_node() {
     let (a, mut b, c) = (prepare("a"), prepare("b"), prepare("c"));
-    b.config.spool_limits.entries = 10;
+    b.config.spool_limits.max_entries = 10;
     let map = watch::Sender::new(map_of(&[&a, &b, &c], 2, 1));
     let stop = CancellationToken::new();
     (1..).zip([&a, &b, &c]).for_each(|(id, server)| server.start(id, &map, &stop));
-    until("readiness of the owner", || b.spool().readiness().len() == 4096).await;
-    let sent = send_at_once(&a).await;
+    wait_until("readiness of the owner", || b.spool().readiness().len() == 4096).await;
+    let sent = send_concurrently(&a).await;
     let mut copied = names_at(&[&b, &c]);
     copied.dedup();
     assert_eq!((copied, names_at(&[&b]).len()), (sent, 10));
@@ -336,15 +344,15 @@ async fn what_the_owner_refuses_of_a_group_goes_to_another_node() {
 }
 
 #[tokio::test]
-async fn copies_pass_an_owner_that_hangs() {
+async fn replication_bypasses_unresponsive_owner() {
     let (a, b, c) = (prepare("a"), prepare("b"), prepare("c"));
     let map = watch::Sender::new(map_of(&[&a, &b, &c], 2, 1));
     let stop = CancellationToken::new();
     let _silent = TcpListener::bind(&b.node.spool_address).await.unwrap();
     a.start(1, &map, &stop);
     c.start(3, &map, &stop);
-    open(c.config.spool_listen.unwrap()).await;
-    assert_eq!(send_at_once(&a).await, names_at(&[&c]));
+    connect(c.config.spool_listen.unwrap()).await;
+    assert_eq!(send_concurrently(&a).await, names_at(&[&c]));
     stop.cancel();
 }
 
@@ -352,24 +360,24 @@ async fn copies_pass_an_owner_that_hangs() {
 #[case::hangs_up_as_the_first_release(false)]
 #[case::stalls(true)]
 #[tokio::test]
-async fn a_node_that_takes_no_group_has_each_copy_before_the_agent_is_told(#[case] stalls: bool) {
+async fn replicates_individually_before_ack_if_batches_fail(#[case] stalls: bool) {
     let (a, old) = (prepare("a"), prepare("old"));
     let map = watch::Sender::new(map_of(&[&a, &old], 2, 1));
     let stop = CancellationToken::new();
     let cluster = Cluster { node: 2, map: map.subscribe(), now_ms: Arc::new(|| 1_000) };
     let acceptor =
-        TlsAcceptor::from(NodeKey::open(&old.config.node_key).unwrap().acceptor(&cluster).unwrap());
+        TlsAcceptor::from(NodeKey::open(&old.config.node_key).unwrap().server_config(&cluster).unwrap());
     let listener = TcpListener::bind(&old.node.spool_address).await.unwrap();
-    let kept = watch::Sender::new(std::collections::BTreeSet::new());
-    let copied = kept.subscribe();
+    let stored = watch::Sender::new(std::collections::BTreeSet::new());
+    let copied = stored.subscribe();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (shaken, kept) = (acceptor.accept(stream), kept.clone());
+            let (handshake, stored) = (acceptor.accept(stream), stored.clone());
             tokio::spawn(async move {
-                let mut stream = shaken.await.unwrap();
+                let mut stream = handshake.await.unwrap();
                 while let Ok((peer::Request::Put(header), _)) = peer::read(&mut stream).await {
-                    kept.send_modify(|names| names.extend([header.name]));
-                    peer::write(&mut stream, peer::Reply::Kept(true), &[]).await.unwrap();
+                    stored.send_modify(|names| names.extend([header.name]));
+                    peer::write(&mut stream, peer::Reply::Stored(true), &[]).await.unwrap();
                 }
                 if stalls {
                     std::future::pending::<()>().await;
@@ -378,62 +386,64 @@ async fn a_node_that_takes_no_group_has_each_copy_before_the_agent_is_told(#[cas
         }
     });
     a.start(1, &map, &stop);
-    let sent = send_at_once(&a).await;
+    let sent = send_concurrently(&a).await;
     assert_eq!(*copied.borrow(), sent.into_iter().collect());
     stop.cancel();
 }
 
 #[tokio::test]
-async fn each_copy_of_a_group_has_its_own_answer() {
+async fn each_replica_in_batch_gets_its_own_reply() {
     let (a, b) = (prepare("a"), prepare("b"));
-    let [here, there] = [(&a, 1), (&b, 2)].map(|(server, id)| Intake::open(server.spool(), id).unwrap());
-    let file = |name: &str| (here.accept(name, b"abc", 5, 1).unwrap().header().clone(), 3);
+    let [local, remote] = [(&a, 1), (&b, 2)].map(|(server, id)| Intake::open(server.spool(), id).unwrap());
+    let file = |name: &str| (local.accept(name, b"abc", 5, 1).unwrap().header().clone(), 3);
     let files = vec![file("done.data"), file("damaged.data"), file("new.data")];
-    there.take_copy(&files[0].0, b"abc").unwrap();
-    there.spool().done(&there.entries(5).unwrap()[0]).unwrap();
-    let holder = Holder::new(Arc::new(there));
-    let put = async |contents: &[u8]| holder.put_all(files.clone(), contents).await;
-    use peer::Reply::{Each, Kept, Refused};
+    remote.store_replica(&files[0].0, b"abc").unwrap();
+    remote.spool().mark_done(&remote.entries(5).unwrap()[0]).unwrap();
+    let replicas = ReplicaStore::new(Arc::new(remote));
+    let put = async |contents: &[u8]| replicas.put_all(files.clone(), contents).await;
+    use peer::Reply::{Batch, Refused, Stored};
     assert!(matches!(put(b"abcabcab").await, Refused(why) if why.contains("shorter")));
     for _ in 0..2 {
         assert!(
-            matches!(put(b"abcxyzabc").await, Each(all) if matches!(all[..], [Kept(false), Refused(_), Kept(true)]))
+            matches!(put(b"abcxyzabc").await, Batch(all) if matches!(all[..], [Stored(false), Refused(_), Stored(true)]))
         );
         assert_eq!(names_at(&[&b]), ["new.data"]);
     }
 }
 
 #[tokio::test]
-async fn a_server_reaches_the_judge_of_another_node() {
+async fn relays_to_data_server_of_another_node() {
     let (mut one, mut two) = (prepare("a"), prepare("b"));
-    let (relay, judge) = (one.folder.path().join("relay/in.sock"), two.folder.path().join("judge.sock"));
-    (one.config.relay, two.config.judge) = (Some(relay.clone()), Some(judge.clone()));
+    let (relay, data_server_socket) =
+        (one.folder.path().join("relay/in.sock"), two.folder.path().join("judge.sock"));
+    (one.config.relay_socket, two.config.data_server_socket) =
+        (Some(relay.clone()), Some(data_server_socket.clone()));
     let map = watch::Sender::new(map_of(&[&one, &two], 2, 1));
     let stop = CancellationToken::new();
     one.start(1, &map, &stop);
     two.start(2, &map, &stop);
-    open(two.node.spool_address.parse().unwrap()).await;
-    until("the relay socket", || relay.exists()).await;
-    let ask = async |node: u64| {
+    connect(two.node.spool_address.parse().unwrap()).await;
+    wait_until("the relay socket", || relay.exists()).await;
+    let request = async |node: u64| {
         let mut stream = UnixStream::connect(&relay).await.unwrap();
         stream.write_u64(node).await.unwrap();
         stream.write_all(b"ping").await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // A rejected connection is closed regardless of what it has sent.
-        let ended = stream.read_to_end(&mut answer).await;
-        assert!(ended.is_ok() || answer.is_empty(), "{ended:?}");
-        answer
+        let ended = stream.read_to_end(&mut response).await;
+        assert!(ended.is_ok() || response.is_empty(), "{ended:?}");
+        response
     };
-    assert_eq!(ask(2).await, b"", "no data server is listening on that node yet");
-    let listener = UnixListener::bind(&judge).unwrap();
-    let judges = async {
+    assert_eq!(request(2).await, b"", "no data server is listening on that node yet");
+    let listener = UnixListener::bind(&data_server_socket).unwrap();
+    let data_server = async {
         let (mut stream, _) = listener.accept().await.unwrap();
-        let mut said = [0; 4];
-        stream.read_exact(&mut said).await.unwrap();
-        stream.write_all(&[&said[..], b" pong"].concat()).await.unwrap();
+        let mut received = [0; 4];
+        stream.read_exact(&mut received).await.unwrap();
+        stream.write_all(&[&received[..], b" pong"].concat()).await.unwrap();
     };
-    let (answer, ()) = tokio::join!(ask(2), judges);
-    assert_eq!(answer, b"ping pong");
-    assert_eq!(ask(9).await, b"", "no such node");
+    let (response, ()) = tokio::join!(request(2), data_server);
+    assert_eq!(response, b"ping pong");
+    assert_eq!(request(9).await, b"", "no such node");
     stop.cancel();
 }

@@ -1,7 +1,7 @@
 //! The `bad` directory: files that could not be processed, each with its reason. Its size is bounded, and the
 //! oldest files are deleted first.
 
-use super::disk::{remove, sync_all};
+use super::disk::{remove, sync_file_system};
 use super::{Entry, Spool, SpoolError};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,19 +33,19 @@ impl Spool {
             let content = match self.read(entry) {
                 Ok(stored) => Ok((stored.header.name, stored.content)),
                 // The raw bytes may help to diagnose the corruption.
-                Err(SpoolError::Damaged { .. }) => {
+                Err(SpoolError::Corrupt { .. }) => {
                     entry.bytes().map(|bytes| (format!("{}.entry", entry.id), bytes))
                 }
                 Err(error) => Err(error),
             };
             match content.and_then(|(name, content)| self.write_bad(&name, &content, reason, sync_each)) {
                 // Another data server has already processed the entry.
-                Err(error) if error.is_gone() => {}
+                Err(error) if error.is_not_found() => {}
                 Err(error) => (losses.unsaved, losses.error) = (losses.unsaved + 1, Some(error)),
                 Ok(()) => {}
             }
         }
-        let synced = if sync_each { Ok(()) } else { sync_all(&self.root) };
+        let synced = if sync_each { Ok(()) } else { sync_file_system(&self.root) };
         match synced.and_then(|()| self.prune_bad()) {
             Ok(deleted) => losses.deleted = deleted,
             Err(error) => losses.error = Some(error),
@@ -54,7 +54,7 @@ impl Spool {
     }
 
     /// Stores bytes that are not a valid entry in `bad`.
-    pub(super) fn set_aside(&self, name: &str, content: &[u8], reason_json: &str) -> Result<(), SpoolError> {
+    pub(super) fn quarantine(&self, name: &str, content: &[u8], reason_json: &str) -> Result<(), SpoolError> {
         self.write_bad(name, content, reason_json, true)?;
         self.prune_bad().map(drop)
     }
@@ -98,7 +98,7 @@ impl Spool {
         files.sort();
         let (mut bytes, mut deleted) = (files.iter().map(|file| file.1).sum::<u64>(), 0);
         for (_, size, path) in &files {
-            if files.len() - deleted <= self.limits.bad_files && bytes <= self.limits.bad_bytes {
+            if files.len() - deleted <= self.limits.max_bad_files && bytes <= self.limits.max_bad_bytes {
                 break;
             }
             remove(path)?;

@@ -7,12 +7,12 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-pub(super) fn make_folder(path: &Path) -> Result<(), SpoolError> {
+pub(super) fn create_dir(path: &Path) -> Result<(), SpoolError> {
     if path.is_dir() {
         return Ok(());
     }
     fs::create_dir_all(path).map_err(|e| SpoolError::io("create", path, e))?;
-    sync_folder(path.parent().unwrap_or(path))
+    sync_dir(path.parent().unwrap_or(path))
 }
 
 pub(super) fn write(path: &Path, bytes: &[u8], synced: bool) -> Result<(), SpoolError> {
@@ -21,7 +21,7 @@ pub(super) fn write(path: &Path, bytes: &[u8], synced: bool) -> Result<(), Spool
     written.map_err(|e| SpoolError::io("write", path, e))
 }
 
-pub(super) fn sync_folder(path: &Path) -> Result<(), SpoolError> {
+pub(super) fn sync_dir(path: &Path) -> Result<(), SpoolError> {
     File::open(path).and_then(|folder| folder.sync_all()).map_err(|e| SpoolError::io("sync", path, e))
 }
 
@@ -39,7 +39,7 @@ pub(super) fn touch(folder: &File) -> io::Result<()> {
 }
 
 /// Flushes the whole file system that contains `root` to disk.
-pub(super) fn sync_all(root: &Path) -> Result<(), SpoolError> {
+pub(super) fn sync_file_system(root: &Path) -> Result<(), SpoolError> {
     let synced = File::open(root).and_then(|folder| Ok(nix::unistd::syncfs(&folder)?));
     synced.map_err(|e| SpoolError::io("sync", root, e))
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// Maximum length of the header line in bytes. A name has at most 240 bytes, and JSON escaping can expand
 /// each to six.
-const HEADER_BYTES_MAX: usize = 4096;
+const MAX_HEADER_BYTES: usize = 4096;
 
 /// Metadata assigned to a file when it is accepted. Both copies carry the same header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,11 +85,11 @@ pub struct Entry {
     pub id: EntryId,
     /// Shard that the entry is filed under.
     pub shard: u16,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Location {
     File(PathBuf),
     /// A journal record: segment, byte offset and length.
     Record(Arc<Segment>, u64, u32),
@@ -98,9 +98,9 @@ pub(super) enum Place {
 impl Entry {
     /// Returns the path of the file that contains the entry: its own file or a journal segment.
     pub fn path(&self) -> &Path {
-        match &self.place {
-            Place::File(path) => path,
-            Place::Record(segment, ..) => segment.path(),
+        match &self.location {
+            Location::File(path) => path,
+            Location::Record(segment, ..) => segment.path(),
         }
     }
 
@@ -111,17 +111,17 @@ impl Entry {
 
     /// Returns the journal segment that contains the entry, if any.
     pub(super) fn segment(&self) -> Option<&Arc<Segment>> {
-        match &self.place {
-            Place::File(_) => None,
-            Place::Record(segment, ..) => Some(segment),
+        match &self.location {
+            Location::File(_) => None,
+            Location::Record(segment, ..) => Some(segment),
         }
     }
 
     /// Reads the encoded entry: header line and content.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, SpoolError> {
-        match &self.place {
-            Place::File(path) => read_file(path).map_err(|e| SpoolError::io("read", path, e)),
-            Place::Record(segment, at, length) => segment.read(*at, *length),
+        match &self.location {
+            Location::File(path) => read_file(path).map_err(|e| SpoolError::io("read", path, e)),
+            Location::Record(segment, offset, length) => segment.read(*offset, *length),
         }
     }
 
@@ -153,8 +153,8 @@ pub(crate) fn report_key(name: &str, content: &[u8]) -> String {
     context.update(content);
     let mut hex = String::with_capacity(64);
     for byte in context.finish().as_ref() {
-        for half in [byte >> 4, byte & 15] {
-            hex.push(char::from(b"0123456789abcdef"[usize::from(half)]));
+        for nibble in [byte >> 4, byte & 15] {
+            hex.push(char::from(b"0123456789abcdef"[usize::from(nibble)]));
         }
     }
     hex
@@ -163,42 +163,42 @@ pub(crate) fn report_key(name: &str, content: &[u8]) -> String {
 /// Start of the header line's last field, which is followed by eight hex digits and `"}`. The value is the
 /// CRC-32 of the preceding part of the line and of the content, and is much cheaper to verify than the report
 /// key. Version 0.1.0 neither writes nor reads this field.
-const CRC: &str = r#","crc":""#;
-const CRC_BYTES: usize = CRC.len() + 10;
+const CRC_PREFIX: &str = r#","crc":""#;
+const CRC_BYTES: usize = CRC_PREFIX.len() + 10;
 
-fn line_end(begin: &[u8], content: &[u8]) -> String {
+fn checksum_suffix(prefix: &[u8], content: &[u8]) -> String {
     let mut crc = crc32fast::Hasher::new();
-    crc.update(begin);
+    crc.update(prefix);
     crc.update(content);
-    format!("{CRC}{:08x}\"}}", crc.finalize())
+    format!("{CRC_PREFIX}{:08x}\"}}", crc.finalize())
 }
 
 pub(super) fn encode(header: &Header, content: &[u8]) -> Result<Vec<u8>, SpoolError> {
-    let line = serde_json::to_vec(header).map_err(|e| SpoolError::Damaged {
+    let line = serde_json::to_vec(header).map_err(|e| SpoolError::Corrupt {
         path: PathBuf::from(header.id().file_name()),
         why: e.to_string(),
     })?;
-    let begin = line.strip_suffix(b"}").unwrap_or(&line);
-    Ok([begin, line_end(begin, content).as_bytes(), b"\n", content].concat())
+    let prefix = line.strip_suffix(b"}").unwrap_or(&line);
+    Ok([prefix, checksum_suffix(prefix, content).as_bytes(), b"\n", content].concat())
 }
 
 /// Decodes and verifies an entry. `path` is the origin of the bytes, for error messages.
 pub(super) fn decode(mut bytes: Vec<u8>, path: &Path) -> Result<Stored, SpoolError> {
-    let damaged = |why: String| SpoolError::Damaged { path: path.to_owned(), why };
-    let end = bytes.iter().take(HEADER_BYTES_MAX).position(|&byte| byte == b'\n');
-    let end = end.ok_or_else(|| damaged("no header line".into()))?;
+    let corrupt = |why: String| SpoolError::Corrupt { path: path.to_owned(), why };
+    let end = bytes.iter().take(MAX_HEADER_BYTES).position(|&byte| byte == b'\n');
+    let end = end.ok_or_else(|| corrupt("no header line".into()))?;
     let (line, content) = (&bytes[..end], &bytes[end + 1..]);
-    let header: Header = serde_json::from_slice(line).map_err(|e| damaged(e.to_string()))?;
+    let header: Header = serde_json::from_slice(line).map_err(|e| corrupt(e.to_string()))?;
     if header.version != VERSION {
-        return Err(damaged(format!("unsupported header version {} (expected {VERSION})", header.version)));
+        return Err(corrupt(format!("unsupported header version {} (expected {VERSION})", header.version)));
     }
-    let (begin, crc) = line.split_at(end.saturating_sub(CRC_BYTES));
-    let is_whole = match crc.starts_with(CRC.as_bytes()) {
-        true => crc == line_end(begin, content).as_bytes(),
+    let (prefix, crc) = line.split_at(end.saturating_sub(CRC_BYTES));
+    let is_intact = match crc.starts_with(CRC_PREFIX.as_bytes()) {
+        true => crc == checksum_suffix(prefix, content).as_bytes(),
         false => report_key(&header.name, content) == header.key,
     };
-    if !is_whole {
-        return Err(damaged("checksum mismatch".into()));
+    if !is_intact {
+        return Err(corrupt("checksum mismatch".into()));
     }
     bytes.drain(..=end);
     Ok(Stored { header, content: bytes })
@@ -228,9 +228,9 @@ pub(super) fn read_header(path: &Path) -> Result<(Header, u64), SpoolError> {
     let file = std::fs::File::open(path).map_err(io)?;
     let size = file.metadata().map_err(io)?.len();
     let mut line = Vec::new();
-    BufReader::new(file.take(HEADER_BYTES_MAX as u64)).read_until(b'\n', &mut line).map_err(io)?;
+    BufReader::new(file.take(MAX_HEADER_BYTES as u64)).read_until(b'\n', &mut line).map_err(io)?;
     let header = serde_json::from_slice(&line)
-        .map_err(|e| SpoolError::Damaged { path: path.to_owned(), why: e.to_string() })?;
+        .map_err(|e| SpoolError::Corrupt { path: path.to_owned(), why: e.to_string() })?;
     Ok((header, size - line.len() as u64))
 }
 
@@ -256,20 +256,20 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_makes_another_entry() {
+    fn bit_flip_never_decodes_to_different_entry() {
         let (stored, path) = (stored(), Path::new("entry"));
         let bytes = encode(&stored.header, &stored.content).unwrap();
         assert_eq!(decode(bytes.clone(), path).unwrap(), stored);
         for bit in 0..bytes.len() * 8 {
-            let mut damaged = bytes.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
+            let mut corrupt = bytes.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
             // A flip in the checksum's field name is harmless, because the report key is verified instead.
-            assert!(decode(damaged, path).ok().is_none_or(|read| read == stored), "bit {bit}");
+            assert!(decode(corrupt, path).ok().is_none_or(|read| read == stored), "bit {bit}");
         }
     }
 
     #[test]
-    fn an_entry_of_the_first_release_is_checked_by_its_key() {
+    fn entry_without_crc_is_verified_by_report_key() {
         let (stored, path) = (stored(), Path::new("entry"));
         let line = serde_json::to_vec(&stored.header).unwrap();
         assert_eq!(decode([&line[..], b"\n", &stored.content].concat(), path).unwrap(), stored);

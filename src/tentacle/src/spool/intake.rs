@@ -1,12 +1,12 @@
 //! The Tentacle server's side of the spool: accepts files, assigns their order, enforces the limits, and
 //! allows one pending entry per name.
 
-use super::disk::sync_all;
+use super::disk::sync_file_system;
 use super::entry::{encode, read_header, report_key};
 use super::journal::Journal;
-use super::recover::{Old, recover, restore};
-use super::segment::{Fate, Segment, Whose};
-use super::{Entry, EntryId, Header, Quiet, READINESS, Spool, SpoolError, Stored, VERSION, remove};
+use super::recover::{OldSegment, recover, restore};
+use super::segment::{EntryStatus, Segment, ShardEntryId};
+use super::{DirCache, Entry, EntryId, Header, READINESS_FILE, Spool, SpoolError, Stored, VERSION, remove};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,13 +17,13 @@ use std::time::{Duration, Instant};
 const SEQUENCE_BLOCK: u64 = 10_000;
 
 /// Size in bytes from which an entry gets its own file and sync, because the journal would write it twice.
-pub(crate) const LARGE: usize = 1 << 20;
+pub(crate) const LARGE_FILE_BYTES: usize = 1 << 20;
 
 /// Maximum number of entries that are synced individually. Above it, the whole file system is synced.
-const SINGLE: usize = 200;
+const MAX_SEPARATE_SYNCS: usize = 200;
 
 /// Interval between attempts to restore a previous process's journal when the disk was full.
-const AGAIN: Duration = Duration::from_secs(10);
+const RESTORE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Result of accepting a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,14 +31,14 @@ pub enum Accepted {
     /// A new entry was stored.
     New(Header),
     /// An identical file was already pending.
-    Known(Header),
+    Duplicate(Header),
 }
 
 impl Accepted {
     /// Returns the header of the stored entry.
     pub fn header(&self) -> &Header {
         match self {
-            Accepted::New(header) | Accepted::Known(header) => header,
+            Accepted::New(header) | Accepted::Duplicate(header) => header,
         }
     }
 }
@@ -66,19 +66,19 @@ pub struct Intake {
     state: Mutex<State>,
     /// Segments of a previous process that could not be restored for lack of space, and the time of the last
     /// attempt.
-    old: Mutex<(Vec<Old>, Instant)>,
+    unrestored: Mutex<(Vec<OldSegment>, Instant)>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    names: HashMap<String, Known>,
+    names: HashMap<String, NameIndexEntry>,
     /// Content size and name of every entry, from just before it is written until it is deleted.
-    sizes: HashMap<Whose, (u64, String)>,
+    sizes: HashMap<ShardEntryId, (u64, String)>,
     /// Entries that exist only in the journal.
-    records: BTreeMap<Whose, Record>,
+    records: BTreeMap<ShardEntryId, Record>,
     /// Status updates for entries that are not in `records` yet. The data server can process an entry as soon
     /// as it is written.
-    early: HashMap<Whose, Fate>,
+    early_statuses: HashMap<ShardEntryId, EntryStatus>,
     bytes: u64,
     last_ms: i64,
     sequence: u64,
@@ -89,11 +89,11 @@ struct State {
 struct Record {
     entry: Entry,
     since: Instant,
-    fate: Option<Fate>,
+    status: Option<EntryStatus>,
 }
 
 #[derive(Clone, Debug)]
-struct Known {
+struct NameIndexEntry {
     key: String,
     shard: u16,
     id: EntryId,
@@ -112,7 +112,7 @@ impl Intake {
         for file in fs::read_dir(&path).map_err(|e| SpoolError::io("list", &path, e))?.flatten() {
             remove(&file.path())?;
         }
-        remove(&spool.root.join(READINESS))?;
+        remove(&spool.root.join(READINESS_FILE))?;
         // Left over from versions that wrote a readiness file per shard.
         let old = spool.root.join("ready");
         if old.exists() {
@@ -121,10 +121,10 @@ impl Intake {
         let (last, old) = recover(&spool, now_ms)?;
         let journal = Journal::open(&spool.root, last)?;
         let mut state = State::default();
-        for shard in spool.shards_of_files()? {
+        for shard in spool.shards_with_files()? {
             for entry in spool.files(shard)? {
                 match read_header(entry.path()) {
-                    Ok((header, bytes)) => state.note(&header, bytes),
+                    Ok((header, bytes)) => state.index(&header, bytes),
                     Err(error) => {
                         tracing::warn!(%error, "cannot index a spool entry; leaving it to the data server")
                     }
@@ -144,7 +144,7 @@ impl Intake {
             receiver,
             journal,
             state: Mutex::new(state),
-            old: Mutex::new((old, Instant::now())),
+            unrestored: Mutex::new((old, Instant::now())),
         })
     }
 
@@ -170,36 +170,36 @@ impl Intake {
         let keys: Vec<String> = offers.iter().map(|offer| report_key(offer.name, offer.content)).collect();
         let mut accepted: Vec<_> = {
             let mut state = self.lock();
-            offers.iter().zip(keys).map(|(offer, key)| self.begin(&mut state, offer, key)).collect()
+            offers.iter().zip(keys).map(|(offer, key)| self.admit(&mut state, offer, key)).collect()
         };
         let new: Vec<(usize, Header)> = (0..)
             .zip(&accepted)
-            .filter_map(|(at, accepted)| match accepted {
-                Ok(Accepted::New(header)) => Some((at, header.clone())),
+            .filter_map(|(position, accepted)| match accepted {
+                Ok(Accepted::New(header)) => Some((position, header.clone())),
                 _ => None,
             })
             .collect();
         let files: Vec<(&Header, &[u8])> =
-            new.iter().map(|(at, header)| (header, offers[*at].content)).collect();
-        for ((at, header), put) in new.iter().zip(self.put_all(&files)) {
+            new.iter().map(|(position, header)| (header, offers[*position].content)).collect();
+        for ((position, header), put) in new.iter().zip(self.put_all(&files)) {
             if let Err(error) = put {
                 self.lock().forget(header.shard, header.id());
-                accepted[*at] = Err(error);
+                accepted[*position] = Err(error);
             }
         }
         accepted
     }
 
     /// Checks a file against the index and the limits and, if it is new, assigns its ID.
-    fn begin(&self, state: &mut State, offer: &Offer<'_>, key: String) -> Result<Accepted, SpoolError> {
+    fn admit(&self, state: &mut State, offer: &Offer<'_>, key: String) -> Result<Accepted, SpoolError> {
         let Offer { name, content, shard, now_ms } = *offer;
-        if let Some(known) = state.names.get(name).cloned() {
+        if let Some(existing) = state.names.get(name).cloned() {
             // The data server may have just marked the existing entry as done.
-            self.read_notes(state, &self.journal.segments())?;
-            let found = state.find(&self.spool, known.shard, known.id);
-            match (found, known.key == key) {
+            self.apply_status_updates(state, &self.journal.segments())?;
+            let found = state.find(&self.spool, existing.shard, existing.id);
+            match (found, existing.key == key) {
                 (Some((entry, None)), true) => match entry.read() {
-                    Ok(stored) => return Ok(Accepted::Known(stored.header)),
+                    Ok(stored) => return Ok(Accepted::Duplicate(stored.header)),
                     Err(error) => {
                         tracing::debug!(%error, "duplicate entry disappeared while it was being read")
                     }
@@ -210,7 +210,7 @@ impl Intake {
                 _ => {}
             }
         }
-        state.check(&self.spool, content.len())?;
+        state.check_limits(&self.spool, content.len())?;
         let id = state.next_id(&self.spool, self.receiver, now_ms)?;
         let header = Header {
             version: VERSION,
@@ -223,36 +223,37 @@ impl Intake {
             forwarded: false,
         };
         // Index the entry before writing it, so that two senders of the same name cannot both pass.
-        state.note(&header, content.len() as u64);
+        state.index(&header, content.len() as u64);
         Ok(Accepted::New(header))
     }
 
     /// Stores a replica from another node. Returns `false` if the entry was already stored or committed here.
-    pub fn take_copy(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
-        self.take_copies(&[(header, content)]).pop().unwrap_or(Ok(false))
+    pub fn store_replica(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
+        self.store_replicas(&[(header, content)]).pop().unwrap_or(Ok(false))
     }
 
     /// Like [`store_replica`](Self::store_replica), for a batch of replicas.
-    pub fn take_copies(&self, copies: &[(&Header, &[u8])]) -> Vec<Result<bool, SpoolError>> {
-        if let Err(error) = self.current().map(drop) {
-            return copies.iter().map(|_| Err(error.clone())).collect();
+    pub fn store_replicas(&self, replicas: &[(&Header, &[u8])]) -> Vec<Result<bool, SpoolError>> {
+        if let Err(error) = self.lock_refreshed().map(drop) {
+            return replicas.iter().map(|_| Err(error.clone())).collect();
         }
-        let mut taken: Vec<_> =
-            copies.iter().map(|(header, content)| self.is_wanted(header, content)).collect();
-        let new: Vec<usize> = (0..copies.len()).filter(|at| matches!(taken[*at], Ok(true))).collect();
-        let files: Vec<_> = new.iter().map(|at| copies[*at]).collect();
-        for (at, put) in new.into_iter().zip(self.put_all(&files)) {
+        let mut results: Vec<_> =
+            replicas.iter().map(|(header, content)| self.admit_replica(header, content)).collect();
+        let new: Vec<usize> =
+            (0..replicas.len()).filter(|position| matches!(results[*position], Ok(true))).collect();
+        let files: Vec<_> = new.iter().map(|position| replicas[*position]).collect();
+        for (position, put) in new.into_iter().zip(self.put_all(&files)) {
             if let Err(error) = put {
-                self.lock().forget(copies[at].0.shard, copies[at].0.id());
-                taken[at] = Err(error);
+                self.lock().forget(replicas[position].0.shard, replicas[position].0.id());
+                results[position] = Err(error);
             }
         }
-        taken
+        results
     }
 
     /// Verifies a replica, checks the limits, and indexes it so that it can be written. Returns `false` if
     /// the entry already exists.
-    fn is_wanted(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
+    fn admit_replica(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
         let id = header.id();
         if report_key(&header.name, content) != header.key
             || header.version != VERSION
@@ -260,14 +261,14 @@ impl Intake {
         {
             let why =
                 format!("a replica from another node does not match its header (version {})", header.version);
-            return Err(SpoolError::Damaged { path: id.file_name().into(), why });
+            return Err(SpoolError::Corrupt { path: id.file_name().into(), why });
         }
         let mut state = self.lock();
         if state.find(&self.spool, header.shard, id).is_some() {
             return Ok(false);
         }
-        state.check(&self.spool, content.len())?;
-        state.note(header, content.len() as u64);
+        state.check_limits(&self.spool, content.len())?;
+        state.index(header, content.len() as u64);
         Ok(true)
     }
 
@@ -275,14 +276,14 @@ impl Intake {
     /// ones share one sync.
     fn put_all(&self, files: &[(&Header, &[u8])]) -> Vec<Result<(), SpoolError>> {
         let mut put: Vec<Result<(), SpoolError>> = Vec::new();
-        let (mut places, mut records) = (Vec::new(), Vec::new());
+        let (mut indexes, mut records) = (Vec::new(), Vec::new());
         for (header, content) in files {
-            if content.len() >= LARGE {
+            if content.len() >= LARGE_FILE_BYTES {
                 put.push(self.spool.put(header, content).map(drop));
                 continue;
             }
             put.push(encode(header, content).map(|bytes| {
-                places.push(put.len());
+                indexes.push(put.len());
                 records.push((header.shard, header.id(), bytes));
             }));
         }
@@ -290,76 +291,76 @@ impl Intake {
             return put;
         }
         match self.journal.append(&records) {
-            Ok(appended) => self.lock().hold(&appended.entries),
-            Err(error) => places.into_iter().for_each(|at| put[at] = Err(error.clone())),
+            Ok(appended) => self.lock().add_records(&appended.entries),
+            Err(error) => indexes.into_iter().for_each(|position| put[position] = Err(error.clone())),
         }
         put
     }
 
     /// Returns whether the entry is still needed, that is, neither committed nor deleted.
-    pub fn needs(&self, shard: u16, id: EntryId) -> Result<bool, SpoolError> {
-        let found = self.current()?.find(&self.spool, shard, id);
-        Ok(matches!(found, Some((_, None | Some(Fate::Forwarded)))))
+    pub fn is_needed(&self, shard: u16, id: EntryId) -> Result<bool, SpoolError> {
+        let found = self.lock_refreshed()?.find(&self.spool, shard, id);
+        Ok(matches!(found, Some((_, None | Some(EntryStatus::Forwarded)))))
     }
 
     /// Returns whether the entry is pending here, or is committed but not yet deleted on all nodes.
-    pub fn stands(&self, shard: u16, id: EntryId) -> bool {
-        self.current().is_ok_and(|state| state.find(&self.spool, shard, id).is_some())
+    pub fn contains(&self, shard: u16, id: EntryId) -> bool {
+        self.lock_refreshed().is_ok_and(|state| state.find(&self.spool, shard, id).is_some())
     }
 
     /// Reads a pending entry. Returns `None` if it is no longer pending here.
     pub fn read(&self, shard: u16, id: EntryId) -> Result<Option<Stored>, SpoolError> {
-        let found = self.current()?.find(&self.spool, shard, id);
+        let found = self.lock_refreshed()?.find(&self.spool, shard, id);
         let Some((entry, None)) = found else { return Ok(None) };
         match entry.read() {
-            Err(error) if error.is_gone() => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             stored => stored.map(Some),
         }
     }
 
     /// Returns a shard's pending entries in acceptance order.
     pub fn entries(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
-        let records = self.current()?.waiting(shard);
-        self.spool.with_files(shard, records)
+        let records = self.lock_refreshed()?.pending(shard);
+        self.spool.merge_with_files(shard, records)
     }
 
     /// Returns the journal entries that have been pending since before `cutoff`, in the shards that
     /// `includes_shard` selects.
-    pub fn waiting_since(&self, then: Instant, is_wanted: impl Fn(u16) -> bool) -> Vec<Entry> {
+    pub fn pending_since(&self, cutoff: Instant, includes_shard: impl Fn(u16) -> bool) -> Vec<Entry> {
         let state = self.lock();
-        let waits = |record: &&Record| record.fate.is_none() && record.since < then;
-        let old = state.records.values().filter(waits).map(|record| &record.entry);
-        old.filter(|entry| is_wanted(entry.shard)).cloned().collect()
+        let is_overdue = |record: &&Record| record.status.is_none() && record.since < cutoff;
+        let old = state.records.values().filter(is_overdue).map(|record| &record.entry);
+        old.filter(|entry| includes_shard(entry.shard)).cloned().collect()
     }
 
     /// Returns the entries that the data server has committed and that have not been deleted on all nodes
     /// yet.
-    pub fn done(&self, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
-        let state = self.current()?;
-        let is_done = |record: &&Record| record.fate == Some(Fate::Done);
+    pub fn done_entries(&self, dir_cache: &mut DirCache) -> Result<Vec<Entry>, SpoolError> {
+        let state = self.lock_refreshed()?;
+        let is_done = |record: &&Record| record.status == Some(EntryStatus::Done);
         let mut done: Vec<Entry> =
             state.records.values().filter(is_done).map(|record| record.entry.clone()).collect();
         drop(state);
-        done.extend(self.spool.new_done(quiet)?);
+        done.extend(self.spool.scan_done(dir_cache)?);
         Ok(done)
     }
 
     /// Locks the state and applies the data server's latest status updates.
-    fn current(&self) -> Result<MutexGuard<'_, State>, SpoolError> {
+    fn lock_refreshed(&self) -> Result<MutexGuard<'_, State>, SpoolError> {
         let mut state = self.lock();
-        self.read_notes(&mut state, &self.journal.segments())?;
+        self.apply_status_updates(&mut state, &self.journal.segments())?;
         Ok(state)
     }
 
-    fn read_notes(&self, state: &mut State, segments: &[Arc<Segment>]) -> Result<(), SpoolError> {
+    fn apply_status_updates(&self, state: &mut State, segments: &[Arc<Segment>]) -> Result<(), SpoolError> {
         for segment in segments {
-            for ((shard, id), fate) in segment.news()? {
-                if fate == Fate::Deleted {
+            for ((shard, id), status) in segment.new_status_updates()? {
+                if status == EntryStatus::Deleted {
                     state.forget(shard, id);
                 } else if let Some(record) = state.records.get_mut(&(shard, id)) {
-                    record.fate = Some(fate);
+                    record.status = Some(status);
                 } else if state.sizes.contains_key(&(shard, id)) {
-                    state.early.insert((shard, id), fate);
+                    state.early_statuses.insert((shard, id), status);
                 }
             }
         }
@@ -368,68 +369,73 @@ impl Intake {
 
     /// Removes journal segments that are no longer needed; call it periodically. `force` removes all of them
     /// and is for shutdown, because the next process may be a version that cannot read the journal.
-    pub fn tidy(&self, now: bool) -> Result<(), SpoolError> {
-        let (ripe, mut outcome) = self.journal.ripe(now);
-        outcome = outcome.and(self.restore_old(now));
-        for part in ripe {
-            if let Err(error) = self.clear(&part.segment) {
-                self.journal.back(part);
+    pub fn clean_up(&self, force: bool) -> Result<(), SpoolError> {
+        let (removable, mut outcome) = self.journal.take_removable(force);
+        outcome = outcome.and(self.restore_old(force));
+        for tracked in removable {
+            if let Err(error) = self.evacuate_segment(&tracked.segment) {
+                self.journal.put_back(tracked);
                 outcome = Err(error);
             }
         }
         outcome
     }
 
-    fn restore_old(&self, now: bool) -> Result<(), SpoolError> {
-        let mut held = self.old.lock().unwrap_or_else(PoisonError::into_inner);
-        let (old, tried) = &mut *held;
-        if old.is_empty() || (!now && tried.elapsed() < AGAIN) {
+    fn restore_old(&self, force: bool) -> Result<(), SpoolError> {
+        let mut guard = self.unrestored.lock().unwrap_or_else(PoisonError::into_inner);
+        let (old, last_attempt) = &mut *guard;
+        if old.is_empty() || (!force && last_attempt.elapsed() < RESTORE_RETRY_INTERVAL) {
             return Ok(());
         }
-        let (made, outcome) = restore(&self.spool, old, 0);
-        *tried = Instant::now();
+        let (restored, outcome) = restore(&self.spool, old, 0);
+        *last_attempt = Instant::now();
         let mut state = self.lock();
-        made.iter().for_each(|(header, bytes)| state.note(header, *bytes));
+        restored.iter().for_each(|(header, bytes)| state.index(header, *bytes));
         outcome
     }
 
     /// Moves a segment's remaining entries to their own files and deletes the segment.
-    fn clear(&self, segment: &Arc<Segment>) -> Result<(), SpoolError> {
-        let left: Vec<(Entry, Option<Fate>)> = {
+    fn evacuate_segment(&self, segment: &Arc<Segment>) -> Result<(), SpoolError> {
+        let remaining: Vec<(Entry, Option<EntryStatus>)> = {
             let mut state = self.lock();
-            self.read_notes(&mut state, std::slice::from_ref(segment))?;
-            let is_left = |record: &&Record| record.entry.segment() == Some(segment);
-            state.records.values().filter(is_left).map(|record| (record.entry.clone(), record.fate)).collect()
+            self.apply_status_updates(&mut state, std::slice::from_ref(segment))?;
+            let is_in_segment = |record: &&Record| record.entry.segment() == Some(segment);
+            state
+                .records
+                .values()
+                .filter(is_in_segment)
+                .map(|record| (record.entry.clone(), record.status))
+                .collect()
         };
-        let are_few = left.len() <= SINGLE;
-        for (entry, fate) in &left {
-            let folder = match fate {
+        let sync_each = remaining.len() <= MAX_SEPARATE_SYNCS;
+        for (entry, status) in &remaining {
+            let folder = match status {
                 None => "work",
-                Some(Fate::Done) => "done",
-                Some(Fate::Deleted | Fate::Forwarded) => continue,
+                Some(EntryStatus::Done) => "done",
+                Some(EntryStatus::Deleted | EntryStatus::Forwarded) => continue,
             };
             let target = self.spool.file(folder, entry.shard, entry.id);
-            self.spool.write_file(target.path(), &entry.bytes()?, are_few)?;
+            self.spool.write_file(target.path(), &entry.bytes()?, sync_each)?;
         }
-        if !are_few {
-            sync_all(&self.spool.root)?;
+        if !sync_each {
+            sync_file_system(&self.spool.root)?;
         }
         let mut state = self.lock();
-        left.iter().for_each(|(entry, _)| drop(state.records.remove(&(entry.shard, entry.id))));
+        remaining.iter().for_each(|(entry, _)| drop(state.records.remove(&(entry.shard, entry.id))));
         segment.remove()?;
         // From now on, the data server moves the files itself. Apply the status updates that it wrote just
         // before.
-        for ((shard, id), fate) in segment.news()? {
+        for ((shard, id), status) in segment.new_status_updates()? {
             match self.spool.entry(shard, id) {
-                entry if fate == Fate::Done => self.spool.done(&entry)?,
+                entry if status == EntryStatus::Done => self.spool.mark_done(&entry)?,
                 entry => self.spool.delete(&entry)?,
             }
         }
         drop(state);
-        if !left.is_empty() {
-            self.spool.tell();
+        if !remaining.is_empty() {
+            self.spool.notify_data_server();
         }
-        segment.remove_notes()
+        segment.remove_status_log()
     }
 
     /// Deletes an entry and releases its space.
@@ -439,15 +445,15 @@ impl Intake {
 
     /// Deletes several entries and releases their space.
     pub fn delete_all(&self, entries: &[Entry]) -> Result<(), SpoolError> {
-        let mut noted: Vec<(Arc<Segment>, Vec<Whose>)> = Vec::new();
+        let mut by_segment: Vec<(Arc<Segment>, Vec<ShardEntryId>)> = Vec::new();
         let mut files = Vec::new();
         let mut state = self.lock();
         for entry in entries {
-            let place = (entry.shard, entry.id);
-            let record = state.records.get(&place).and_then(|record| record.entry.segment());
-            match (record, noted.last_mut()) {
-                (Some(segment), Some((last, places))) if last == segment => places.push(place),
-                (Some(segment), _) => noted.push((segment.clone(), vec![place])),
+            let entry_key = (entry.shard, entry.id);
+            let record = state.records.get(&entry_key).and_then(|record| record.entry.segment());
+            match (record, by_segment.last_mut()) {
+                (Some(segment), Some((last, entry_keys))) if last == segment => entry_keys.push(entry_key),
+                (Some(segment), _) => by_segment.push((segment.clone(), vec![entry_key])),
                 // The entry has since been moved to its own file.
                 (None, _) if !entry.has_file() => {
                     files.extend(
@@ -459,9 +465,9 @@ impl Intake {
             state.forget(entry.shard, entry.id);
         }
         drop(state);
-        for (segment, places) in noted {
+        for (segment, entry_keys) in by_segment {
             // The local data server may take over the shard, and can then skip these entries.
-            if let Err(error) = segment.note(Fate::Deleted, &places) {
+            if let Err(error) = segment.append_status(EntryStatus::Deleted, &entry_keys) {
                 tracing::debug!(%error, "cannot mark entries as deleted; they may be read again");
             }
         }
@@ -469,7 +475,7 @@ impl Intake {
     }
 
     /// Returns the number and total content bytes of the entries that are pending or not yet deleted.
-    pub fn waiting(&self) -> (u64, u64) {
+    pub fn backlog(&self) -> (u64, u64) {
         let state = self.lock();
         (state.sizes.len() as u64, state.bytes)
     }
@@ -485,60 +491,61 @@ impl Intake {
 }
 
 impl State {
-    fn note(&mut self, header: &Header, bytes: u64) {
-        let known = Known { key: header.key.clone(), shard: header.shard, id: header.id() };
-        self.names.insert(header.name.clone(), known);
+    fn index(&mut self, header: &Header, bytes: u64) {
+        let existing = NameIndexEntry { key: header.key.clone(), shard: header.shard, id: header.id() };
+        self.names.insert(header.name.clone(), existing);
         let old = self.sizes.insert((header.shard, header.id()), (bytes, header.name.clone()));
         self.bytes = self.bytes + bytes - old.map_or(0, |old| old.0);
     }
 
     /// Records journal entries that are now on disk.
-    fn hold(&mut self, entries: &[Entry]) {
+    fn add_records(&mut self, entries: &[Entry]) {
         let since = Instant::now();
         for entry in entries {
-            let place = (entry.shard, entry.id);
+            let entry_key = (entry.shard, entry.id);
             // Another node may have requested the entry's deletion in the meantime.
-            if self.sizes.contains_key(&place) {
-                let fate = self.early.remove(&place);
-                self.records.insert(place, Record { entry: entry.clone(), since, fate });
+            if self.sizes.contains_key(&entry_key) {
+                let status = self.early_statuses.remove(&entry_key);
+                self.records.insert(entry_key, Record { entry: entry.clone(), since, status });
             }
         }
     }
 
     /// Returns an entry and its status (`None` while it is pending), or `None` if the entry is not in this
     /// spool.
-    fn find(&self, spool: &Spool, shard: u16, id: EntryId) -> Option<(Entry, Option<Fate>)> {
+    fn find(&self, spool: &Spool, shard: u16, id: EntryId) -> Option<(Entry, Option<EntryStatus>)> {
         if let Some(record) = self.records.get(&(shard, id)) {
-            return Some((record.entry.clone(), record.fate));
+            return Some((record.entry.clone(), record.status));
         }
-        let stands = |folder| Some(spool.file(folder, shard, id)).filter(|entry| entry.path().exists());
+        let existing_file =
+            |folder| Some(spool.file(folder, shard, id)).filter(|entry| entry.path().exists());
         // Only indexed entries can be pending in a file.
-        let waits = if self.sizes.contains_key(&(shard, id)) { stands("work") } else { None };
-        waits.map(|entry| (entry, None)).or_else(|| Some((stands("done")?, Some(Fate::Done))))
+        let pending = if self.sizes.contains_key(&(shard, id)) { existing_file("work") } else { None };
+        pending.map(|entry| (entry, None)).or_else(|| Some((existing_file("done")?, Some(EntryStatus::Done))))
     }
 
     /// Returns a shard's pending journal entries in acceptance order.
-    fn waiting(&self, shard: u16) -> Vec<Entry> {
+    fn pending(&self, shard: u16) -> Vec<Entry> {
         let of_shard = self.records.range((shard, EntryId::MIN)..=(shard, EntryId::MAX));
-        let waits = of_shard.filter(|(_, record)| record.fate.is_none());
-        waits.map(|(_, record)| record.entry.clone()).collect()
+        let pending = of_shard.filter(|(_, record)| record.status.is_none());
+        pending.map(|(_, record)| record.entry.clone()).collect()
     }
 
     fn forget(&mut self, shard: u16, id: EntryId) {
         self.records.remove(&(shard, id));
-        self.early.remove(&(shard, id));
+        self.early_statuses.remove(&(shard, id));
         let Some((bytes, name)) = self.sizes.remove(&(shard, id)) else { return };
         self.bytes -= bytes;
-        if self.names.get(&name).is_some_and(|known| known.id == id && known.shard == shard) {
+        if self.names.get(&name).is_some_and(|existing| existing.id == id && existing.shard == shard) {
             self.names.remove(&name);
         }
     }
 
-    fn check(&self, spool: &Spool, size: usize) -> Result<(), SpoolError> {
-        if self.bytes + size as u64 > spool.limits.bytes {
+    fn check_limits(&self, spool: &Spool, size: usize) -> Result<(), SpoolError> {
+        if self.bytes + size as u64 > spool.limits.max_bytes {
             return Err(SpoolError::Full("size limit reached"));
         }
-        if self.sizes.len() as u64 >= spool.limits.entries {
+        if self.sizes.len() as u64 >= spool.limits.max_entries {
             return Err(SpoolError::Full("entry limit reached"));
         }
         Ok(())

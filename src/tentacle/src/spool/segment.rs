@@ -9,7 +9,7 @@
 //! After a power failure, the status log is ignored. A committed entry is then processed again and
 //! deduplicated by its report key.
 
-use super::entry::Place;
+use super::entry::Location;
 use super::{Entry, EntryId, SpoolError};
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -20,19 +20,19 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-pub(super) const FOLDER: &str = "journal";
-const NOTES: &str = "done";
+pub(super) const JOURNAL_DIR: &str = "journal";
+const STATUS_LOG_DIR: &str = "done";
 /// Name prefix of segments whose entries do not also have their own files.
-const NAME: &str = "log";
-pub(super) const MARK: &[u8; 4] = b"ESJ1";
-pub(super) const HEAD: usize = 8;
+const SEGMENT_PREFIX: &str = "log";
+pub(super) const RECORD_MAGIC: &[u8; 4] = b"ESJ1";
+pub(super) const RECORD_HEADER_BYTES: usize = 8;
 /// Number of bytes read at a time. No record is longer.
-const WINDOW: usize = 2 << 20;
-const NOTE_BYTES: usize = 32;
+const READ_WINDOW_BYTES: usize = 2 << 20;
+const STATUS_UPDATE_BYTES: usize = 32;
 
 /// Status of a journal entry that is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum EntryStatus {
     /// The entry's samples are committed. Other nodes may still hold a replica.
     Done = 1,
     /// The entry is no longer needed.
@@ -42,19 +42,19 @@ pub(super) enum Fate {
 }
 
 /// A shard and the ID of an entry in it.
-pub(super) type Whose = (u16, EntryId);
+pub(super) type ShardEntryId = (u16, EntryId);
 /// One record of the status log.
-type Note = (Whose, Fate);
+type StatusUpdate = (ShardEntryId, EntryStatus);
 
 /// An open journal file.
 #[derive(Debug)]
 pub(super) struct Segment {
     path: PathBuf,
     file: File,
-    notes_path: PathBuf,
-    notes: OnceLock<File>,
+    status_log_path: PathBuf,
+    status_log: OnceLock<File>,
     /// Offset up to which the Tentacle server has read the status log.
-    seen: AtomicU64,
+    status_log_offset: AtomicU64,
 }
 
 impl PartialEq for Segment {
@@ -72,7 +72,7 @@ fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SpoolError
 
 /// Returns the names of all segments, oldest first.
 pub(super) fn names(root: &Path) -> Result<Vec<String>, SpoolError> {
-    let folder = root.join(FOLDER);
+    let folder = root.join(JOURNAL_DIR);
     let files = match fs::read_dir(&folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         files => files.map_err(io("list", &folder))?,
@@ -80,7 +80,7 @@ pub(super) fn names(root: &Path) -> Result<Vec<String>, SpoolError> {
     let mut names: Vec<String> = files
         .flatten()
         .filter_map(|file| file.file_name().into_string().ok())
-        .filter(|name| name.starts_with(NAME))
+        .filter(|name| name.starts_with(SEGMENT_PREFIX))
         .collect();
     names.sort_unstable_by(|one, other| number(one).cmp(number(other)));
     Ok(names)
@@ -94,25 +94,31 @@ fn number(name: &str) -> &str {
 /// Returns the boot ID under which a segment was written, or `None` if the segment's entries also have their
 /// own files.
 pub(super) fn boot_of(name: &str) -> Option<&str> {
-    Some(name.strip_prefix(NAME)?.rsplit_once('-')?.0)
+    Some(name.strip_prefix(SEGMENT_PREFIX)?.rsplit_once('-')?.0)
 }
 
 impl Segment {
-    pub(super) fn make(root: &Path, boot: &str, number: u64) -> Result<Arc<Segment>, SpoolError> {
-        let name = format!("{NAME}{boot}-{number:016x}");
-        Segment::at(root, &name, File::options().read(true).append(true).create(true))
+    pub(super) fn create(root: &Path, boot: &str, number: u64) -> Result<Arc<Segment>, SpoolError> {
+        let name = format!("{SEGMENT_PREFIX}{boot}-{number:016x}");
+        Segment::open_with(root, &name, File::options().read(true).append(true).create(true))
     }
 
     /// Opens a segment for reading.
     pub(super) fn open(root: &Path, name: &str) -> Result<Arc<Segment>, SpoolError> {
-        Segment::at(root, name, File::options().read(true))
+        Segment::open_with(root, name, File::options().read(true))
     }
 
-    fn at(root: &Path, name: &str, options: &fs::OpenOptions) -> Result<Arc<Segment>, SpoolError> {
-        let path = root.join(FOLDER).join(name);
+    fn open_with(root: &Path, name: &str, options: &fs::OpenOptions) -> Result<Arc<Segment>, SpoolError> {
+        let path = root.join(JOURNAL_DIR).join(name);
         let file = options.open(&path).map_err(io("open", &path))?;
-        let notes_path = root.join(NOTES).join(name);
-        Ok(Arc::new(Segment { path, file, notes_path, notes: OnceLock::new(), seen: AtomicU64::new(0) }))
+        let status_log_path = root.join(STATUS_LOG_DIR).join(name);
+        Ok(Arc::new(Segment {
+            path,
+            file,
+            status_log_path,
+            status_log: OnceLock::new(),
+            status_log_offset: AtomicU64::new(0),
+        }))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -125,7 +131,7 @@ impl Segment {
 
     /// Returns whether the Tentacle server has deleted the segment. Its remaining entries then have their own
     /// files, but this handle can still be read.
-    pub(super) fn is_gone(&self) -> bool {
+    pub(super) fn is_deleted(&self) -> bool {
         self.file.metadata().is_ok_and(|file| file.nlink() == 0)
     }
 
@@ -134,13 +140,13 @@ impl Segment {
         super::remove(&self.path)
     }
 
-    pub(super) fn remove_notes(&self) -> Result<(), SpoolError> {
-        super::remove(&self.notes_path)
+    pub(super) fn remove_status_log(&self) -> Result<(), SpoolError> {
+        super::remove(&self.status_log_path)
     }
 
-    pub(super) fn read(&self, at: u64, length: u32) -> Result<Vec<u8>, SpoolError> {
+    pub(super) fn read(&self, offset: u64, length: u32) -> Result<Vec<u8>, SpoolError> {
         let mut bytes = vec![0; length as usize];
-        let read = self.file.read_exact_at(&mut bytes, at).map_err(|error| match error.kind() {
+        let read = self.file.read_exact_at(&mut bytes, offset).map_err(|error| match error.kind() {
             // The record was truncated after a failed write, before it was acknowledged.
             io::ErrorKind::UnexpectedEof => io::ErrorKind::NotFound.into(),
             _ => error,
@@ -153,27 +159,32 @@ impl Segment {
     /// `offset` past them.
     pub(super) fn entries(
         self: &Arc<Segment>,
-        at: &mut u64,
-        mut each: impl FnMut(u64, Entry),
+        offset: &mut u64,
+        mut visit: impl FnMut(u64, Entry),
     ) -> Result<(), SpoolError> {
         let mut window = Vec::new();
         loop {
             let end = self.file.metadata().map_err(io("read", &self.path))?.len();
-            let length = usize::try_from(end.saturating_sub(*at)).unwrap_or(WINDOW).min(WINDOW);
-            if length <= HEAD {
+            let length = usize::try_from(end.saturating_sub(*offset))
+                .unwrap_or(READ_WINDOW_BYTES)
+                .min(READ_WINDOW_BYTES);
+            if length <= RECORD_HEADER_BYTES {
                 return Ok(());
             }
             window.resize(length, 0);
-            self.file.read_exact_at(&mut window, *at).map_err(io("read", &self.path))?;
+            self.file.read_exact_at(&mut window, *offset).map_err(io("read", &self.path))?;
             let mut rest = &window[..];
-            while let Some(entry) = first(rest).map_err(|why| self.damaged(*at, why))? {
-                let place = *at + HEAD as u64;
-                if let Some((shard, id)) = whose(entry) {
+            while let Some(entry) = first_entry(rest).map_err(|why| self.corrupt(*offset, why))? {
+                let entry_offset = *offset + RECORD_HEADER_BYTES as u64;
+                if let Some((shard, id)) = parse_id(entry) {
                     let length = u32::try_from(entry.len()).unwrap_or(u32::MAX);
-                    each(*at, Entry { id, shard, place: Place::Record(self.clone(), place, length) });
+                    visit(
+                        *offset,
+                        Entry { id, shard, location: Location::Record(self.clone(), entry_offset, length) },
+                    );
                 }
-                *at = place + entry.len() as u64;
-                rest = &rest[HEAD + entry.len()..];
+                *offset = entry_offset + entry.len() as u64;
+                rest = &rest[RECORD_HEADER_BYTES + entry.len()..];
             }
             if rest.len() == window.len() {
                 return Ok(());
@@ -181,89 +192,97 @@ impl Segment {
         }
     }
 
-    fn damaged(&self, at: u64, why: &str) -> SpoolError {
-        SpoolError::Damaged { path: self.path.clone(), why: format!("{why} at byte {at}") }
+    fn corrupt(&self, offset: u64, why: &str) -> SpoolError {
+        SpoolError::Corrupt { path: self.path.clone(), why: format!("{why} at byte {offset}") }
     }
 
     /// Opens the status log, creating it if `create` is set. Returns `None` if it does not exist.
-    fn notes_file(&self, is_made: bool) -> Result<Option<&File>, SpoolError> {
-        if let Some(file) = self.notes.get() {
+    fn open_status_log(&self, create: bool) -> Result<Option<&File>, SpoolError> {
+        if let Some(file) = self.status_log.get() {
             return Ok(Some(file));
         }
-        match File::options().read(true).append(true).create(is_made).open(&self.notes_path) {
+        match File::options().read(true).append(true).create(create).open(&self.status_log_path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             file => {
-                let file = file.map_err(io("open", &self.notes_path))?;
-                Ok(Some(self.notes.get_or_init(|| file)))
+                let file = file.map_err(io("open", &self.status_log_path))?;
+                Ok(Some(self.status_log.get_or_init(|| file)))
             }
         }
     }
 
     /// Appends the status of entries to the status log in a single write.
-    pub(super) fn note(&self, fate: Fate, entries: &[Whose]) -> Result<(), SpoolError> {
-        let mut notes = Vec::with_capacity(entries.len() * NOTE_BYTES);
+    pub(super) fn append_status(
+        &self,
+        status: EntryStatus,
+        entries: &[ShardEntryId],
+    ) -> Result<(), SpoolError> {
+        let mut updates = Vec::with_capacity(entries.len() * STATUS_UPDATE_BYTES);
         for (shard, id) in entries {
-            notes.extend_from_slice(&(fate as u32).to_le_bytes());
-            notes.extend_from_slice(&u32::from(*shard).to_le_bytes());
-            notes.extend_from_slice(&id.receive_ms.to_le_bytes());
-            notes.extend_from_slice(&id.receiver.to_le_bytes());
-            notes.extend_from_slice(&id.sequence.to_le_bytes());
+            updates.extend_from_slice(&(status as u32).to_le_bytes());
+            updates.extend_from_slice(&u32::from(*shard).to_le_bytes());
+            updates.extend_from_slice(&id.receive_ms.to_le_bytes());
+            updates.extend_from_slice(&id.receiver.to_le_bytes());
+            updates.extend_from_slice(&id.sequence.to_le_bytes());
         }
         // Do not create a status log for a deleted segment: it would never be read.
-        let Some(mut file) = self.notes_file(!self.is_gone())? else { return Ok(()) };
-        file.write_all(&notes).map_err(io("write", &self.notes_path))
+        let Some(mut file) = self.open_status_log(!self.is_deleted())? else { return Ok(()) };
+        file.write_all(&updates).map_err(io("write", &self.status_log_path))
     }
 
     /// Reads the whole status log. The last update for each entry wins.
-    pub(super) fn fates(&self) -> Result<HashMap<Whose, Fate>, SpoolError> {
-        Ok(self.notes_from(0)?.0.into_iter().collect())
+    pub(super) fn statuses(&self) -> Result<HashMap<ShardEntryId, EntryStatus>, SpoolError> {
+        Ok(self.read_status_log(0)?.0.into_iter().collect())
     }
 
     /// Returns the status updates that the Tentacle server has not read yet.
-    pub(super) fn news(&self) -> Result<Vec<Note>, SpoolError> {
-        let (notes, upto) = self.notes_from(self.seen.load(Ordering::Relaxed))?;
-        self.seen.store(upto, Ordering::Relaxed);
-        Ok(notes)
+    pub(super) fn new_status_updates(&self) -> Result<Vec<StatusUpdate>, SpoolError> {
+        let (updates, end_offset) = self.read_status_log(self.status_log_offset.load(Ordering::Relaxed))?;
+        self.status_log_offset.store(end_offset, Ordering::Relaxed);
+        Ok(updates)
     }
 
-    fn notes_from(&self, from: u64) -> Result<(Vec<Note>, u64), SpoolError> {
-        let Some(file) = self.notes_file(false)? else { return Ok((Vec::new(), from)) };
-        let end = file.metadata().map_err(io("read", &self.notes_path))?.len();
-        let mut bytes =
-            vec![0; usize::try_from(end.saturating_sub(from)).unwrap_or(0) / NOTE_BYTES * NOTE_BYTES];
-        file.read_exact_at(&mut bytes, from).map_err(io("read", &self.notes_path))?;
-        let notes = bytes.as_chunks::<NOTE_BYTES>().0.iter().filter_map(note).collect();
-        Ok((notes, from + bytes.len() as u64))
+    fn read_status_log(&self, from: u64) -> Result<(Vec<StatusUpdate>, u64), SpoolError> {
+        let Some(file) = self.open_status_log(false)? else { return Ok((Vec::new(), from)) };
+        let end = file.metadata().map_err(io("read", &self.status_log_path))?.len();
+        let mut bytes = vec![
+            0;
+            usize::try_from(end.saturating_sub(from)).unwrap_or(0) / STATUS_UPDATE_BYTES
+                * STATUS_UPDATE_BYTES
+        ];
+        file.read_exact_at(&mut bytes, from).map_err(io("read", &self.status_log_path))?;
+        let updates =
+            bytes.as_chunks::<STATUS_UPDATE_BYTES>().0.iter().filter_map(parse_status_update).collect();
+        Ok((updates, from + bytes.len() as u64))
     }
 }
 
-fn note(bytes: &[u8; NOTE_BYTES]) -> Option<Note> {
+fn parse_status_update(bytes: &[u8; STATUS_UPDATE_BYTES]) -> Option<StatusUpdate> {
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap_or_default());
     let head = number(0);
-    let fate = match head as u32 {
-        1 => Fate::Done,
-        2 => Fate::Deleted,
-        3 => Fate::Forwarded,
+    let status = match head as u32 {
+        1 => EntryStatus::Done,
+        2 => EntryStatus::Deleted,
+        3 => EntryStatus::Forwarded,
         _ => return None,
     };
     let id = EntryId { receive_ms: number(8).cast_signed(), receiver: number(16), sequence: number(24) };
-    Some(((u16::try_from(head >> 32).ok()?, id), fate))
+    Some(((u16::try_from(head >> 32).ok()?, id), status))
 }
 
 /// Returns the entry in the first record, or `None` if the record is still incomplete.
-fn first(bytes: &[u8]) -> Result<Option<&[u8]>, &'static str> {
-    let Some((head, rest)) = bytes.split_first_chunk::<HEAD>() else { return Ok(None) };
+fn first_entry(bytes: &[u8]) -> Result<Option<&[u8]>, &'static str> {
+    let Some((head, rest)) = bytes.split_first_chunk::<RECORD_HEADER_BYTES>() else { return Ok(None) };
     let length = head[4..].try_into().map_or(0, u32::from_le_bytes) as usize;
-    match head.starts_with(MARK) {
+    match head.starts_with(RECORD_MAGIC) {
         false => Err("invalid record header"),
-        true if length + HEAD > WINDOW => Err("oversized record"),
+        true if length + RECORD_HEADER_BYTES > READ_WINDOW_BYTES => Err("oversized record"),
         true => Ok(rest.get(..length)),
     }
 }
 
 /// Parses the shard and ID from an entry's header. An entry whose header cannot be parsed is skipped here; it
 /// is detected as corrupt once it has its own file.
-fn whose(entry: &[u8]) -> Option<Whose> {
+fn parse_id(entry: &[u8]) -> Option<ShardEntryId> {
     #[derive(Deserialize)]
     struct Header {
         shard: u16,

@@ -15,12 +15,12 @@ pub struct Tail {
 
 /// Result of [`Tail::poll`].
 #[derive(Debug, Default)]
-pub struct Came {
+pub struct TailUpdate {
     /// New entries. Those accepted by the same node are in acceptance order.
     pub entries: Vec<Entry>,
     /// Whether a segment has been deleted. Its pending entries now have their own files; see
     /// [`Spool::relocated`].
-    pub has_gone: bool,
+    pub segment_deleted: bool,
 }
 
 impl Tail {
@@ -30,39 +30,44 @@ impl Tail {
 
     /// Returns the entries of `followed` shards that were appended since the last poll, and all pending
     /// entries of `new` shards.
-    pub fn look(&mut self, followed: impl Fn(u16) -> bool, new: &HashSet<u16>) -> Result<Came, SpoolError> {
+    pub fn poll(
+        &mut self,
+        followed: impl Fn(u16) -> bool,
+        new: &HashSet<u16>,
+    ) -> Result<TailUpdate, SpoolError> {
         let root = self.spool.root();
         let names = names(root)?;
         let before = self.segments.len();
         self.segments.retain(|name, _| names.contains(name));
-        let mut came = Came { entries: Vec::new(), has_gone: self.segments.len() < before };
+        let mut update = TailUpdate { entries: Vec::new(), segment_deleted: self.segments.len() < before };
         for name in names {
             if !self.segments.contains_key(&name) {
                 match Segment::open(root, &name) {
-                    Err(error) if error.is_gone() => continue,
+                    Err(error) if error.is_not_found() => continue,
                     segment => self.segments.insert(name.clone(), (segment?, 0)),
                 };
             }
-            let Some((segment, upto)) = self.segments.get_mut(&name) else { continue };
-            let (mut at, fates) = match new.is_empty() {
-                true => (*upto, HashMap::new()),
-                false => (0, segment.fates()?),
+            let Some((segment, read_offset)) = self.segments.get_mut(&name) else { continue };
+            let (mut offset, statuses) = match new.is_empty() {
+                true => (*read_offset, HashMap::new()),
+                false => (0, segment.statuses()?),
             };
-            let read = segment.entries(&mut at, |place, entry| {
-                let is_wanted = new.contains(&entry.shard) || (place >= *upto && followed(entry.shard));
-                if is_wanted && !fates.contains_key(&(entry.shard, entry.id)) {
-                    came.entries.push(entry);
+            let read = segment.entries(&mut offset, |record_offset, entry| {
+                let is_selected =
+                    new.contains(&entry.shard) || (record_offset >= *read_offset && followed(entry.shard));
+                if is_selected && !statuses.contains_key(&(entry.shard, entry.id)) {
+                    update.entries.push(entry);
                 }
             });
-            *upto = at.max(*upto);
+            *read_offset = offset.max(*read_offset);
             match read {
-                Err(error @ SpoolError::Damaged { .. }) => {
+                Err(error @ SpoolError::Corrupt { .. }) => {
                     // The Tentacle server will move the remaining entries to their own files.
                     tracing::debug!(%error, "skipping the rest of a corrupt journal segment");
                 }
                 read => read?,
             }
         }
-        Ok(came)
+        Ok(update)
     }
 }

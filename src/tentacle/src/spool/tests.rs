@@ -8,7 +8,7 @@ fn intake(limits: Limits) -> (tempfile::TempDir, Intake) {
 }
 
 #[test]
-fn entries_come_back_in_acceptance_order_with_what_was_sent() {
+fn returns_entries_in_acceptance_order_with_content() {
     let (_folder, intake) = intake(Limits::default());
     for (name, now) in [("a.1.data", 2_000), ("b.1.data", 1_000), ("c.1.data", 3_000)] {
         intake.accept(name, name.as_bytes(), 0x857, now).unwrap();
@@ -16,24 +16,28 @@ fn entries_come_back_in_acceptance_order_with_what_was_sent() {
     let spool = intake.spool();
     let read: Vec<Stored> =
         spool.entries(0x857).unwrap().iter().map(|entry| spool.read(entry).unwrap()).collect();
-    let seen: Vec<(&str, i64)> = read.iter().map(|s| (s.header.name.as_str(), s.header.receive_ms)).collect();
+    let actual: Vec<(&str, i64)> =
+        read.iter().map(|s| (s.header.name.as_str(), s.header.receive_ms)).collect();
     // Although the clock went backwards, b is not ordered before a.
-    assert_eq!(seen, [("a.1.data", 2_000), ("b.1.data", 2_000), ("c.1.data", 3_000)]);
+    assert_eq!(actual, [("a.1.data", 2_000), ("b.1.data", 2_000), ("c.1.data", 3_000)]);
     assert!(read.iter().all(|s| s.content == s.header.name.as_bytes()));
     assert_eq!(spool.entries(1).unwrap(), []);
 }
 
 #[test]
-fn same_name_same_content_is_known_and_other_content_is_refused_until_it_is_done() {
+fn deduplicates_same_content_and_rejects_name_clash_until_done() {
     let (_folder, intake) = intake(Limits::default());
     let first = intake.accept("a.1.data", b"one", 1, 10).unwrap();
-    assert_eq!(intake.accept("a.1.data", b"one", 1, 20).unwrap(), Accepted::Known(first.header().clone()));
+    assert_eq!(
+        intake.accept("a.1.data", b"one", 1, 20).unwrap(),
+        Accepted::Duplicate(first.header().clone())
+    );
     assert!(matches!(intake.accept("a.1.data", b"two", 1, 20), Err(SpoolError::Exists(_))));
     let spool = intake.spool();
-    spool.done(&spool.entries(1).unwrap()[0]).unwrap();
+    spool.mark_done(&spool.entries(1).unwrap()[0]).unwrap();
     assert!(matches!(intake.accept("a.1.data", b"two", 1, 30), Ok(Accepted::New(_))));
     assert!(spool.is_done(1, first.header().id()));
-    assert_eq!(spool.handed_done().unwrap().len(), 1);
+    assert_eq!(spool.done_entries().unwrap().len(), 1);
 }
 
 #[test]
@@ -42,36 +46,36 @@ fn order_and_index_survive_a_restart() {
     let first = intake.accept("a.1.data", b"one", 1, 10).unwrap().header().clone();
     drop(intake);
     fs::write(folder.path().join("tmp/half"), b"half").unwrap();
-    let again = Intake::open(Spool::open(folder.path(), Limits::default()).unwrap(), 7).unwrap();
-    assert_eq!(again.accept("a.1.data", b"one", 1, 5).unwrap(), Accepted::Known(first.clone()));
-    let second = again.accept("b.1.data", b"x", 1, 5).unwrap().header().clone();
+    let reopened = Intake::open(Spool::open(folder.path(), Limits::default()).unwrap(), 7).unwrap();
+    assert_eq!(reopened.accept("a.1.data", b"one", 1, 5).unwrap(), Accepted::Duplicate(first.clone()));
+    let second = reopened.accept("b.1.data", b"x", 1, 5).unwrap().header().clone();
     assert!(second.id() > first.id() && second.sequence > first.sequence);
-    assert_eq!(again.waiting(), (2, 4));
+    assert_eq!(reopened.backlog(), (2, 4));
     assert_eq!(fs::read_dir(folder.path().join("tmp")).unwrap().count(), 0);
 }
 
 #[test]
-fn limits_hold_and_room_comes_back() {
-    let (_folder, intake) = intake(Limits { bytes: 4, entries: 2, ..Limits::default() });
+fn enforces_limits_and_releases_space() {
+    let (_folder, intake) = intake(Limits { max_bytes: 4, max_entries: 2, ..Limits::default() });
     assert!(matches!(intake.accept("a", b"12345", 1, 1), Err(SpoolError::Full(_))));
     intake.accept("a", b"12", 1, 1).unwrap();
     intake.accept("b", b"1", 1, 1).unwrap();
     assert!(matches!(intake.accept("c", b"1", 1, 1), Err(SpoolError::Full(_))));
     let spool = intake.spool();
-    spool.done(&spool.entries(1).unwrap()[0]).unwrap();
-    for entry in spool.handed_done().unwrap() {
+    spool.mark_done(&spool.entries(1).unwrap()[0]).unwrap();
+    for entry in spool.done_entries().unwrap() {
         intake.delete(&entry).unwrap();
     }
-    assert_eq!(intake.waiting(), (1, 1));
+    assert_eq!(intake.backlog(), (1, 1));
     intake.accept("c", b"1", 1, 1).unwrap();
 }
 
 #[test]
-fn of_files_that_come_together_each_has_its_own_outcome() {
-    let (_folder, intake) = intake(Limits { entries: 4, ..Limits::default() });
+fn each_file_in_batch_gets_its_own_result() {
+    let (_folder, intake) = intake(Limits { max_entries: 4, ..Limits::default() });
     intake.accept("known", b"1", 1, 5).unwrap();
     intake.accept("other", b"1", 1, 5).unwrap();
-    let large = vec![b'x'; super::LARGE];
+    let large = vec![b'x'; super::LARGE_FILE_BYTES];
     let offer = |name, content, shard| Offer { name, content, shard, now_ms: 10 };
     let accepted = intake.accept_all(&[
         offer("known", b"1", 1),
@@ -81,7 +85,7 @@ fn of_files_that_come_together_each_has_its_own_outcome() {
         offer("c", b"one too many", 2),
     ]);
     let [
-        Ok(Accepted::Known(_)),
+        Ok(Accepted::Duplicate(_)),
         Err(SpoolError::Exists(_)),
         Ok(Accepted::New(a)),
         Ok(Accepted::New(b)),
@@ -96,7 +100,7 @@ fn of_files_that_come_together_each_has_its_own_outcome() {
         spool.entries(2).unwrap().iter().map(|entry| spool.read(entry).unwrap()).collect();
     assert_eq!(read.iter().map(|stored| &stored.header).collect::<Vec<_>>(), [a, b]);
     assert!(read[0].content == b"small" && read[1].content == large);
-    assert_eq!(intake.waiting().0, 4);
+    assert_eq!(intake.backlog().0, 4);
 
     for entry in spool.entries(2).unwrap() {
         intake.delete(&entry).unwrap();
@@ -107,14 +111,14 @@ fn of_files_that_come_together_each_has_its_own_outcome() {
     }
     let accepted = intake.accept_all(&[offer("f", b"6", 4), offer("f", b"7", 4)]);
     assert!(accepted.iter().all(Result::is_ok), "{accepted:?}");
-    assert_eq!((spool.entries(4).unwrap().len(), intake.waiting().0), (2, 4));
+    assert_eq!((spool.entries(4).unwrap().len(), intake.backlog().0), (2, 4));
 }
 
 #[test]
-fn a_bad_file_is_kept_with_its_reason_and_the_oldest_go() {
-    let (folder, intake) = intake(Limits { bad_files: 2, ..Limits::default() });
+fn stores_bad_file_with_reason_and_prunes_oldest() {
+    let (folder, intake) = intake(Limits { max_bad_files: 2, ..Limits::default() });
     let spool = intake.spool();
-    let refuse = |name: &str, content: &[u8]| {
+    let reject = |name: &str, content: &[u8]| {
         intake.accept(name, content, 1, 1).unwrap();
         let entry = spool.entries(1).unwrap().remove(0);
         let losses = [(); 2].map(|()| spool.copy_to_bad(&[(&entry, r#"{"why":"no"}"#)]));
@@ -122,42 +126,42 @@ fn a_bad_file_is_kept_with_its_reason_and_the_oldest_go() {
         intake.delete(&entry).unwrap();
         losses[0].deleted + losses[1].deleted
     };
-    assert_eq!([refuse("a", b"x"), refuse("a", b"y")], [0, 0]);
+    assert_eq!([reject("a", b"x"), reject("a", b"y")], [0, 0]);
     assert_eq!(
         fs::read(folder.path().join("bad/a")).unwrap(),
         b"x",
         "a reused name must not replace the earlier file"
     );
-    assert_eq!([refuse("b.reason", b"x"), refuse("c", b"x")], [1, 1]);
+    assert_eq!([reject("b.reason", b"x"), reject("c", b"x")], [1, 1]);
     assert_eq!(fs::read_dir(folder.path().join("bad")).unwrap().count(), 4);
     assert_eq!(fs::read(folder.path().join("bad/c.reason")).unwrap(), br#"{"why":"no"}"#);
 }
 
 #[test]
-fn damage_is_seen_and_a_forwarded_entry_is_not_forwarded_again() {
+fn detects_corruption_and_forwards_only_once() {
     let (_folder, intake) = intake(Limits::default());
     let spool = intake.spool();
     let header = intake.accept("a.1.data", b"abc", 1, 1).unwrap().header().clone();
     let entry = spool.entries(1).unwrap().remove(0);
     spool.forward(&entry, 2).unwrap();
-    assert_eq!((spool.handed_forward().unwrap()[0].shard, spool.entries(1).unwrap().len()), (2, 0));
+    assert_eq!((spool.forward_entries().unwrap()[0].shard, spool.entries(1).unwrap().len()), (2, 0));
     let moved = spool.put(&Header { shard: 2, forwarded: true, ..header }, b"abc").unwrap();
     assert!(matches!(spool.forward(&moved, 3), Err(SpoolError::ForwardedTwice(_))));
     fs::write(moved.path(), b"{}\n").unwrap();
-    assert!(matches!(spool.read(&moved), Err(SpoolError::Damaged { .. })));
+    assert!(matches!(spool.read(&moved), Err(SpoolError::Corrupt { .. })));
     assert_eq!(spool.copy_to_bad(&[(&moved, "{}")]).unsaved, 0);
 }
 
 #[test]
-fn readiness_names_one_epoch_and_ends_with_the_tentacle_server() {
+fn readiness_records_epoch_and_resets_on_restart() {
     let (folder, intake) = intake(Limits::default());
     let spool = intake.spool();
     assert!(spool.readiness().is_empty());
-    let marks = [(5, 9), (0xfff, u64::MAX)].into();
-    spool.set_readiness(&marks).unwrap();
-    assert_eq!(spool.readiness(), marks);
+    let epochs = [(5, 9), (0xfff, u64::MAX)].into();
+    spool.set_readiness(&epochs).unwrap();
+    assert_eq!(spool.readiness(), epochs);
     let spool = Spool::open(folder.path(), Limits::default()).unwrap();
-    assert_eq!(spool.readiness(), marks);
+    assert_eq!(spool.readiness(), epochs);
     fs::write(folder.path().join("readiness"), "2\n005 9\n").unwrap();
     assert!(spool.readiness().is_empty(), "an unknown format version is ignored");
     fs::write(folder.path().join("readiness"), "1\nboot another\n005 9\n").unwrap();
@@ -169,7 +173,7 @@ fn readiness_names_one_epoch_and_ends_with_the_tentacle_server() {
 }
 
 #[test]
-fn copies_are_checked_and_taken_once() {
+fn replicas_are_verified_and_stored_once() {
     let (_folder, intake) = intake(Limits::default());
     let header = Header {
         version: VERSION,
@@ -181,12 +185,12 @@ fn copies_are_checked_and_taken_once() {
         shard: 1,
         forwarded: false,
     };
-    assert!(intake.take_copy(&header, b"abd").is_err());
-    assert!(intake.take_copy(&header, b"abc").unwrap());
-    assert!(!intake.take_copy(&header, b"abc").unwrap());
+    assert!(intake.store_replica(&header, b"abd").is_err());
+    assert!(intake.store_replica(&header, b"abc").unwrap());
+    assert!(!intake.store_replica(&header, b"abc").unwrap());
     let spool = intake.spool();
-    spool.done(&spool.entries(1).unwrap()[0]).unwrap();
-    assert!(!intake.take_copy(&header, b"abc").unwrap());
+    spool.mark_done(&spool.entries(1).unwrap()[0]).unwrap();
+    assert!(!intake.store_replica(&header, b"abc").unwrap());
 }
 
 /// Renames all journal segments, replacing the prefix and boot ID with `to`.
@@ -208,51 +212,54 @@ fn contents(spool: &Spool, shard: u16) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn a_power_cut_takes_nothing_that_was_accepted() {
+fn accepted_files_survive_power_failure() {
     let (folder, intake) = intake(Limits::default());
     for name in ["a.1.data", "b.1.data", "c.1.data"] {
         intake.accept(name, name.repeat(50).as_bytes(), 1, 10).unwrap();
     }
     let large = vec![7; 2 << 20];
     intake.accept("large.1.data", &large, 9, 10).unwrap();
-    intake.spool().done(&intake.spool().entries(1).unwrap()[0]).unwrap();
+    intake.spool().mark_done(&intake.spool().entries(1).unwrap()[0]).unwrap();
     drop(intake);
     // Append a torn record, which was never acknowledged.
     let journal = folder.path().join("journal");
     let path = journal.join(&segment::names(folder.path()).unwrap()[0]);
     let mut file = File::options().append(true).open(path).unwrap();
-    io::Write::write_all(&mut file, &[segment::MARK.as_slice(), &900_u32.to_le_bytes(), b"{\"vers"].concat())
-        .unwrap();
+    io::Write::write_all(
+        &mut file,
+        &[segment::RECORD_MAGIC.as_slice(), &900_u32.to_le_bytes(), b"{\"vers"].concat(),
+    )
+    .unwrap();
     rename_segments(folder.path(), "loganotherboot");
 
-    let again = reopen(folder.path());
+    let reopened = reopen(folder.path());
     // The first entry is pending again; only its report key shows that it was committed.
     let expected =
         ["a.1.data", "b.1.data", "c.1.data"].map(|name| (name.to_owned(), name.repeat(50).into_bytes()));
-    assert_eq!(contents(again.spool(), 1), expected);
-    assert_eq!(contents(again.spool(), 9), [("large.1.data".to_owned(), large)]);
-    assert_eq!(again.waiting().0, 4);
+    assert_eq!(contents(reopened.spool(), 1), expected);
+    assert_eq!(contents(reopened.spool(), 9), [("large.1.data".to_owned(), large)]);
+    assert_eq!(reopened.backlog().0, 4);
     assert_eq!(fs::read_dir(journal).unwrap().count(), 1, "the old segment is deleted");
 }
 
 /// Converts the spool to the layout of older versions: each entry has its own file, and the journal only
 /// protects against power failures.
-fn as_earlier(folder: &Path, intake: Intake, boot: &str) {
+fn convert_to_legacy_layout(folder: &Path, intake: Intake, boot: &str) {
     let journal = folder.join("journal");
     let records = fs::read(journal.join(&segment::names(folder).unwrap()[0])).unwrap();
-    intake.tidy(true).unwrap();
+    intake.clean_up(true).unwrap();
     drop(intake);
     fs::write(journal.join(format!("{boot}-0000000000000001")), records).unwrap();
 }
 
 #[test]
-fn what_an_earlier_version_kept_is_found_after_a_power_cut() {
+fn recovers_legacy_layout_after_power_failure() {
     let (folder, intake) = intake(Limits::default());
     let names = ["whole.1.data", "gone.1.data", "empty.1.data", "half.1.data", "another.1.data"];
     for (shard, name) in (1..).zip(names) {
         intake.accept(name, name.repeat(50).as_bytes(), shard, 10).unwrap();
     }
-    as_earlier(folder.path(), intake, "before");
+    convert_to_legacy_layout(folder.path(), intake, "before");
     let spool = Spool::open(folder.path(), Limits::default()).unwrap();
     let path = |shard: u16| spool.files(shard).unwrap()[0].path().to_owned();
     fs::remove_dir_all(path(2).parent().unwrap()).unwrap();
@@ -260,36 +267,36 @@ fn what_an_earlier_version_kept_is_found_after_a_power_cut() {
     fs::write(path(4), &fs::read(path(4)).unwrap()[..200]).unwrap();
     // A reused file that still holds its previous content.
     fs::write(path(5), fs::read(path(1)).unwrap()).unwrap();
-    let again = reopen(folder.path());
+    let reopened = reopen(folder.path());
     for (shard, name) in (1..).zip(names) {
-        assert_eq!(contents(again.spool(), shard), [(name.to_owned(), name.repeat(50).into_bytes())]);
+        assert_eq!(contents(reopened.spool(), shard), [(name.to_owned(), name.repeat(50).into_bytes())]);
     }
-    assert_eq!(again.waiting().0, 5);
+    assert_eq!(reopened.backlog().0, 5);
 }
 
 #[test]
-fn entries_that_a_failed_sync_left_in_doubt_are_written_anew() {
+fn rewrites_entries_after_failed_sync() {
     let (folder, intake) = intake(Limits::default());
     for name in ["a.1.data", "b.1.data"] {
         intake.accept(name, b"value", 1, 10).unwrap();
     }
-    as_earlier(folder.path(), intake, "doubtful");
+    convert_to_legacy_layout(folder.path(), intake, "doubtful");
     let spool = Spool::open(folder.path(), Limits::default()).unwrap();
-    spool.done(&spool.entries(1).unwrap()[0]).unwrap();
+    spool.mark_done(&spool.entries(1).unwrap()[0]).unwrap();
     let inode = |path: &Path| std::os::unix::fs::MetadataExt::ino(&fs::metadata(path).unwrap());
     let entry = spool.entries(1).unwrap().remove(0);
     let before = inode(entry.path());
-    let again = reopen(folder.path());
+    let reopened = reopen(folder.path());
     assert_ne!(inode(entry.path()), before);
     assert_eq!(
-        (again.spool().entries(1).unwrap().len(), again.waiting().0),
+        (reopened.spool().entries(1).unwrap().len(), reopened.backlog().0),
         (1, 1),
         "a committed entry stays committed"
     );
 }
 
 #[test]
-fn a_damaged_part_of_the_journal_is_set_aside_and_the_rest_is_used() {
+fn quarantines_corrupt_record_and_recovers_the_rest() {
     let (folder, intake) = intake(Limits::default());
     for name in ["a.1.data", "b.1.data", "c.1.data"] {
         intake.accept(name, b"value", 1, 10).unwrap();
@@ -300,8 +307,8 @@ fn a_damaged_part_of_the_journal_is_set_aside_and_the_rest_is_used() {
     let at = bytes.windows(8).position(|window| window == b"b.1.data").unwrap();
     bytes[at] = b'x';
     fs::write(&journal, bytes).unwrap();
-    let again = reopen(folder.path());
-    let names: Vec<String> = contents(again.spool(), 1).into_iter().map(|(name, _)| name).collect();
+    let reopened = reopen(folder.path());
+    let names: Vec<String> = contents(reopened.spool(), 1).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["a.1.data", "c.1.data"]);
     assert_eq!(
         fs::read_dir(folder.path().join("bad")).unwrap().count(),
@@ -311,7 +318,7 @@ fn a_damaged_part_of_the_journal_is_set_aside_and_the_rest_is_used() {
 }
 
 #[test]
-fn what_still_waits_gets_files_of_its_own_and_the_journal_goes() {
+fn cleanup_moves_pending_entries_to_files_and_deletes_segments() {
     let (folder, intake) = intake(Limits::default());
     std::thread::scope(|threads| {
         for thread in 0..8 {
@@ -328,82 +335,82 @@ fn what_still_waits_gets_files_of_its_own_and_the_journal_goes() {
         files.map(|file| file.metadata().unwrap().len()).sum::<u64>()
     };
     let spool = intake.spool();
-    intake.tidy(false).unwrap();
+    intake.clean_up(false).unwrap();
     assert!(bytes() > 320 * 100, "the segment is too young to be removed");
     assert_eq!(spool.files(3).unwrap(), [], "no entry has its own file yet");
-    spool.done_all(&spool.entries(3).unwrap()).unwrap();
+    spool.mark_all_done(&spool.entries(3).unwrap()).unwrap();
     intake.delete_all(&spool.entries(4).unwrap()).unwrap();
-    intake.tidy(true).unwrap();
-    assert_eq!((bytes(), intake.waiting().0), (0, 280));
+    intake.clean_up(true).unwrap();
+    assert_eq!((bytes(), intake.backlog().0), (0, 280));
     assert_eq!([2, 3, 4].map(|shard| spool.files(shard).unwrap().len()), [40, 0, 0]);
-    assert_eq!(spool.handed_done().unwrap().len(), 40, "other nodes may still hold replicas");
+    assert_eq!(spool.done_entries().unwrap().len(), 40, "other nodes may still hold replicas");
     assert_eq!(fs::read_dir(folder.path().join("done")).unwrap().count(), 1, "the status log is deleted");
 }
 
 #[test]
-fn a_data_server_follows_the_journal_and_goes_on_where_a_segment_goes() {
+fn tail_continues_after_segment_is_deleted() {
     let (_folder, intake) = intake(Limits::default());
     let spool = intake.spool();
     let mut tail = spool.tail();
-    let mut look = |followed: &[u16], new: &[u16]| {
-        let came = tail.look(|shard| followed.contains(&shard), &new.iter().copied().collect()).unwrap();
+    let mut poll = |followed: &[u16], new: &[u16]| {
+        let update = tail.poll(|shard| followed.contains(&shard), &new.iter().copied().collect()).unwrap();
         let names: Vec<String> =
-            came.entries.iter().map(|entry| spool.read(entry).unwrap().header.name).collect();
-        (names.join(" "), came)
+            update.entries.iter().map(|entry| spool.read(entry).unwrap().header.name).collect();
+        (names.join(" "), update)
     };
     for (name, shard) in [("a", 1), ("b", 2), ("c", 1), ("d", 3)] {
         intake.accept(name, name.as_bytes(), shard, 10).unwrap();
     }
-    let (names, came) = look(&[1], &[]);
+    let (names, update) = poll(&[1], &[]);
     assert_eq!(names, "a c");
-    assert_eq!(look(&[1], &[]).0, "");
+    assert_eq!(poll(&[1], &[]).0, "");
     // For a new shard, all pending entries are returned. Entries of other shards are not repeated.
     intake.accept("e", b"e", 1, 10).unwrap();
     intake.accept("f", b"f", 2, 10).unwrap();
     intake.delete(&spool.entries(2).unwrap()[0]).unwrap();
-    assert_eq!(look(&[1], &[2]).0, "e f");
+    assert_eq!(poll(&[1], &[2]).0, "e f");
 
     // The segment is deleted while two entries are being processed, just after one of them was marked as
     // done.
-    spool.done(&came.entries[0]).unwrap();
-    intake.tidy(true).unwrap();
-    assert!(look(&[1], &[]).1.has_gone);
-    let c = &came.entries[1];
+    spool.mark_done(&update.entries[0]).unwrap();
+    intake.clean_up(true).unwrap();
+    assert!(poll(&[1], &[]).1.segment_deleted);
+    let c = &update.entries[1];
     assert_eq!(spool.read(c).unwrap().content, b"c");
-    assert_eq!(spool.moved(c).map(|entry| spool.read(&entry).unwrap().content), Some(b"c".to_vec()));
-    spool.done(c).unwrap();
+    assert_eq!(spool.relocated(c).map(|entry| spool.read(&entry).unwrap().content), Some(b"c".to_vec()));
+    spool.mark_done(c).unwrap();
     assert_eq!(contents(spool, 1).len(), 1, "only e is pending");
-    assert_eq!(spool.handed_done().unwrap().len(), 2);
-    assert_eq!(intake.done(&mut Quiet::default()).unwrap().len(), 2);
+    assert_eq!(spool.done_entries().unwrap().len(), 2);
+    assert_eq!(intake.done_entries(&mut DirCache::default()).unwrap().len(), 2);
 }
 
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(60))]
     /// For any sequence of operations, each accepted file is pending exactly once until it is marked as done.
     #[test]
-    fn each_file_waits_once_until_it_is_done(steps in proptest::collection::vec((0u8..8, 0usize..6), 1..40)) {
+    fn each_file_is_pending_exactly_once_until_done(steps in proptest::collection::vec((0u8..8, 0usize..6), 1..40)) {
         let (folder, mut intake) = intake(Limits::default());
-        let (mut waiting, mut done) = (Vec::new(), 0);
+        let (mut pending, mut done) = (Vec::new(), 0);
         for (number, (step, which)) in steps.into_iter().enumerate() {
             let spool = intake.spool().clone();
             match step {
                 0..=3 => {
                     let name = format!("{number}.data");
                     intake.accept(&name, b"value", 1, 10).unwrap();
-                    waiting.push(name);
+                    pending.push(name);
                 }
-                4 if which < waiting.len() => {
-                    spool.done(&spool.entries(1).unwrap()[which]).unwrap();
-                    waiting.remove(which);
+                4 if which < pending.len() => {
+                    spool.mark_done(&spool.entries(1).unwrap()[which]).unwrap();
+                    pending.remove(which);
                     done += 1;
                 }
                 5 => {
-                    let gone = intake.done(&mut Quiet::default()).unwrap();
-                    proptest::prop_assert_eq!(gone.len(), done);
-                    intake.delete_all(&gone).unwrap();
+                    let committed = intake.done_entries(&mut DirCache::default()).unwrap();
+                    proptest::prop_assert_eq!(committed.len(), done);
+                    intake.delete_all(&committed).unwrap();
                     done = 0;
                 }
-                6 => intake.tidy(true).unwrap(),
+                6 => intake.clean_up(true).unwrap(),
                 7 => {
                     drop(intake);
                     intake = reopen(folder.path());
@@ -411,8 +418,8 @@ proptest::proptest! {
                 _ => {}
             }
             let names: Vec<String> = contents(&spool, 1).into_iter().map(|(name, _)| name).collect();
-            proptest::prop_assert_eq!(&names, &waiting);
-            proptest::prop_assert_eq!(intake.entries(1).unwrap().len(), waiting.len());
+            proptest::prop_assert_eq!(&names, &pending);
+            proptest::prop_assert_eq!(intake.entries(1).unwrap().len(), pending.len());
         }
     }
 }

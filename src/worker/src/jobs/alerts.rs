@@ -12,14 +12,14 @@ mod routing;
 
 pub(super) use config::{channel_config, sender_settings};
 
-use crate::job::Trouble;
-use crate::{Job, Needs, Outcome, Run, Schedule};
+use crate::job::JobError;
+use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use context::Context;
 use delivery::{Progress, Totals, deliver};
 use elpis_command_runner::Runner;
 use elpis_store::CommitError;
 use futures_util::future::BoxFuture;
-use rate_limit::Pace;
+use rate_limit::RateLimiter;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,13 +29,13 @@ use tokio::time::{Instant, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time a run ends at the first idle moment, so that its result appears on the Jobs page. The next run
 /// starts immediately.
-const ROUND: Duration = Duration::from_secs(600);
+const MIN_RUN_DURATION: Duration = Duration::from_secs(600);
 /// A run that is never idle continues: ending it would interrupt deliveries. Each step in it has its own timeout.
-const RUN_LIMIT: Duration = Duration::from_secs(365 * 86_400);
+const RUN_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 /// If the outbox cannot be read, deliveries in progress get this long to finish before the run fails.
 const POLL_FAILURE_GRACE: Duration = Duration::from_secs(30);
 /// A poll that returns this many rows may have reached the outbox query's limit.
-const LARGE_POLL: usize = 1_000;
+const LARGE_POLL_ROWS: usize = 1_000;
 
 /// The `alerts` job, with this node's command runner.
 pub(super) struct Alerts(pub(super) Option<Runner>);
@@ -50,14 +50,14 @@ impl Job for Alerts {
     }
 
     fn schedule(&self) -> Schedule {
-        Schedule { every_s: 0, again_s: 1, settle_s: 0 }
+        Schedule { interval_s: 0, retry_delay_s: 1, takeover_delay_s: 0 }
     }
 
-    fn needs(&self) -> Needs {
-        Needs { connections: 6, limit: RUN_LIMIT }
+    fn requirements(&self) -> Requirements {
+        Requirements { connections: 6, timeout: RUN_TIMEOUT }
     }
 
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
             let dispatcher = Dispatcher::start(run.clone(), self.0.clone()).await?;
             let mut orphans = None;
@@ -83,34 +83,34 @@ struct Dispatcher {
     busy: HashMap<Id, HashSet<u32>>,
     /// Channels whose waiting rows filled the last poll. The next poll skips them, so they hide no other channel's rows.
     backlogged: HashSet<u32>,
-    pace: Pace,
+    rate_limiter: RateLimiter,
     totals: Totals,
     /// The earliest end of this run. It also covers `Retry-After` pauses, which the next run would not know.
-    round_end: Instant,
+    earliest_end: Instant,
     /// The error that left some rows claimed. The next run returns them to the queue.
-    failure: Option<Trouble>,
+    failure: Option<JobError>,
 }
 
 impl Dispatcher {
-    async fn start(run: Run, runner: Option<Runner>) -> Result<Dispatcher, Trouble> {
+    async fn start(run: RunContext, runner: Option<Runner>) -> Result<Dispatcher, JobError> {
         let context = Arc::new(Context::load(&run, runner.as_ref(), None).await?);
         // The job's fence was raised before this run, so the worker that claimed these rows can no longer
         // finish them.
-        run.store.find_messages(&run.writer).await?;
+        run.store.requeue_interrupted_notifications(&run.writer).await?;
         Ok(Dispatcher {
             context,
             runner,
             tasks: JoinSet::new(),
             busy: HashMap::new(),
             backlogged: HashSet::new(),
-            pace: Pace::default(),
+            rate_limiter: RateLimiter::default(),
             totals: Totals::default(),
-            round_end: Instant::now() + ROUND,
+            earliest_end: Instant::now() + MIN_RUN_DURATION,
             failure: None,
         })
     }
 
-    async fn run(mut self) -> Outcome {
+    async fn run(mut self) -> JobResult {
         let mut last_poll = Instant::now();
         loop {
             match Box::pin(self.poll()).await {
@@ -122,7 +122,7 @@ impl Dispatcher {
                     tracing::debug!(%error, "the outbox cannot be read; deliveries in progress continue");
                 }
             }
-            if self.tasks.is_empty() && Instant::now() >= self.round_end && self.failure.is_none() {
+            if self.tasks.is_empty() && Instant::now() >= self.earliest_end && self.failure.is_none() {
                 return Ok(self.totals.to_string());
             }
             tokio::select! {
@@ -140,14 +140,14 @@ impl Dispatcher {
     }
 
     /// Starts a task for each idle channel that has due notifications.
-    async fn poll(&mut self) -> Result<(), Trouble> {
+    async fn poll(&mut self) -> Result<(), JobError> {
         let run = self.context.run.clone();
         let now_ms = run.now_ms();
         let busy: HashSet<u32> = self.busy.values().flatten().copied().collect();
         let skipped: Vec<u32> = busy.iter().copied().chain(self.backlogged.iter().copied()).collect();
-        let waiting = run.store.due_messages(&run.writer, now_ms, &skipped).await?;
-        match waiting.len() >= LARGE_POLL {
-            true => self.backlogged.extend(waiting.iter().map(|message| message.way)),
+        let waiting = run.store.due_notifications(&run.writer, now_ms, &skipped).await?;
+        match waiting.len() >= LARGE_POLL_ROWS {
+            true => self.backlogged.extend(waiting.iter().map(|message| message.channel)),
             false => self.backlogged.clear(),
         }
         if waiting.is_empty() {
@@ -155,11 +155,11 @@ impl Dispatcher {
         }
         self.context = Arc::new(Context::load(&run, self.runner.as_ref(), Some(&self.context)).await?);
         let mut waiting = routing::route(&self.context, waiting, now_ms).await;
-        waiting.retain(|message| !busy.contains(&message.by));
-        let groups = grouping::letters(waiting, &self.context.channels, now_ms);
-        for (channel, groups) in self.pace.keep(groups, &self.context.channels, now_ms) {
+        waiting.retain(|message| !busy.contains(&message.delivery_channel));
+        let groups = grouping::groups(waiting, &self.context.channels, now_ms);
+        for (channel, groups) in self.rate_limiter.admit(groups, &self.context.channels, now_ms) {
             let served: HashSet<u32> =
-                groups.iter().flatten().map(|message| message.way).chain([channel]).collect();
+                groups.iter().flatten().map(|message| message.channel).chain([channel]).collect();
             self.backlogged.retain(|channel| !served.contains(channel));
             let context = self.context.clone();
             let task = self.tasks.spawn(async move { Box::pin(deliver(&context, channel, &groups)).await });
@@ -170,14 +170,14 @@ impl Dispatcher {
 
     fn finish(&mut self, finished: Result<(Id, Result<Progress, CommitError>), JoinError>) {
         let (task, result) = match finished {
-            Ok((task, result)) => (task, result.map_err(Trouble::from)),
+            Ok((task, result)) => (task, result.map_err(JobError::from)),
             Err(error) => (error.id(), Err(error.into())),
         };
         self.busy.remove(&task);
         match result {
             Ok(Progress { totals, sent, paused_until, .. }) => {
                 self.totals.add(&totals);
-                self.round_end = self.round_end.max(paused_until.unwrap_or(self.round_end));
+                self.earliest_end = self.earliest_end.max(paused_until.unwrap_or(self.earliest_end));
                 // A commit can take longer than a request, so the channel does not wait for it.
                 if !sent.is_empty() {
                     let context = self.context.clone();

@@ -2,20 +2,20 @@
 
 mod diff;
 
-use crate::{Job, Needs, Outcome, Run, Schedule};
-use diff::Seen;
+use crate::{Job, JobResult, Requirements, RunContext, Schedule};
+use diff::ClusterSnapshot;
 use elpis_monitor::{AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Interval between checks for a new master, which the cluster map does not include.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Duration of a run. Ending it makes its result appear on the Jobs page; the next run starts immediately.
-const ROUND: Duration = Duration::from_secs(600);
+const RUN_DURATION: Duration = Duration::from_secs(600);
 
 /// Delay between runs while the database schema is older than this version.
-const OLDER: Duration = Duration::from_secs(30);
+const MIGRATION_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Events;
 
@@ -29,15 +29,15 @@ impl Job for Events {
     }
 
     fn schedule(&self) -> Schedule {
-        Schedule { every_s: 0, again_s: 2, settle_s: 0 }
+        Schedule { interval_s: 0, retry_delay_s: 2, takeover_delay_s: 0 }
     }
 
-    fn needs(&self) -> Needs {
-        Needs { connections: 1, limit: ROUND * 2 }
+    fn requirements(&self) -> Requirements {
+        Requirements { connections: 1, timeout: RUN_DURATION * 2 }
     }
 
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
-        Box::pin(follow(run))
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
+        Box::pin(record_changes(run))
     }
 }
 
@@ -58,28 +58,33 @@ pub(super) fn event(severity: Severity, text: String, now: i64) -> Event {
     }
 }
 
-async fn follow(run: Run) -> Outcome {
-    let begun = Instant::now();
-    let Some(memory) = run.store.recall(&run.writer).await? else {
-        sleep(OLDER).await;
+async fn record_changes(run: RunContext) -> JobResult {
+    let started = Instant::now();
+    let Some(json) = run.store.saved_state_text(&run.writer).await? else {
+        sleep(MIGRATION_WAIT).await;
         return Ok("waiting for `elpis database migrate` to create the required tables".to_owned());
     };
-    let mut before: Option<Seen> = serde_json::from_str(&memory).ok();
+    let mut previous: Option<ClusterSnapshot> = serde_json::from_str(&json).ok();
     let (mut maps, mut written) = (run.link.map(), 0);
-    while begun.elapsed() < ROUND {
-        let seen = Seen::of(&maps.borrow_and_update(), run.link.gate().lease().master, before.as_ref());
-        if before.as_ref() != Some(&seen) {
+    while started.elapsed() < RUN_DURATION {
+        let snapshot = ClusterSnapshot::from_map(
+            &maps.borrow_and_update(),
+            run.link.lease_guard().lease().master,
+            previous.as_ref(),
+        );
+        if previous.as_ref() != Some(&snapshot) {
             let now = run.now_ms().div_euclid(1000);
-            let news = before.as_ref().map_or_else(Vec::new, |before| seen.since(before));
+            let changes =
+                previous.as_ref().map_or_else(Vec::new, |previous| snapshot.changes_since(previous));
             let events: Vec<Event> =
-                news.into_iter().map(|(severity, text)| event(severity, text, now)).collect();
-            run.store.record_events(&run.writer, &events, &serde_json::to_string(&seen)?).await?;
+                changes.into_iter().map(|(severity, text)| event(severity, text, now)).collect();
+            run.store.record_events(&run.writer, &events, &serde_json::to_string(&snapshot)?).await?;
             written += events.len();
-            before = Some(seen);
+            previous = Some(snapshot);
         }
         tokio::select! {
             changed = maps.changed() => changed?,
-            () = sleep(LOOK) => {}
+            () = sleep(POLL_INTERVAL) => {}
         }
     }
     Ok(format!("{written} events recorded"))

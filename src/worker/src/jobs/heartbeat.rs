@@ -1,14 +1,14 @@
 //! The `heartbeat` job: regularly requests a URL of an external monitor, which alerts when the requests stop.
 
 use super::alerts::sender_settings;
-use crate::{Job, Needs, Outcome, Run, Schedule};
+use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_notify::Sender;
 use elpis_store::{INTERRUPTED, JobRow, JobState, SelfMonitoringState, UndeliveredCount};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
 /// Prefix of the job's result when it skips the request because notifications cannot be sent.
-pub(super) const WITHHELD: &str = "withheld: ";
+pub(super) const WITHHELD_PREFIX: &str = "withheld: ";
 /// How long results may go unstored, as during a failover, before the heartbeat is withheld. In seconds.
 const MAX_REPORT_AGE_S: i64 = 30;
 
@@ -25,29 +25,29 @@ impl Job for Heartbeat {
     }
 
     fn schedule(&self) -> Schedule {
-        Schedule { every_s: 60, again_s: 20, settle_s: 0 }
+        Schedule { interval_s: 60, retry_delay_s: 20, takeover_delay_s: 0 }
     }
 
-    fn needs(&self) -> Needs {
-        Needs { connections: 1, limit: Duration::from_secs(40) }
+    fn requirements(&self) -> Requirements {
+        Requirements { connections: 1, timeout: Duration::from_secs(40) }
     }
 
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
             if run.store.restore_pause().await?.heartbeat {
                 return Ok("paused since the restore; run `elpis backup resume` to resume it".to_owned());
             }
-            let delivery = run.store.delivery().await?;
+            let delivery = run.store.delivery_settings().await?;
             match delivery.heartbeat.as_str() {
                 "" => Ok("no heartbeat URL is set".to_owned()),
-                address => {
+                url => {
                     // The job's own row was just written, so the database accepts writes.
                     let (state, jobs) = (run.store.self_monitoring().await?, run.store.jobs().await?);
                     let undelivered = run.store.undelivered_counts(run.now).await?;
-                    if let Some(why) = obstacle(run.now, state.as_ref(), &jobs, &undelivered) {
-                        return Err(format!("{WITHHELD}{why}").into());
+                    if let Some(why) = reason_to_withhold(run.now, state.as_ref(), &jobs, &undelivered) {
+                        return Err(format!("{WITHHELD_PREFIX}{why}").into());
                     }
-                    Sender::new(&sender_settings(&delivery), run.cluster(), None).heartbeat(address).await?;
+                    Sender::new(&sender_settings(&delivery), run.cluster(), None).heartbeat(url).await?;
                     Ok("heartbeat sent".to_owned())
                 }
             }
@@ -56,7 +56,7 @@ impl Job for Heartbeat {
 }
 
 /// Returns why notifications cannot be sent, or `None` if they can. Pure.
-fn obstacle(
+fn reason_to_withhold(
     now: i64,
     state: Option<&SelfMonitoringState>,
     jobs: &[JobRow],
@@ -132,7 +132,7 @@ mod tests {
                 Some("1 undelivered on channel Web (not attempted yet)"),
             ),
         ] {
-            assert_eq!(obstacle(1000, state, &jobs, &undelivered).as_deref(), expected);
+            assert_eq!(reason_to_withhold(1000, state, &jobs, &undelivered).as_deref(), expected);
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The `history` job: archives old samples and events to the history database.
 
-use crate::{Job, Needs, Outcome, Run, Schedule};
-use elpis_store::Moved;
+use crate::{Job, JobResult, Requirements, RunContext, Schedule};
+use elpis_store::ArchiveStats;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
 /// Approximate time after which a run stops. The next run continues from there.
-const TIME: Duration = Duration::from_secs(1200);
+const TIME_BUDGET: Duration = Duration::from_secs(1200);
 
 pub(super) struct History;
 
@@ -21,25 +21,27 @@ impl Job for History {
 
     fn schedule(&self) -> Schedule {
         // Each run checks whether any data is due for archiving.
-        Schedule { every_s: 600, again_s: 60, settle_s: 60 }
+        Schedule { interval_s: 600, retry_delay_s: 60, takeover_delay_s: 60 }
     }
 
-    fn needs(&self) -> Needs {
-        Needs { connections: 1, limit: Duration::from_secs(3600) }
+    fn requirements(&self) -> Requirements {
+        Requirements { connections: 1, timeout: Duration::from_secs(3600) }
     }
 
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
-        Box::pin(async move { Ok(said(run.store.move_history(&run.writer, run.now, TIME).await?.as_ref())) })
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
+        Box::pin(async move {
+            Ok(summarize(run.store.archive_history(&run.writer, run.now, TIME_BUDGET).await?.as_ref()))
+        })
     }
 }
 
-fn said(moved: Option<&Moved>) -> String {
-    match moved {
+fn summarize(archived: Option<&ArchiveStats>) -> String {
+    match archived {
         None => "no history database is in use".to_owned(),
-        Some(moved) if moved.waits => {
+        Some(archived) if archived.is_idle => {
             "no data is due; archived samples remain in the main database for the overlap period".to_owned()
         }
-        Some(Moved { copied, deleted, events_copied, events_deleted, more, .. }) => {
+        Some(ArchiveStats { copied, deleted, events_copied, events_deleted, has_more: more, .. }) => {
             let events = match (events_copied, events_deleted) {
                 (0, 0) => String::new(),
                 _ => format!("; events: {events_copied} archived, {events_deleted} deleted"),
@@ -58,15 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operator_reads_what_moved() {
-        assert_eq!(said(None), "no history database is in use");
-        let moved = Moved { copied: 7, deleted: 5, more: true, ..Moved::default() };
+    fn summarizes_archiving_result() {
+        assert_eq!(summarize(None), "no history database is in use");
+        let archived = ArchiveStats { copied: 7, deleted: 5, has_more: true, ..ArchiveStats::default() };
         assert_eq!(
-            said(Some(&moved)),
+            summarize(Some(&archived)),
             "7 samples archived, 5 previously archived samples deleted from the main database; the \
              next run will continue"
         );
-        let moved = Moved { events_copied: 3, ..Moved::default() };
-        assert!(said(Some(&moved)).ends_with("main database; events: 3 archived, 0 deleted"));
+        let archived = ArchiveStats { events_copied: 3, ..ArchiveStats::default() };
+        assert!(summarize(Some(&archived)).ends_with("main database; events: 3 archived, 0 deleted"));
     }
 }

@@ -1,7 +1,7 @@
 //! The `purge` job: deletes data that has exceeded its retention period.
 
-use crate::{Job, Needs, Outcome, Run, Schedule};
-use elpis_store::Purged;
+use crate::{Job, JobResult, Requirements, RunContext, Schedule};
+use elpis_store::PurgeOutcome;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
@@ -18,25 +18,25 @@ impl Job for Purge {
 
     fn schedule(&self) -> Schedule {
         // Delay the first run after a takeover, when the node is already busy.
-        Schedule { every_s: 3600, again_s: 60, settle_s: 60 }
+        Schedule { interval_s: 3600, retry_delay_s: 60, takeover_delay_s: 60 }
     }
 
-    fn needs(&self) -> Needs {
-        Needs { connections: 1, limit: Duration::from_secs(1800) }
+    fn requirements(&self) -> Requirements {
+        Requirements { connections: 1, timeout: Duration::from_secs(1800) }
     }
 
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
-        Box::pin(async move { Ok(said(&run.store.purge(&run.writer, run.now).await?)) })
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
+        Box::pin(async move { Ok(summarize(&run.store.purge(&run.writer, run.now).await?)) })
     }
 }
 
-fn said(purged: &Purged) -> String {
+fn summarize(purged: &PurgeOutcome) -> String {
     let rows: u64 = purged.rows.values().sum();
     let mut text = format!("{rows} rows deleted");
     if purged.months > 0 {
         text.push_str(&format!(", and {} monthly partitions of numeric data dropped", purged.months));
     }
-    if purged.more {
+    if purged.has_more {
         text.push_str("; the next run will continue");
     }
     if let Some(notice) = &purged.hold_notice {
@@ -50,12 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operator_reads_what_went() {
-        let mut purged = Purged { rows: [("tevent", 1200), ("taudit", 3)].into(), ..Purged::default() };
-        assert_eq!(said(&purged), "1203 rows deleted");
-        (purged.months, purged.more) = (2, true);
+    fn summarizes_purge_result() {
+        let mut purged =
+            PurgeOutcome { rows: [("tevent", 1200), ("taudit", 3)].into(), ..PurgeOutcome::default() };
+        assert_eq!(summarize(&purged), "1203 rows deleted");
+        (purged.months, purged.has_more) = (2, true);
         assert_eq!(
-            said(&purged),
+            summarize(&purged),
             "1203 rows deleted, and 2 monthly partitions of numeric data dropped; the next run will \
              continue"
         );

@@ -15,7 +15,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use crate::{Job, Needs, NodeContext, Outcome, Run, Schedule};
+use crate::{Job, JobResult, NodeContext, Requirements, RunContext, Schedule};
 use elpis_command_runner::Runner;
 use elpis_monitor::alert::Condition;
 use elpis_node_api::SELF_MONITORING_LEVEL;
@@ -32,13 +32,13 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-const INTERVAL: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after a report that could not be built or stored.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// If no report is stored for this long, the run fails, which shows the reason on the Jobs page.
-const MAX_SILENCE: Duration = Duration::from_secs(20);
+const MAX_REPORT_GAP: Duration = Duration::from_secs(20);
 /// Duration of a run. The next one starts immediately.
-const RUN_LENGTH: Duration = Duration::from_secs(600);
+const RUN_DURATION: Duration = Duration::from_secs(600);
 
 pub(super) struct SelfMonitoring {
     /// Names and schedules of the other jobs.
@@ -56,11 +56,11 @@ impl SelfMonitoring {
         SelfMonitoring { schedules, without_quorum_s: AtomicI64::new(0), runner }
     }
 
-    async fn monitor(&self, run: Run) -> Outcome {
+    async fn monitor(&self, run: RunContext) -> JobResult {
         let started = Instant::now();
         let mut state = run.store.self_monitoring().await?.unwrap_or_default();
         if state.started_at == 0 {
-            if !wait_for_level(&run).await {
+            if !wait_for_compatibility_level(&run).await {
                 return Ok("Waiting until all nodes run a version with self-monitoring".to_owned());
             }
             state.started_at = run.now_ms().div_euclid(1000);
@@ -68,17 +68,17 @@ impl SelfMonitoring {
         }
         let (mut ingest, mut errors) = (Ingest::new(run.link.clone()), ErrorCounters::default());
         let (mut last_stored, mut reports) = (Instant::now(), 0);
-        while started.elapsed() < RUN_LENGTH {
-            let next = Instant::now() + INTERVAL;
+        while started.elapsed() < RUN_DURATION {
+            let next = Instant::now() + REPORT_INTERVAL;
             match self.report(&run, &mut state, &mut ingest, &mut errors).await {
                 Ok(()) => {
                     (last_stored, reports) = (Instant::now(), reports + 1);
                     sleep_until(next).await;
                 }
-                Err(error) if last_stored.elapsed() > MAX_SILENCE => return Err(error),
+                Err(error) if last_stored.elapsed() > MAX_REPORT_GAP => return Err(error),
                 Err(error) => {
                     tracing::debug!(%error, "retrying the self-monitoring report");
-                    sleep(RETRY).await;
+                    sleep(RETRY_INTERVAL).await;
                 }
             }
         }
@@ -88,11 +88,11 @@ impl SelfMonitoring {
     /// Builds and stores one report.
     async fn report(
         &self,
-        run: &Run,
+        run: &RunContext,
         state: &mut SelfMonitoringState,
         ingest: &mut Ingest,
         errors: &mut ErrorCounters,
-    ) -> Result<(), crate::job::Trouble> {
+    ) -> Result<(), crate::job::JobError> {
         let status = ClusterStatus::fetch(&run.link).await?;
         if !status.is_complete() {
             return Err("not all nodes have reported to the master yet".into());
@@ -110,9 +110,11 @@ impl SelfMonitoring {
         let without_quorum_s = self.without_quorum_s.load(Ordering::Relaxed);
         let gap = Gap { start: state.stored_at, end: stored_at, without_quorum_s };
         let event = match gap.cause(&status) {
-            Some(cause) => {
-                Some(gap.event(cause, &status, &elpis_store::zone(&run.store.general().await?.rules)))
-            }
+            Some(cause) => Some(gap.event(
+                cause,
+                &status,
+                &elpis_store::zone(&run.store.general_settings().await?.monitoring),
+            )),
             None => None,
         };
         let next = SelfMonitoringState { started_at: state.started_at, stored_at, timers, job_errors };
@@ -139,15 +141,15 @@ impl Job for SelfMonitoring {
     }
 
     fn schedule(&self) -> Schedule {
-        Schedule { every_s: 0, again_s: 1, settle_s: 0 }
+        Schedule { interval_s: 0, retry_delay_s: 1, takeover_delay_s: 0 }
     }
 
-    fn needs(&self) -> Needs {
+    fn requirements(&self) -> Requirements {
         // One connection is for the outage notifier.
-        Needs { connections: 2, limit: RUN_LENGTH * 2 }
+        Requirements { connections: 2, timeout: RUN_DURATION * 2 }
     }
 
-    fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
+    fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(self.monitor(run))
     }
 
@@ -157,13 +159,13 @@ impl Job for SelfMonitoring {
 }
 
 /// Waits until every data server supports self-monitoring reports. Returns `false` on timeout.
-async fn wait_for_level(run: &Run) -> bool {
+async fn wait_for_compatibility_level(run: &RunContext) -> bool {
     let reached = async {
-        while run.link.gate().lease().level < SELF_MONITORING_LEVEL {
-            sleep(RETRY).await;
+        while run.link.lease_guard().lease().level < SELF_MONITORING_LEVEL {
+            sleep(RETRY_INTERVAL).await;
         }
     };
-    tokio::time::timeout(MAX_SILENCE, reached).await.is_ok()
+    tokio::time::timeout(MAX_REPORT_GAP, reached).await.is_ok()
 }
 
 async fn read_operations(store: &Store, now: i64) -> Operations {
@@ -173,7 +175,7 @@ async fn read_operations(store: &Store, now: i64) -> Operations {
     Operations {
         jobs: unreadable(store.jobs().await),
         backup: unreadable(read_backup_age(store).await),
-        archives: unreadable(store.history_settings().await.map(|history| history.enabled)),
+        is_archiving_enabled: unreadable(store.history_settings().await.map(|history| history.enabled)),
         undelivered: unreadable(store.undelivered_counts(now).await),
         limit_hits: unreadable(store.limit_hits(now).await),
         invalid_rules: unreadable(read_invalid_rules(store).await),
@@ -195,10 +197,10 @@ async fn read_invalid_rules(store: &Store) -> Result<Vec<String>, StoreError> {
 }
 
 async fn read_backup_age(store: &Store) -> Result<Option<BackupAge>, StoreError> {
-    let settings = store.backups().await?;
-    if settings.folder.is_empty() {
+    let settings = store.backup_settings().await?;
+    if settings.destination.is_empty() {
         return Ok(None);
     }
     let (configured, verified) = super::backup::progress(store).await?;
-    Ok(Some(BackupAge { verified, configured, max_age_s: settings.late_after_s() }))
+    Ok(Some(BackupAge { verified, configured, max_age_s: settings.overdue_after_s() }))
 }

@@ -1,6 +1,6 @@
 //! Client for a guest's console and API.
 
-use crate::boot::SOON;
+use crate::boot::TIMEOUT;
 use crate::boot::guest::Guest;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -8,9 +8,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Sign-in timeout. Hashing a password takes seconds under emulation.
-const SIGN_IN: Duration = Duration::from_secs(120);
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The password that tests set in place of the initial one.
-pub(crate) const CHOSEN: &str = "correct-horse-battery";
+pub(crate) const NEW_PASSWORD: &str = "correct-horse-battery";
 
 /// A console session, stored in curl's cookie jar.
 pub(crate) struct Api<'a> {
@@ -21,23 +21,26 @@ pub(crate) struct Api<'a> {
 impl Api<'_> {
     /// Signs in on `guest` with the initial password shown on the screen of `screen_guest`. Checks that the
     /// password must be changed first, and that the screen then stops showing it.
-    pub(crate) fn first<'a>(shown: &Guest, guest: &'a Guest) -> Api<'a> {
-        let password = shown.until_word("admin, password ", SOON);
+    pub(crate) fn first_sign_in<'a>(screen_guest: &Guest, guest: &'a Guest) -> Api<'a> {
+        let password = screen_guest.wait_for_word("admin, password ", TIMEOUT);
         let api = Api::sign_in(guest, &password);
-        let refused = api.get("/api/v1/modules");
-        assert!(refused["error"].as_str().is_some_and(|text| text.contains("must be changed")), "{refused}");
-        api.choose(&password);
-        shown.until("the initial password disappears from the screen", SOON, || {
-            !shown.screen().contains("admin, password ")
+        let response = api.get("/api/v1/modules");
+        assert!(
+            response["error"].as_str().is_some_and(|text| text.contains("must be changed")),
+            "{response}"
+        );
+        api.change_password(&password);
+        screen_guest.wait_until("the initial password disappears from the screen", TIMEOUT, || {
+            !screen_guest.screen().contains("admin, password ")
         });
         api
     }
 
     /// Changes the initial password to [`NEW_PASSWORD`].
-    pub(crate) fn choose(&self, first: &str) {
-        let body = json!({ "current": first, "new": CHOSEN });
-        self.guest.until("the initial password is changed", SIGN_IN, || {
-            self.send("/api/v1/password", &body);
+    pub(crate) fn change_password(&self, current: &str) {
+        let body = json!({ "current": current, "new": NEW_PASSWORD });
+        self.guest.wait_until("the initial password is changed", SIGN_IN_TIMEOUT, || {
+            self.post_once("/api/v1/password", &body);
             self.get("/api/v1/session")["must_change_password"] == false
         });
     }
@@ -53,25 +56,25 @@ impl Api<'_> {
         ];
         let mut api = Api { guest, csrf: String::new() };
         // A console that has just started may ask the client to retry.
-        let mut said = String::new();
-        let begin = Instant::now();
+        let mut output = String::new();
+        let started = Instant::now();
         while !api.get("/api/v1/session")["csrf"].is_string() {
-            assert!(begin.elapsed() < SIGN_IN, "no session; the console responded {}", said);
-            said = api.curl("/sign-in", &form);
+            assert!(started.elapsed() < SIGN_IN_TIMEOUT, "no session; the console responded {}", output);
+            output = api.curl("/sign-in", &form);
         }
         api.csrf = api.get("/api/v1/session")["csrf"].as_str().unwrap().to_owned();
         api
     }
 
     /// Returns the SHA-256 fingerprint of the certificate that clients receive, in OpenSSL's format.
-    pub(crate) fn certificate(&self) -> String {
-        let at = self.guest.console;
-        let order = format!(
-            "openssl s_client -connect 127.0.0.1:{at} </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256"
+    pub(crate) fn certificate_fingerprint(&self) -> String {
+        let port = self.guest.console;
+        let script = format!(
+            "openssl s_client -connect 127.0.0.1:{port} </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256"
         );
-        let done = Command::new("sh").args(["-c", &order]).output().unwrap();
-        let said = String::from_utf8_lossy(&done.stdout).into_owned();
-        said.trim().split('=').nth(1).unwrap_or_else(|| panic!("no fingerprint in {said:?}")).to_owned()
+        let result = Command::new("sh").args(["-c", &script]).output().unwrap();
+        let output = String::from_utf8_lossy(&result.stdout).into_owned();
+        output.trim().split('=').nth(1).unwrap_or_else(|| panic!("no fingerprint in {output:?}")).to_owned()
     }
 
     pub(crate) fn get(&self, path: &str) -> Value {
@@ -79,7 +82,7 @@ impl Api<'_> {
     }
 
     /// Returns whether a module's value starts with `value`.
-    pub(crate) fn has(&self, name: &str, value: &str) -> bool {
+    pub(crate) fn has_value(&self, name: &str, value: &str) -> bool {
         let modules = self.get("/api/v1/modules");
         let rows = modules.as_array().cloned().unwrap_or_default();
         rows.iter()
@@ -87,7 +90,7 @@ impl Api<'_> {
     }
 
     /// Returns a module's value, or 0 if it has none.
-    pub(crate) fn number(&self, name: &str) -> u32 {
+    pub(crate) fn integer_value(&self, name: &str) -> u32 {
         let modules = self.get("/api/v1/modules");
         let rows = modules.as_array().cloned().unwrap_or_default();
         let row = rows.iter().find(|row| row["name"] == name);
@@ -97,7 +100,7 @@ impl Api<'_> {
     }
 
     /// Returns whether a module's samples of the last day contain every number from 1 to `last`.
-    pub(crate) fn has_counted(&self, name: &str, last: u32) -> bool {
+    pub(crate) fn has_all_values_up_to(&self, name: &str, last: u32) -> bool {
         let modules = self.get("/api/v1/modules");
         let row = modules.as_array().and_then(|rows| rows.iter().find(|row| row["name"] == name));
         let data = row.map(|row| self.get(&format!("/api/v1/modules/{}/data?points=5000", row["id"])));
@@ -106,7 +109,7 @@ impl Api<'_> {
     }
 
     /// Returns the time of a module's last run in Unix seconds, or 0 if it has never run.
-    pub(crate) fn ran(&self, name: &str) -> i64 {
+    pub(crate) fn last_run(&self, name: &str) -> i64 {
         let modules = self.get("/api/v1/modules");
         let rows = modules.as_array().cloned().unwrap_or_default();
         let row = rows.iter().find(|row| row["name"] == name);
@@ -115,13 +118,13 @@ impl Api<'_> {
 
     /// Retries a POST request until it succeeds. Under emulation, a console's first requests may time out.
     pub(crate) fn post(&self, path: &str, body: &Value) -> Value {
-        let mut answer = Value::Null;
-        self.guest.until(&format!("POST {path} succeeds"), SOON, || {
-            let said = serde_json::from_str::<Value>(&self.send(path, body));
-            answer = said.unwrap_or_else(|_| json!({ "error": "no response" }));
-            answer["error"].is_null()
+        let mut response = Value::Null;
+        self.guest.wait_until(&format!("POST {path} succeeds"), TIMEOUT, || {
+            let output = serde_json::from_str::<Value>(&self.post_once(path, body));
+            response = output.unwrap_or_else(|_| json!({ "error": "no response" }));
+            response["error"].is_null()
         });
-        answer
+        response
     }
 
     /// Uploads a file.
@@ -131,23 +134,23 @@ impl Api<'_> {
         serde_json::from_str(&text).unwrap_or_else(|_| panic!("{path} returned {text:?}"))
     }
 
-    pub(crate) fn send(&self, path: &str, body: &Value) -> String {
+    pub(crate) fn post_once(&self, path: &str, body: &Value) -> String {
         let (token, body) = (format!("X-CSRF-Token: {}", self.csrf), body.to_string());
         self.curl(path, &["-H", &token, "-H", "Content-Type: application/json", "-d", &body])
     }
 
-    pub(crate) fn curl(&self, path: &str, more: &[&str]) -> String {
+    pub(crate) fn curl(&self, path: &str, extra_args: &[&str]) -> String {
         let jar = self.guest.folder().join("cookies");
         let url = format!("https://127.0.0.1:{}{path}", self.guest.console);
-        let done = Command::new("curl")
+        let result = Command::new("curl")
             .args(["--silent", "--insecure", "--max-time", "20", "--cookie-jar"])
             .arg(&jar)
             .arg("--cookie")
             .arg(&jar)
-            .args(more)
+            .args(extra_args)
             .arg(&url)
             .output()
             .expect("curl is installed by make setup");
-        String::from_utf8_lossy(&done.stdout).into_owned()
+        String::from_utf8_lossy(&result.stdout).into_owned()
     }
 }

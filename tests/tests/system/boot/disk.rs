@@ -15,41 +15,41 @@ impl Disk {
     }
 
     /// Creates a USB drive with this boot configuration.
-    pub(crate) fn stick(answers: &str) -> Disk {
+    pub(crate) fn usb_drive(boot_config: &str) -> Disk {
         let file = tempfile::Builder::new().prefix("elpis-stick").tempfile().unwrap();
         let disk = Disk(file);
         let image = disk.0.path().display().to_string();
         let source = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&source, answers).unwrap();
-        let told = |program: &str, arguments: &[&str]| {
-            let done = Command::new(program).args(["-i", &image]).args(arguments).output();
-            assert!(done.as_ref().is_ok_and(|done| done.status.success()), "{program}: {done:?}");
+        std::fs::write(&source, boot_config).unwrap();
+        let run_mtool = |program: &str, arguments: &[&str]| {
+            let result = Command::new(program).args(["-i", &image]).args(arguments).output();
+            assert!(result.as_ref().is_ok_and(|result| result.status.success()), "{program}: {result:?}");
         };
-        told("mformat", &["-C", "-f", "1440", "-v", "ELPIS", "::"]);
-        told("mcopy", &[&source.path().display().to_string(), "::elpis.txt"]);
+        run_mtool("mformat", &["-C", "-f", "1440", "-v", "ELPIS", "::"]);
+        run_mtool("mcopy", &[&source.path().display().to_string(), "::elpis.txt"]);
         disk
     }
 
     /// Returns a sparse copy of the disk.
     pub(crate) fn copy(&self) -> Disk {
-        Disk::of(self.0.path())
+        Disk::from_file(self.0.path())
     }
 
     /// Creates a disk with the contents of a file.
-    pub(crate) fn of(file: &Path) -> Disk {
+    pub(crate) fn from_file(file: &Path) -> Disk {
         let copy = Disk::new();
-        let done = Command::new("cp").arg("--sparse=always").args([file, copy.0.path()]).status();
-        assert!(done.unwrap().success(), "cannot copy the disk");
+        let result = Command::new("cp").arg("--sparse=always").args([file, copy.0.path()]).status();
+        assert!(result.unwrap().success(), "cannot copy the disk");
         copy
     }
 
     /// Returns the install image with one bit flipped in every 64th block of its root file system. The file
     /// system's own tables stay intact.
-    pub(crate) fn changed_medium() -> Disk {
+    pub(crate) fn tampered_image() -> Disk {
         let mut bytes = std::fs::read(image("elpis-test.iso")).unwrap();
         let root = (0..bytes.len()).step_by(2048).find(|at| bytes[*at..].starts_with(b"hsqs"));
-        let begin = root.expect("a squashfs in the image") + (1 << 20);
-        for at in (begin..begin + (40 << 20)).step_by(64 * 4096) {
+        let offset = root.expect("a squashfs in the image") + (1 << 20);
+        for at in (offset..offset + (40 << 20)).step_by(64 * 4096) {
             bytes[at] ^= 1;
         }
         let file = tempfile::Builder::new().prefix("elpis-changed").tempfile().unwrap();
@@ -58,47 +58,48 @@ impl Disk {
     }
 
     /// Overwrites the first megabyte of slot 0 or 1.
-    pub(crate) fn damage(&self, slot: u64) {
+    pub(crate) fn corrupt_slot(&self, slot: u64) {
         use std::os::unix::fs::FileExt;
         // Partitions start at whole MiB: 1 MiB for GRUB, 512 MiB for the boot loaders, then the slots.
-        let begin = (1 + 1 + 512 + slot * 1_024) << 20;
-        self.0.as_file().write_all_at(&[0xaa; 1 << 20], begin).unwrap();
+        let offset = (1 + 1 + 512 + slot * 1_024) << 20;
+        self.0.as_file().write_all_at(&[0xaa; 1 << 20], offset).unwrap();
     }
 
     /// Returns whether the state partitions contain this text unencrypted.
-    pub(crate) fn state_shows(&self, text: &str) -> bool {
+    pub(crate) fn state_contains(&self, text: &str) -> bool {
         // Skip GRUB, the boot loaders and both slots.
-        let begin = (1_u64 + 1 + 512 + 2 * 1_024) << 20;
+        let offset = (1_u64 + 1 + 512 + 2 * 1_024) << 20;
         let mut state = std::fs::File::open(self.0.path()).unwrap();
-        std::io::Seek::seek(&mut state, std::io::SeekFrom::Start(begin)).unwrap();
-        let searched =
-            Command::new("grep").args(["-q", "-a", "-F", "-e", text]).stdin(state).status().unwrap();
-        assert!(searched.code().is_some_and(|code| code < 2), "grep: {searched}");
-        searched.success()
+        std::io::Seek::seek(&mut state, std::io::SeekFrom::Start(offset)).unwrap();
+        let status = Command::new("grep").args(["-q", "-a", "-F", "-e", text]).stdin(state).status().unwrap();
+        assert!(status.code().is_some_and(|code| code < 2), "grep: {status}");
+        status.success()
     }
 
     /// Lists the UEFI kernel images.
-    pub(crate) fn versions(&self) -> String {
-        self.boot_part("mdir", &["-b", "::/EFI/Linux"])
+    pub(crate) fn kernel_images(&self) -> String {
+        self.run_on_boot_partition("mdir", &["-b", "::/EFI/Linux"])
     }
 
     /// Removes a UEFI kernel image so that an older one boots. The returned closure restores it.
-    pub(crate) fn without(&self, name: &str) -> impl FnOnce() {
-        let kept = tempfile::NamedTempFile::new().unwrap();
-        let (file, entry) = (kept.path().display().to_string(), format!("::/EFI/Linux/{name}"));
-        self.boot_part("mcopy", &["-o", &entry, &file]);
+    pub(crate) fn remove_kernel_image(&self, name: &str) -> impl FnOnce() {
+        let backup = tempfile::NamedTempFile::new().unwrap();
+        let (file, entry) = (backup.path().display().to_string(), format!("::/EFI/Linux/{name}"));
+        self.run_on_boot_partition("mcopy", &["-o", &entry, &file]);
         assert!(
             std::fs::metadata(&file).unwrap().len() > 1 << 20,
             "{name} does not exist: {}",
-            self.versions()
+            self.kernel_images()
         );
-        self.boot_part("mdel", &[&entry]);
-        move || drop(self.boot_part("mcopy", &["-o", &kept.path().display().to_string(), &entry]))
+        self.run_on_boot_partition("mdel", &[&entry]);
+        move || {
+            drop(self.run_on_boot_partition("mcopy", &["-o", &backup.path().display().to_string(), &entry]))
+        }
     }
 
-    fn boot_part(&self, program: &str, arguments: &[&str]) -> String {
+    fn run_on_boot_partition(&self, program: &str, arguments: &[&str]) -> String {
         let image = format!("{}@@2M", self.0.path().display());
-        let done = Command::new(program).args(["-i", &image]).args(arguments).output();
-        String::from_utf8_lossy(&done.expect("mtools are installed by make setup").stdout).into_owned()
+        let result = Command::new(program).args(["-i", &image]).args(arguments).output();
+        String::from_utf8_lossy(&result.expect("mtools are installed by make setup").stdout).into_owned()
     }
 }

@@ -8,8 +8,8 @@ use std::path::Path;
 
 /// Attributes of EFI_VARIABLE_AUTHENTICATION_2 variables, and of plain non-volatile variables.
 const AUTHENTICATED: u32 = 0x27;
-const KEPT: u32 = 0x03;
-const STORE_HEADER: usize = 28;
+const NON_VOLATILE: u32 = 0x03;
+const STORE_HEADER_SIZE: usize = 28;
 
 /// GUIDs in their in-memory byte order.
 const GLOBAL: &str = "61dfe48bca93d211aa0d00e098032b8c";
@@ -20,27 +20,27 @@ const X509: &str = "a159c0a5e494a74a87b5ab155c2bf072";
 const OWNER: &str = "e1b15000000040008000000000000003";
 
 /// Writes the variable store to `to`. `blank` is an empty store, and `certificate` is DER-encoded.
-pub(crate) fn variables(blank: &Path, certificate: &[u8], to: &Path) {
+pub(crate) fn write_variable_store(blank: &Path, certificate: &[u8], to: &Path) {
     let mut store = std::fs::read(blank).unwrap();
     let volume_header = usize::from(u16::from_le_bytes([store[0x30], store[0x31]]));
-    let mut at = (volume_header + STORE_HEADER).next_multiple_of(4);
-    assert_eq!(store[at..at + 4], [0xff; 4], "{} already contains variables", blank.display());
+    let mut offset = (volume_header + STORE_HEADER_SIZE).next_multiple_of(4);
+    assert_eq!(store[offset..offset + 4], [0xff; 4], "{} already contains variables", blank.display());
     let list = signature_list(certificate);
     for (name, guid, attributes, data) in [
-        ("CustomMode", CUSTOM_MODE, KEPT, &[0][..]),
+        ("CustomMode", CUSTOM_MODE, NON_VOLATILE, &[0][..]),
         ("db", SECURITY, AUTHENTICATED, &list),
         ("KEK", GLOBAL, AUTHENTICATED, &list),
         ("PK", GLOBAL, AUTHENTICATED, &list),
-        ("SecureBootEnable", SECURE_BOOT_ENABLE, KEPT, &[1]),
+        ("SecureBootEnable", SECURE_BOOT_ENABLE, NON_VOLATILE, &[1]),
     ] {
-        let variable = variable(name, guid, attributes, data);
-        store[at..at + variable.len()].copy_from_slice(&variable);
-        at = (at + variable.len()).next_multiple_of(4);
+        let variable = encode_variable(name, guid, attributes, data);
+        store[offset..offset + variable.len()].copy_from_slice(&variable);
+        offset = (offset + variable.len()).next_multiple_of(4);
     }
     std::fs::write(to, store).unwrap();
 }
 
-fn variable(name: &str, guid: &str, attributes: u32, data: &[u8]) -> Vec<u8> {
+fn encode_variable(name: &str, guid: &str, attributes: u32, data: &[u8]) -> Vec<u8> {
     let name: Vec<u8> = name.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect();
     // Start marker, state "added" and a reserved byte. The counter, key index and (for authenticated
     // variables) signing time follow.
@@ -55,7 +55,7 @@ fn variable(name: &str, guid: &str, attributes: u32, data: &[u8]) -> Vec<u8> {
     bytes.extend([0; 4]);
     bytes.extend(u32::try_from(name.len()).unwrap().to_le_bytes());
     bytes.extend(u32::try_from(data.len()).unwrap().to_le_bytes());
-    bytes.extend(hex(guid));
+    bytes.extend(decode_hex(guid));
     bytes.extend(name);
     bytes.extend(data);
     bytes
@@ -63,15 +63,18 @@ fn variable(name: &str, guid: &str, attributes: u32, data: &[u8]) -> Vec<u8> {
 
 fn signature_list(certificate: &[u8]) -> Vec<u8> {
     let signature = u32::try_from(16 + certificate.len()).unwrap();
-    let mut bytes = hex(X509);
+    let mut bytes = decode_hex(X509);
     bytes.extend((28 + signature).to_le_bytes());
     bytes.extend(0u32.to_le_bytes());
     bytes.extend(signature.to_le_bytes());
-    bytes.extend(hex(OWNER));
+    bytes.extend(decode_hex(OWNER));
     bytes.extend(certificate);
     bytes
 }
 
-fn hex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+fn decode_hex(text: &str) -> Vec<u8> {
+    (0..text.len())
+        .step_by(2)
+        .map(|offset| u8::from_str_radix(&text[offset..offset + 2], 16).unwrap())
+        .collect()
 }

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 /// Timeout for a command. Installing a package takes a minute under emulation.
-const COMMAND: Duration = Duration::from_secs(180);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) struct Shell {
     port: RefCell<UnixStream>,
@@ -15,7 +15,7 @@ pub(crate) struct Shell {
 
 impl Shell {
     /// Connects to the shell of a guest that has booted.
-    pub(crate) fn of(guest: &Guest) -> Shell {
+    pub(crate) fn connect(guest: &Guest) -> Shell {
         let port = UnixStream::connect(guest.folder().join("shell")).unwrap();
         port.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         Shell { port: RefCell::new(port) }
@@ -23,8 +23,8 @@ impl Shell {
 
     /// Runs a command, which must succeed, and returns its output.
     pub(crate) fn run(&self, command: &str) -> String {
-        let (good, text) = self.try_run(command);
-        assert!(good, "{command}: {text}");
+        let (success, text) = self.try_run(command);
+        assert!(success, "{command}: {text}");
         text
     }
 
@@ -33,9 +33,9 @@ impl Shell {
         let mut port = self.port.borrow_mut();
         // The shell assembles the markers, because input may be echoed before the terminal's echo is
         // disabled.
-        let order = format!("printf 'be''gin\\n'; ( {command} ) 2>&1 </dev/null; printf 'en''d=%s\\n' $?\n");
-        port.write_all(order.as_bytes()).unwrap();
-        let begin = Instant::now();
+        let line = format!("printf 'be''gin\\n'; ( {command} ) 2>&1 </dev/null; printf 'en''d=%s\\n' $?\n");
+        port.write_all(line.as_bytes()).unwrap();
+        let started = Instant::now();
         let mut bytes = Vec::new();
         let mut part = [0; 4096];
         loop {
@@ -46,13 +46,13 @@ impl Shell {
                 Err(error) => panic!("{command}: {error}"),
             }
             let text = String::from_utf8_lossy(&bytes);
-            let said = text.rsplit_once("begin\n").map_or("", |(_, after)| after);
-            if let Some((said, code)) = said.rsplit_once("end=")
+            let output = text.rsplit_once("begin\n").map_or("", |(_, after)| after);
+            if let Some((output, code)) = output.rsplit_once("end=")
                 && let Some((code, _)) = code.split_once('\n')
             {
-                return (code == "0", said.to_owned());
+                return (code == "0", output.to_owned());
             }
-            assert!(begin.elapsed() < COMMAND, "{command}: timed out; output: {text}");
+            assert!(started.elapsed() < COMMAND_TIMEOUT, "{command}: timed out; output: {text}");
         }
     }
 }

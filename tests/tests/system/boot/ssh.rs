@@ -4,17 +4,17 @@ use crate::boot::guest::Guest;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-pub(crate) struct Key(tempfile::TempDir);
+pub(crate) struct SshKey(tempfile::TempDir);
 
-impl Key {
-    pub(crate) fn new() -> Key {
+impl SshKey {
+    pub(crate) fn new() -> SshKey {
         let folder = tempfile::tempdir().unwrap();
-        let made = Command::new("ssh-keygen")
+        let status = Command::new("ssh-keygen")
             .args(["-q", "-t", "ed25519", "-N", "", "-C", "anna@desk", "-f"])
             .arg(folder.path().join("key"))
             .status();
-        assert!(made.expect("make setup installs openssh-client").success());
-        Key(folder)
+        assert!(status.expect("make setup installs openssh-client").success());
+        SshKey(folder)
     }
 
     /// Returns the public key.
@@ -28,30 +28,30 @@ impl Key {
 
     /// Runs a command on the guest. On failure, returns the client's error output.
     pub(crate) fn run(&self, guest: &Guest, command: &str) -> Result<String, String> {
-        let done = self.client(guest, &[command], Stdio::null());
+        let output = self.client(guest, &[command], Stdio::null());
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-        if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
     /// Types lines into an interactive shell and returns the terminal output.
-    pub(crate) fn type_in(&self, guest: &Guest, lines: &str) -> String {
-        let typed = self.path("typed");
-        std::fs::write(&typed, lines).unwrap();
-        let typed = std::fs::File::open(typed).unwrap();
-        String::from_utf8_lossy(&self.client(guest, &["-tt"], typed.into()).stdout).into_owned()
+    pub(crate) fn run_interactive(&self, guest: &Guest, lines: &str) -> String {
+        let input = self.path("typed");
+        std::fs::write(&input, lines).unwrap();
+        let input = std::fs::File::open(input).unwrap();
+        String::from_utf8_lossy(&self.client(guest, &["-tt"], input.into()).stdout).into_owned()
     }
 
     /// Copies a file from the guest and returns its contents.
-    pub(crate) fn copy(&self, guest: &Guest, file: &str) -> String {
-        let here = self.path("copy");
+    pub(crate) fn download(&self, guest: &Guest, file: &str) -> String {
+        let local_path = self.path("copy");
         let from = format!("root@127.0.0.1:{file}");
-        let done = self.program("scp", guest).arg(from).arg(&here).output().unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-        std::fs::read_to_string(here).unwrap()
+        let output = self.program("scp", guest).arg(from).arg(&local_path).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        std::fs::read_to_string(local_path).unwrap()
     }
 
-    fn client(&self, guest: &Guest, more: &[&str], input: Stdio) -> Output {
-        self.program("ssh", guest).arg("root@127.0.0.1").args(more).stdin(input).output().unwrap()
+    fn client(&self, guest: &Guest, extra_args: &[&str], input: Stdio) -> Output {
+        self.program("ssh", guest).arg("root@127.0.0.1").args(extra_args).stdin(input).output().unwrap()
     }
 
     fn program(&self, name: &str, guest: &Guest) -> Command {
@@ -70,9 +70,9 @@ impl Key {
     }
 
     /// Returns the guest's host key fingerprint, as the client shows it.
-    pub(crate) fn fingerprint(&self) -> String {
-        let said = Command::new("ssh-keygen").arg("-l").arg("-f").arg(self.path("known")).output().unwrap();
-        let said = String::from_utf8(said.stdout).unwrap();
-        said.split_whitespace().nth(1).unwrap_or_else(|| panic!("no fingerprint: {said}")).to_owned()
+    pub(crate) fn host_fingerprint(&self) -> String {
+        let output = Command::new("ssh-keygen").arg("-l").arg("-f").arg(self.path("known")).output().unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        output.split_whitespace().nth(1).unwrap_or_else(|| panic!("no fingerprint: {output}")).to_owned()
     }
 }

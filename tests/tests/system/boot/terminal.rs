@@ -8,7 +8,7 @@ pub(crate) fn tail(text: &str, lines: usize) -> String {
 
 /// Returns the contents of an 80×24 terminal after this output. Supports text, line endings, cursor
 /// positioning and clearing.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn render(text: &str) -> String {
     const ROWS: usize = 24;
     const COLUMNS: usize = 80;
     let mut rows = vec![vec![' '; COLUMNS]; ROWS];
@@ -56,7 +56,7 @@ pub(crate) fn shown(text: &str) -> String {
 }
 
 #[test]
-fn a_terminal_shows_what_was_drawn_last() {
+fn renders_the_latest_output() {
     let text = "loading\r\n\u{1b}[2J\u{1b}[1;2HElpis\u{1b}[3;3H\u{1b}[1;32mStarting\u{1b}[0m\u{1b}[3;3HWorking \u{1b}[3;11Hwell";
-    assert_eq!(shown(text), " Elpis\n\n  Working well");
+    assert_eq!(render(text), " Elpis\n\n  Working well");
 }

@@ -18,13 +18,13 @@ impl Tpm {
         command.args(["socket", "--tpm2", "--terminate", "--tpmstate"]);
         command.arg(format!("dir={}", self.0.path().display()));
         command.arg("--ctrl").arg(format!("type=unixio,path={}", socket.display()));
-        let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let started = started.expect("swtpm is installed by make setup");
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let child = child.expect("swtpm is installed by make setup");
         let begin = Instant::now();
         while !socket.exists() {
             assert!(begin.elapsed() < Duration::from_secs(10), "swtpm is not listening");
             std::thread::sleep(Duration::from_millis(10));
         }
-        started
+        child
     }
 }

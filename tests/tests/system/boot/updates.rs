@@ -1,177 +1,190 @@
 //! Updating and rolling back a single machine.
 
-use crate::boot::api::{Api, CHOSEN};
+use crate::boot::api::{Api, NEW_PASSWORD};
 use crate::boot::disk::Disk;
 use crate::boot::guest::{Firmware, Guest};
-use crate::boot::{BOOT, SOON, machine, said, send};
+use crate::boot::{BOOT_TIMEOUT, TIMEOUT, lock_emulator, print_boot_time, send_report};
 use serde_json::json;
 use std::time::Instant;
 
 #[test]
 #[ignore = "8 minutes of emulation: make test-iso"]
-fn an_update_is_taken_and_a_broken_one_is_left_by_uefi() {
-    is_updated(Firmware::Uefi);
+fn uefi_boots_an_update_and_rolls_back_a_broken_one() {
+    check_update(Firmware::Uefi);
 }
 
 #[test]
 #[ignore = "8 minutes of emulation: make test-iso"]
-fn an_update_is_taken_and_a_broken_one_is_left_by_bios() {
-    is_updated(Firmware::Bios);
+fn bios_boots_an_update_and_rolls_back_a_broken_one() {
+    check_update(Firmware::Bios);
 }
 
-fn is_updated(firmware: Firmware) {
-    let Some(_machine) = machine() else { return };
+fn check_update(firmware: Firmware) {
+    let Some(_lock) = lock_emulator() else { return };
     let disk = Disk::new();
-    let begin = Instant::now();
-    Guest::told("elpis.name=north elpis.install=auto", &disk).until_off(BOOT);
-    println!("unattended installation finished {:.0} s after power-on", begin.elapsed().as_secs_f64());
+    let started = Instant::now();
+    Guest::with_options("elpis.name=north elpis.install=auto", &disk).wait_for_power_off(BOOT_TIMEOUT);
+    println!("unattended installation finished {:.0} s after power-on", started.elapsed().as_secs_f64());
 
-    let guest = Guest::with_next(firmware, &disk);
-    guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    Api::first(&guest, &guest);
-    let old = guest.until_word("Elpis ", SOON);
-    send(&guest, "0.25");
+    let guest = Guest::with_next_image(firmware, &disk);
+    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    Api::first_sign_in(&guest, &guest);
+    let old = guest.wait_for_word("Elpis ", TIMEOUT);
+    send_report(&guest, "0.25");
     guest.press("u", "u again does it");
     guest.press("u", "the medium is looked at");
-    let begin = Instant::now();
-    guest.until_screen("Update    on vda done", BOOT);
-    println!("{firmware:?}: update written in {:.0} s", begin.elapsed().as_secs_f64());
+    let started = Instant::now();
+    guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
+    println!("{firmware:?}: update written in {:.0} s", started.elapsed().as_secs_f64());
     guest.press("p", "p again does it");
     guest.press("p", "powering off");
-    guest.until_off(SOON);
+    guest.wait_for_power_off(TIMEOUT);
     // A copy of the disk on which the new version cannot boot.
     let broken = disk.copy();
-    broken.damage(1);
+    broken.corrupt_slot(1);
 
     let guest = Guest::from_disk(firmware, &disk);
-    guest.until_screen(&format!("Elpis {old}.1"), BOOT);
-    let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    said(&guest, &format!("{firmware:?}, the new version"), took);
-    let api = Api::sign_in(&guest, CHOSEN);
-    assert!(api.has("load", "0.25"), "data of the old version is missing");
-    let kept = format!("elpis_{old}.1.efi");
-    guest.until("the new version is marked as good", SOON, || disk.versions().contains(&kept));
-    goes_back(guest, firmware, &disk, &old);
+    guest.wait_for_text(&format!("Elpis {old}.1"), BOOT_TIMEOUT);
+    let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    print_boot_time(&guest, &format!("{firmware:?}, the new version"), elapsed);
+    let api = Api::sign_in(&guest, NEW_PASSWORD);
+    assert!(api.has_value("load", "0.25"), "data of the old version is missing");
+    let good_image = format!("elpis_{old}.1.efi");
+    guest.wait_until("the new version is marked as good", TIMEOUT, || {
+        disk.kernel_images().contains(&good_image)
+    });
+    check_rollback(guest, firmware, &disk, &old);
 
     let guest = Guest::from_disk(firmware, &broken);
-    let took = guest.until_screen(&format!("version {old}.1 did not start; {old} runs again"), BOOT * 2);
-    said(&guest, &format!("{firmware:?}, three boots of a broken version, then the old one"), took);
-    guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    let api = Api::sign_in(&guest, CHOSEN);
-    assert!(api.has("load", "0.25"), "data of the old version is missing");
-    guest.until("the broken version is removed", SOON, || !broken.versions().contains(&format!("{old}.1")));
+    let elapsed =
+        guest.wait_for_text(&format!("version {old}.1 did not start; {old} runs again"), BOOT_TIMEOUT * 2);
+    print_boot_time(
+        &guest,
+        &format!("{firmware:?}, three boots of a broken version, then the old one"),
+        elapsed,
+    );
+    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let api = Api::sign_in(&guest, NEW_PASSWORD);
+    assert!(api.has_value("load", "0.25"), "data of the old version is missing");
+    guest.wait_until("the broken version is removed", TIMEOUT, || {
+        !broken.kernel_images().contains(&format!("{old}.1"))
+    });
     guest.press("v", "v again does it");
     guest.press("v", "there is no other version on this disk");
 }
 
 /// Rolls back through the screen, and checks that the rollback persists and keeps the data stored in between.
 /// Then switches to the newer version again, and checks that a corrupt slot is rejected.
-fn goes_back(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
-    let order = |guest: Guest| {
+fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
+    let switch_version = |guest: Guest| {
         guest.press("v", "v again does it");
         guest.press("v", "the other version is looked at");
-        guest.until_screen("Previous  on vda done", BOOT);
+        guest.wait_for_text("Previous  on vda done", BOOT_TIMEOUT);
         guest.press("p", "p again does it");
         guest.press("p", "powering off");
-        guest.until_off(SOON);
+        guest.wait_for_power_off(TIMEOUT);
     };
-    let runs = |guest: &Guest, version: &str| {
-        let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
+    let assert_runs = |guest: &Guest, version: &str| {
+        let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
         assert!(!guest.screen().contains("Problem"), "{}", guest.screen());
-        assert_eq!(guest.until_word("Elpis ", SOON), version);
-        said(guest, &format!("{firmware:?}, version {version}"), took);
+        assert_eq!(guest.wait_for_word("Elpis ", TIMEOUT), version);
+        print_boot_time(guest, &format!("{firmware:?}, version {version}"), elapsed);
     };
-    send(&newer, "0.5");
-    let api = Api::sign_in(&newer, CHOSEN);
-    newer.until("the newer version stores a sample", SOON, || api.has("load", "0.5"));
-    order(newer);
-    let files = |first: &str, second: &str| {
-        let there = disk.versions();
-        there.contains(first) && there.contains(second)
+    send_report(&newer, "0.5");
+    let api = Api::sign_in(&newer, NEW_PASSWORD);
+    newer.wait_until("the newer version stores a sample", TIMEOUT, || api.has_value("load", "0.5"));
+    switch_version(newer);
+    let has_images = |first: &str, second: &str| {
+        let images = disk.kernel_images();
+        images.contains(first) && images.contains(second)
     };
-    let (kept, behind) = (format!("elpis_{old}.efi"), format!("elpis_{old}.1+0.efi"));
+    let (good_image, inactive_image) = (format!("elpis_{old}.efi"), format!("elpis_{old}.1+0.efi"));
     let guest = Guest::from_disk(firmware, disk);
-    runs(&guest, old);
-    let api = Api::sign_in(&guest, CHOSEN);
-    assert!(api.has("load", "0.5"), "data of the newer version is missing");
-    guest.until("the old version is marked as good", SOON, || files(&kept, &behind));
+    assert_runs(&guest, old);
+    let api = Api::sign_in(&guest, NEW_PASSWORD);
+    assert!(api.has_value("load", "0.5"), "data of the newer version is missing");
+    guest.wait_until("the old version is marked as good", TIMEOUT, || {
+        has_images(&good_image, &inactive_image)
+    });
     drop(guest);
 
     // The rollback survives a reboot, and the newer version is still intact.
     let guest = Guest::from_disk(firmware, disk);
-    runs(&guest, old);
-    assert!(files(&kept, &behind), "{}", disk.versions());
-    order(guest);
+    assert_runs(&guest, old);
+    assert!(has_images(&good_image, &inactive_image), "{}", disk.kernel_images());
+    switch_version(guest);
     let guest = Guest::from_disk(firmware, disk);
-    runs(&guest, &format!("{old}.1"));
-    guest.until("the newer version is marked as good", SOON, || files(&kept, &format!("elpis_{old}.1.efi")));
-    disk.damage(0);
+    assert_runs(&guest, &format!("{old}.1"));
+    guest.wait_until("the newer version is marked as good", TIMEOUT, || {
+        has_images(&good_image, &format!("elpis_{old}.1.efi"))
+    });
+    disk.corrupt_slot(0);
     guest.press("v", "v again does it");
     guest.press("v", &format!("version {old} cannot be started: its"));
-    assert!(files(&kept, &format!("elpis_{old}.1.efi")), "{}", disk.versions());
+    assert!(has_images(&good_image, &format!("elpis_{old}.1.efi")), "{}", disk.kernel_images());
 }
 
 /// Checks compatibility with the files and file owners of an earlier version, whose image is
 /// `target/iso/elpis-before.iso`.
 #[test]
 #[ignore = "8 minutes of emulation, and an image of an earlier version"]
-fn a_disk_of_an_earlier_version_is_taken_over_and_can_be_given_back() {
-    let Some(_machine) = machine() else { return };
+fn disk_of_earlier_version_is_upgraded_and_rolled_back() {
+    let Some(_lock) = lock_emulator() else { return };
     let disk = Disk::new();
-    let Some(guest) = Guest::told_before("elpis.name=north elpis.install=auto", &disk) else {
+    let Some(guest) = Guest::from_previous_image("elpis.name=north elpis.install=auto", &disk) else {
         println!("skipped: target/iso/elpis-before.iso does not exist");
         return;
     };
-    guest.until_off(BOOT);
-    let guest = Guest::with_next(Firmware::Uefi, &disk);
-    guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    let password = guest.until_word("admin, password ", SOON);
-    let old = guest.until_word("Elpis ", SOON);
+    guest.wait_for_power_off(BOOT_TIMEOUT);
+    let guest = Guest::with_next_image(Firmware::Uefi, &disk);
+    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let password = guest.wait_for_word("admin, password ", TIMEOUT);
+    let old = guest.wait_for_word("Elpis ", TIMEOUT);
     let api = Api::sign_in(&guest, &password);
-    send(&guest, "1");
+    send_report(&guest, "1");
     api.post("/api/v1/checks", &json!({ "check": "ping 127.0.0.1", "name": "loopback", "interval_s": 5 }));
-    guest.until("the agent's sample and the check's result are stored", SOON, || {
-        api.has("load", "1") && api.has("loopback", "1")
+    guest.wait_until("the agent's sample and the check's result are stored", TIMEOUT, || {
+        api.has_value("load", "1") && api.has_value("loopback", "1")
     });
     let certificate = guest.certificate();
     guest.press("u", "u again does it");
     guest.press("u", "the medium is looked at");
-    guest.until_screen("Update    on vda done", BOOT);
+    guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
     // Each version accepts a report just before the power cut, so the report stays in the spool with that
     // version's file owner.
-    send(&guest, "2");
+    send_report(&guest, "2");
     drop(guest);
 
-    let works = |version: &str, load: u32, audit: bool| {
+    let boot_and_check = |version: &str, load: u32, audit: bool| {
         let guest = Guest::from_disk(Firmware::Uefi, &disk);
-        guest.until_screen(&format!("Elpis {version} "), BOOT);
-        let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-        said(&guest, &format!("version {version}"), took);
+        guest.wait_for_text(&format!("Elpis {version} "), BOOT_TIMEOUT);
+        let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+        print_boot_time(&guest, &format!("version {version}"), elapsed);
         let screen = guest.screen();
         assert!(!screen.contains("Problem"), "{screen}");
         let api = Api::sign_in(&guest, &password);
-        guest.until("the report accepted by the previous version is stored", SOON * 2, || {
-            api.number("load") == load
+        guest.wait_until("the report accepted by the previous version is stored", TIMEOUT * 2, || {
+            api.integer_value("load") == load
         });
-        let newest = api.ran("loopback");
-        guest.until("checks resume", SOON * 2, || api.ran("loopback") > newest);
-        send(&guest, &(load + 1).to_string());
-        guest.until("a new report is stored", SOON, || api.number("load") == load + 1);
+        let newest = api.last_run("loopback");
+        guest.wait_until("checks resume", TIMEOUT * 2, || api.last_run("loopback") > newest);
+        send_report(&guest, &(load + 1).to_string());
+        guest.wait_until("a new report is stored", TIMEOUT, || api.integer_value("load") == load + 1);
         assert_eq!(guest.certificate(), certificate, "the console's certificate");
         if audit {
-            guest.until_screen("Audit     15 checks passed", BOOT);
-            assert_eq!(guest.until_word("admin, password ", SOON), password);
+            guest.wait_for_text("Audit     15 checks passed", BOOT_TIMEOUT);
+            assert_eq!(guest.wait_for_word("admin, password ", TIMEOUT), password);
         }
-        guest.until("the version is marked as good", SOON, || {
-            disk.versions().contains(&format!("elpis_{version}.efi"))
+        guest.wait_until("the version is marked as good", TIMEOUT, || {
+            disk.kernel_images().contains(&format!("elpis_{version}.efi"))
         });
-        send(&guest, &(load + 2).to_string());
+        send_report(&guest, &(load + 2).to_string());
     };
     let new = format!("{old}.1");
-    works(&new, 2, true);
+    boot_and_check(&new, 2, true);
     let entry = format!("elpis_{new}.efi");
-    let back = disk.without(&entry);
-    works(&old, 4, false);
-    back();
-    works(&new, 6, true);
+    let restore = disk.remove_kernel_image(&entry);
+    boot_and_check(&old, 4, false);
+    restore();
+    boot_and_check(&new, 6, true);
 }

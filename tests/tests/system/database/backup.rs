@@ -2,7 +2,7 @@
 //! must be rejected.
 
 use super::dev;
-use super::world::{HEALED, World};
+use super::world::{DatabaseCluster, RECOVERY_TIMEOUT};
 use crate::support::free_port::free_address;
 use crate::support::minio::{self, Minio};
 use crate::support::recorder::Recorder;
@@ -15,44 +15,44 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// A backup directory and the operator's key file.
-struct Shelf {
-    to: String,
+struct BackupDir {
+    destination: String,
     key: String,
-    place: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
 }
 
-impl Shelf {
-    fn new() -> Shelf {
-        let place = tempfile::tempdir().unwrap();
-        let name = |name: &str| place.path().join(name).display().to_string();
+impl BackupDir {
+    fn new() -> BackupDir {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let name = |name: &str| temp_dir.path().join(name).display().to_string();
         let (to, key) = (name("backups"), name("key"));
         fs::create_dir(&to).unwrap();
-        Shelf { to, key, place }
+        BackupDir { destination: to, key, temp_dir }
     }
 
-    fn data(&self, id: &str) -> PathBuf {
-        Path::new(&self.to).join(id).join("data.age")
+    fn data_file(&self, id: &str) -> PathBuf {
+        Path::new(&self.destination).join(id).join("data.age")
     }
 }
 
-fn refused(world: &World, arguments: &[&str], why: &str) {
-    let error = world.run(arguments).unwrap_err().to_string();
-    assert!(error.contains(why), "{why:?}: {error}");
+fn assert_fails(cluster: &DatabaseCluster, arguments: &[&str], expected: &str) {
+    let error = cluster.run(arguments).unwrap_err().to_string();
+    assert!(error.contains(expected), "{expected:?}: {error}");
 }
 
 fn names(list: &Value) -> Vec<&str> {
-    list.as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap()).collect()
+    list.as_array().unwrap().iter().map(|entry| entry["name"].as_str().unwrap()).collect()
 }
 
 /// Waits until check runs have been recorded since this Unix time.
-async fn checked_since(world: &World, since: i64) {
-    let begin = Instant::now();
+async fn wait_for_checks_since(cluster: &DatabaseCluster, since: i64) {
+    let started = Instant::now();
     loop {
-        let ledger = world.json(&["ledger", "check", "--from", &since.to_string()]);
-        if ledger.as_ref().is_ok_and(|ledger| ledger["recorded"].as_u64() > Some(0)) {
+        let run_history = cluster.json(&["ledger", "check", "--from", &since.to_string()]);
+        if run_history.as_ref().is_ok_and(|run_history| run_history["recorded"].as_u64() > Some(0)) {
             return;
         }
-        assert!(begin.elapsed() < HEALED, "{ledger:?}{}", world.logs());
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "{run_history:?}{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -60,27 +60,27 @@ async fn checked_since(world: &World, since: i64) {
 /// The cluster and all its disks are lost. Only the backup directory and a key that was stored elsewhere
 /// remain.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_goes_on_from_a_backup() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
-    let lost = World::up(&dev::program(), 1, None).unwrap();
-    lost.checks(20).await.unwrap();
-    lost.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
-    checked_since(&lost, 0).await;
-    refused(&lost, &["backup", "now", "--to", &shelf.to], "there is no key yet");
-    lost.run(&["backup", "key", "--out", &shelf.key]).unwrap();
-    refused(&lost, &["backup", "key"], "has a key for backups already");
+async fn restores_onto_a_new_cluster() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    original.add_checks(20).await.unwrap();
+    original.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
+    wait_for_checks_since(&original, 0).await;
+    assert_fails(&original, &["backup", "now", "--to", &backups.destination], "there is no key yet");
+    original.run(&["backup", "key", "--out", &backups.key]).unwrap();
+    assert_fails(&original, &["backup", "key"], "has a key for backups already");
     // Backups run automatically once a destination is set.
-    lost.run(&["settings", "set", "--backup-folder", &shelf.to]).unwrap();
-    let begin = Instant::now();
+    original.run(&["settings", "set", "--backup-folder", &backups.destination]).unwrap();
+    let started = Instant::now();
     // Trigger the job manually instead of waiting for its next poll.
-    while let Err(error) = lost.run(&["job", "run", "backup"]) {
-        assert!(begin.elapsed() < HEALED, "{error}");
+    while let Err(error) = original.run(&["job", "run", "backup"]) {
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "{error}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
-    while lost.json(&["backup", "list", "--from", &shelf.to]).unwrap()[0]["verified"] != true {
-        let jobs = lost.json(&["job", "list"]);
-        assert!(begin.elapsed() < HEALED, "{jobs:?}{}", lost.logs());
+    while original.json(&["backup", "list", "--from", &backups.destination]).unwrap()[0]["verified"] != true {
+        let jobs = original.json(&["job", "list"]);
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "{jobs:?}{}", original.logs());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     // Configure a history database that is unreachable: nothing listens on port 1.
@@ -88,36 +88,36 @@ async fn a_new_cluster_goes_on_from_a_backup() {
         ('history_db_host', '127.0.0.1'), ('history_db_port', '1'), ('history_db_name', 'old'), ('history_db_user', 'x'), \
         ('history_db_string_days', '10') \
         ON DUPLICATE KEY UPDATE value=VALUES(value)";
-    let mut server = lost.server("n1").await.unwrap();
+    let mut server = original.connect_to_server("n1").await.unwrap();
     sqlx::query(history).execute(&mut server).await.unwrap();
     let unarchived =
         "INSERT INTO elpis.tagent_data_string VALUES (9999, UNIX_TIMESTAMP() - 9 * 86400, 0, 'waiting')";
     sqlx::query(unarchived).execute(&mut server).await.unwrap();
-    let receiver = Recorder::web();
+    let receiver = Recorder::webhook();
     let url = format!("http://127.0.0.1:{}", receiver.port);
-    lost.run(&["alert", "way", "set", "Hook", "--to", &format!("{url}/hook")]).unwrap();
-    lost.run(&["alert", "delivery", "--heartbeat", &format!("{url}/beat")]).unwrap();
+    original.run(&["alert", "way", "set", "Hook", "--to", &format!("{url}/hook")]).unwrap();
+    original.run(&["alert", "delivery", "--heartbeat", &format!("{url}/beat")]).unwrap();
     let queued = "INSERT INTO elpis.tmessage (id_alert_action, kind, reference, queued_ms, due_ms, news) \
         SELECT id, 'test', 1, UNIX_TIMESTAMP() * 1000, (UNIX_TIMESTAMP() + 86400) * 1000, '{}' FROM elpis.talert_actions";
     sqlx::query(queued).execute(&mut server).await.unwrap();
     drop(server);
-    let made = lost.json(&["backup", "now", "--to", &shelf.to]).unwrap();
-    assert_eq!(made["verified"], true, "{made}");
-    let agents = lost.json(&["agent", "list"]).unwrap();
+    let backup = original.json(&["backup", "now", "--to", &backups.destination]).unwrap();
+    assert_eq!(backup["verified"], true, "{backup}");
+    let agents = original.json(&["agent", "list"]).unwrap();
     assert!(!agents.as_array().unwrap().is_empty());
     let original_key =
-        format!("\"id\":\"{}-", lost.status().await.unwrap()["uuid"].as_str().unwrap().replace('-', ""));
-    drop(lost);
+        format!("\"id\":\"{}-", original.status().await.unwrap()["uuid"].as_str().unwrap().replace('-', ""));
+    drop(original);
 
-    let new = World::up(&dev::program(), 1, None).unwrap();
-    let id = made["id"].as_str().unwrap();
-    let listed = new.json(&["backup", "list", "--from", &shelf.to]).unwrap();
-    assert_eq!((&listed[0]["id"], &listed[0]["verified"]), (&made["id"], &true.into()), "{listed}");
-    let restore = ["backup", "restore", id, "--from", &shelf.to];
-    refused(&new, &[&restore[..], &["--yes"]].concat(), "no key here opens the backup");
-    refused(&new, &[&restore[..], &["--key", &shelf.key]].concat(), "nothing was changed");
-    let with_key = [&restore[..], &["--yes", "--key", &shelf.key]].concat();
-    let received = receiver.kept().len();
+    let new = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    let id = backup["id"].as_str().unwrap();
+    let listed = new.json(&["backup", "list", "--from", &backups.destination]).unwrap();
+    assert_eq!((&listed[0]["id"], &listed[0]["verified"]), (&backup["id"], &true.into()), "{listed}");
+    let restore = ["backup", "restore", id, "--from", &backups.destination];
+    assert_fails(&new, &[&restore[..], &["--yes"]].concat(), "no key here opens the backup");
+    assert_fails(&new, &[&restore[..], &["--key", &backups.key]].concat(), "nothing was changed");
+    let with_key = [&restore[..], &["--yes", "--key", &backups.key]].concat();
+    let received = receiver.received().len();
     let output = new.run(&with_key).unwrap();
     for notice in ["The heartbeat is paused", "queued in the backup (1)", "Archiving is paused"] {
         assert!(output.contains(notice), "{output}");
@@ -127,7 +127,7 @@ async fn a_new_cluster_goes_on_from_a_backup() {
     assert!(names(&new.json(&["user", "list"]).unwrap()).contains(&"anna"));
     // The new cluster's nodes and processes have the same names and numbers as the lost ones, and must not be
     // mistaken for them.
-    checked_since(&new, since).await;
+    wait_for_checks_since(&new, since).await;
     let history = new.json(&["history", "status"]).unwrap();
     assert_eq!((&history["configured"], &history["moves"]), (&true.into(), &false.into()), "{history}");
     let housekeeping = loop {
@@ -140,71 +140,76 @@ async fn a_new_cluster_goes_on_from_a_backup() {
     };
     assert!(housekeeping.contains("Archiving is paused"), "{housekeeping}");
     let texts = sqlx::query("SELECT data FROM elpis.tagent_data_string WHERE id_agent_module=9999");
-    assert_eq!(texts.fetch_all(&mut new.server("n1").await.unwrap()).await.unwrap().len(), 1);
+    assert_eq!(texts.fetch_all(&mut new.connect_to_server("n1").await.unwrap()).await.unwrap().len(), 1);
     let status = new.status().await.unwrap();
     assert_eq!(status["generation"], 2, "{status}");
 
     let due = sqlx::query("UPDATE elpis.tmessage SET due_ms=queued_ms WHERE kind='test'");
-    due.execute(&mut new.server("n1").await.unwrap()).await.unwrap();
+    due.execute(&mut new.connect_to_server("n1").await.unwrap()).await.unwrap();
     let jobs = || new.run(&["job", "list", "--json"]).unwrap();
     eventually("the heartbeat job has run", || jobs().contains("paused since the restore")).await;
-    assert_eq!(receiver.kept().len(), received, "no heartbeat or notification may be sent");
+    assert_eq!(receiver.received().len(), received, "no heartbeat or notification may be sent");
     new.run(&["backup", "resume", "--notifications", "resend"]).unwrap();
     let is_repeat = |body: &String| body.contains("\"possible_repeat\":true") && body.contains(&original_key);
     eventually("the notification is sent as a repeat, with its key", || {
-        receiver.kept().iter().any(is_repeat)
+        receiver.received().iter().any(is_repeat)
     })
     .await;
     new.run(&["job", "run", "heartbeat"]).unwrap();
-    eventually("the heartbeat is requested", || receiver.kept()[received..].iter().any(String::is_empty))
+    eventually("the heartbeat is requested", || receiver.received()[received..].iter().any(String::is_empty))
         .await;
 
-    refused(&new, &with_key, "which would be lost");
+    assert_fails(&new, &with_key, "which would be lost");
 }
 
-async fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let begin = Instant::now();
-    while !holds() {
-        assert!(begin.elapsed() < HEALED, "timed out: {what}");
+async fn eventually(what: &str, condition: impl Fn() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
 /// Backs up to a remote destination and restores from it. `valid_options` give access to the destination.
 /// `invalid` holds options that do not, and the expected error.
-async fn goes_on_from(shelf: &Shelf, to: &str, right: &[&str], wrong: (&[&str], &str)) {
-    let lost = World::up(&dev::program(), 1, None).unwrap();
-    lost.checks(20).await.unwrap();
-    lost.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
-    lost.run(&["backup", "key", "--out", &shelf.key]).unwrap();
+async fn check_remote_backup(
+    backups: &BackupDir,
+    to: &str,
+    valid_options: &[&str],
+    invalid: (&[&str], &str),
+) {
+    let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    original.add_checks(20).await.unwrap();
+    original.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
+    original.run(&["backup", "key", "--out", &backups.key]).unwrap();
     let now = ["backup", "now", "--to", to];
-    refused(&lost, &now, "in `elpis settings set`");
-    refused(&lost, &[&now, wrong.0].concat(), wrong.1);
-    lost.run(&[&["settings", "set", "--backup-folder", to], right].concat()).unwrap();
-    let made = lost.json(&now).unwrap();
-    assert_eq!(made["verified"], true, "{made}");
-    let id = made["id"].as_str().unwrap();
-    lost.run(&["backup", "verify", id, "--from", to]).unwrap();
-    assert_eq!(lost.json(&["backup", "list"]).unwrap()[0]["id"], made["id"]);
+    assert_fails(&original, &now, "in `elpis settings set`");
+    assert_fails(&original, &[&now, invalid.0].concat(), invalid.1);
+    original.run(&[&["settings", "set", "--backup-folder", to], valid_options].concat()).unwrap();
+    let backup = original.json(&now).unwrap();
+    assert_eq!(backup["verified"], true, "{backup}");
+    let id = backup["id"].as_str().unwrap();
+    original.run(&["backup", "verify", id, "--from", to]).unwrap();
+    assert_eq!(original.json(&["backup", "list"]).unwrap()[0]["id"], backup["id"]);
     // Cover both upload methods: a single request for small files, and multiple parts for large ones.
-    lost.run(&["user", "add", "bert", "--role", "reader"]).unwrap();
-    save(&lost, "n1", to);
-    let mut server = lost.server("n1").await.unwrap();
-    let much = "USE elpis; CREATE TABLE much (n INT PRIMARY KEY, t BLOB); \
+    original.run(&["user", "add", "bert", "--role", "reader"]).unwrap();
+    archive_binlogs(&original, "n1", to);
+    let mut server = original.connect_to_server("n1").await.unwrap();
+    let bulk_insert = "USE elpis; CREATE TABLE much (n INT PRIMARY KEY, t BLOB); \
         INSERT INTO much SELECT seq, RANDOM_BYTES(1000) FROM seq_1_to_3000";
-    sqlx::raw_sql(much).execute(&mut server).await.unwrap();
+    sqlx::raw_sql(bulk_insert).execute(&mut server).await.unwrap();
     drop(server);
-    lost.run(&["user", "add", "carl", "--role", "reader"]).unwrap();
-    assert_eq!(save(&lost, "n1", to)["backups"][0]["gap"], false);
+    original.run(&["user", "add", "carl", "--role", "reader"]).unwrap();
+    assert_eq!(archive_binlogs(&original, "n1", to)["backups"][0]["gap"], false);
     assert!(
-        fs::read_dir(lost.dir().join("n1/database/outgoing")).is_err(),
+        fs::read_dir(original.dir().join("n1/database/outgoing")).is_err(),
         "temporary files were left behind"
     );
-    drop(lost);
+    drop(original);
 
-    let new = World::up(&dev::program(), 1, None).unwrap();
-    let restore = ["backup", "restore", id, "--from", to, "--yes", "--key", &shelf.key];
-    new.run(&[&restore, right, &["--until", "latest"]].concat()).unwrap();
+    let new = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    let restore = ["backup", "restore", id, "--from", to, "--yes", "--key", &backups.key];
+    new.run(&[&restore, valid_options, &["--until", "latest"]].concat()).unwrap();
     assert_eq!(names(&new.json(&["user", "list"]).unwrap()), ["admin", "anna", "bert", "carl"]);
     // The restored settings include the destination's credentials.
     assert_eq!(new.json(&["backup", "list"]).unwrap()[0]["verified"], true);
@@ -212,46 +217,47 @@ async fn goes_on_from(shelf: &Shelf, to: &str, right: &[&str], wrong: (&[&str], 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
-async fn a_store_keeps_backups() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
-    let Some(store) = Minio::start(free_address(), &shelf.place.path().join("store")) else { return };
+async fn backs_up_to_s3() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let Some(store) = Minio::start(free_address(), &backups.temp_dir.path().join("store")) else { return };
     let [right, wrong] = [minio::PASSWORD, "another-key"].map(|secret| {
-        let file = shelf.place.path().join(secret);
+        let file = backups.temp_dir.path().join(secret);
         fs::write(&file, secret).unwrap();
         file.display().to_string()
     });
     let url = store.url();
     let with = |file| ["--s3-endpoint", &url, "--s3-access-key", minio::USER, "--s3-secret-key-file", file];
-    goes_on_from(&shelf, "s3://site/elpis", &with(&right), (&with(&wrong), "refuses the key")).await;
+    check_remote_backup(&backups, "s3://site/elpis", &with(&right), (&with(&wrong), "refuses the key")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
-async fn an_sftp_server_keeps_backups() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
+async fn backs_up_to_sftp() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
     let Some(server) = Sshd::start(free_address()) else { return };
-    server.make_folder("backups");
+    server.create_dir("backups");
     let (key, host_key, other) =
         (server.key_file().display().to_string(), server.host_key(), Sshd::new_key().1);
     let with = |host_key| ["--sftp-key-file", &key, "--sftp-host-key", host_key];
     let wrong = (&with(&other)[..], "has another key than the one named");
-    goes_on_from(&shelf, &server.address("backups"), &with(&host_key), wrong).await;
+    check_remote_backup(&backups, &server.address("backups"), &with(&host_key), wrong).await;
 }
 
 /// Runs the `backup` job's work on a node when no full backup is due, which archives the binary logs.
-fn save(world: &World, node: &str, to: &str) -> Value {
-    let data = world.dir().join(node).display().to_string();
-    let said = world.run(&["backup", "due", "--data", &data, "--to", to, "--every", "86400"]).unwrap();
-    let state: Value = serde_json::from_str(&said).unwrap();
+fn archive_binlogs(cluster: &DatabaseCluster, node: &str, to: &str) -> Value {
+    let data = cluster.dir().join(node).display().to_string();
+    let output = cluster.run(&["backup", "due", "--data", &data, "--to", to, "--every", "86400"]).unwrap();
+    let state: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(state["failed"], "", "{state}");
     state
 }
 
 /// Returns the binary log archives of a backup, in order.
-fn pieces(shelf: &Shelf, id: &str) -> Vec<PathBuf> {
-    let files = fs::read_dir(Path::new(&shelf.to).join(id)).unwrap().map(|one| one.unwrap().path());
+fn binlog_archives(backups: &BackupDir, id: &str) -> Vec<PathBuf> {
+    let files =
+        fs::read_dir(Path::new(&backups.destination).join(id)).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<PathBuf> = files.filter(|file| file.to_str().unwrap().contains("/log_")).collect();
     let last = |file: &PathBuf| {
         let name = file.file_name().unwrap().to_str().unwrap().to_owned();
@@ -276,61 +282,71 @@ async fn next_second() -> i64 {
 
 /// Point-in-time recovery restores everything that was written before the given second, and nothing later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_goes_back_to_a_second() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
-    let lost = World::up(&dev::program(), 1, None).unwrap();
-    let add = |name: &str| lost.run(&["user", "add", name, "--role", "reader"]).unwrap();
-    lost.run(&["backup", "key", "--out", &shelf.key]).unwrap();
-    let made = lost.json(&["backup", "now", "--to", &shelf.to]).unwrap();
-    let id = made["id"].as_str().unwrap();
+async fn restores_to_a_point_in_time() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    let add = |name: &str| original.run(&["user", "add", name, "--role", "reader"]).unwrap();
+    original.run(&["backup", "key", "--out", &backups.key]).unwrap();
+    let backup = original.json(&["backup", "now", "--to", &backups.destination]).unwrap();
+    let id = backup["id"].as_str().unwrap();
     add("anna");
-    save(&lost, "n1", &shelf.to);
+    archive_binlogs(&original, "n1", &backups.destination);
     add("bert");
     let second = next_second().await;
     add("carl");
-    save(&lost, "n1", &shelf.to);
+    archive_binlogs(&original, "n1", &backups.destination);
     add("dora");
-    let state = save(&lost, "n1", &shelf.to);
+    let state = archive_binlogs(&original, "n1", &backups.destination);
     assert_eq!(state["backups"][0]["gap"], false, "{state}");
-    drop(lost);
+    drop(original);
 
-    let new = World::up(&dev::program(), 1, None).unwrap();
-    let listed = || new.json(&["backup", "list", "--from", &shelf.to]).unwrap()[0].clone();
+    let new = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    let listed = || new.json(&["backup", "list", "--from", &backups.destination]).unwrap()[0].clone();
     let until = listed()["until"].as_i64().unwrap();
-    assert!(until >= second && until > made["at"].as_i64().unwrap(), "{}", listed());
-    let to = |time: &str| {
-        let words = ["backup", "restore", id, "--from", &shelf.to, "--yes", "--force", "--key", &shelf.key];
-        let words: Vec<String> = words.into_iter().chain(["--until", time]).map(str::to_owned).collect();
-        words
+    assert!(until >= second && until > backup["at"].as_i64().unwrap(), "{}", listed());
+    let restore_args = |time: &str| {
+        let args = [
+            "backup",
+            "restore",
+            id,
+            "--from",
+            &backups.destination,
+            "--yes",
+            "--force",
+            "--key",
+            &backups.key,
+        ];
+        let args: Vec<String> = args.into_iter().chain(["--until", time]).map(str::to_owned).collect();
+        args
     };
-    let refused = |time: &str, why: &str| {
-        let words = to(time);
-        refused(&new, &words.iter().map(String::as_str).collect::<Vec<_>>(), why);
+    let assert_restore_fails = |time: &str, expected: &str| {
+        let args = restore_args(time);
+        assert_fails(&new, &args.iter().map(String::as_str).collect::<Vec<_>>(), expected);
     };
     let users = || new.json(&["user", "list"]).unwrap();
-    refused("2020-01-01 00:00:00", "an older backup may reach it");
-    refused(&(until + 60).to_string(), "can be restored to a time after");
+    assert_restore_fails("2020-01-01 00:00:00", "an older backup may reach it");
+    assert_restore_fails(&(until + 60).to_string(), "can be restored to a time after");
 
-    let middle = pieces(&shelf, id)[1].clone();
-    let whole = fs::read(&middle).unwrap();
+    let middle = binlog_archives(&backups, id)[1].clone();
+    let intact = fs::read(&middle).unwrap();
     fs::remove_file(&middle).unwrap();
     assert_eq!(listed()["gap"], true);
-    refused(&until.to_string(), "what was written next is lost");
-    let mut bent = whole.clone();
-    bent[whole.len() / 2] ^= 1;
-    fs::write(&middle, &bent).unwrap();
-    refused("latest", "is damaged");
-    fs::write(&middle, &whole[1..]).unwrap();
+    assert_restore_fails(&until.to_string(), "what was written next is lost");
+    let mut corrupt = intact.clone();
+    corrupt[intact.len() / 2] ^= 1;
+    fs::write(&middle, &corrupt).unwrap();
+    assert_restore_fails("latest", "is damaged");
+    fs::write(&middle, &intact[1..]).unwrap();
     assert_eq!(listed()["gap"], true, "a truncated archive must count as a gap");
-    fs::write(&middle, &whole).unwrap();
+    fs::write(&middle, &intact).unwrap();
     assert_eq!(names(&users()), ["admin"], "failed restores must change nothing");
 
-    let words = to(&second.to_string());
-    new.run(&words.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    let args = restore_args(&second.to_string());
+    new.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     assert_eq!(names(&users()), ["admin", "anna", "bert"]);
-    let words = to("latest");
-    new.run(&words.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    let args = restore_args("latest");
+    new.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     assert_eq!(names(&users()), ["admin", "anna", "bert", "carl", "dora"]);
 }
 
@@ -338,74 +354,85 @@ async fn a_database_goes_back_to_a_second() {
 /// cause a gap and a new full backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
-async fn any_node_goes_on_with_the_binary_logs() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
-    let mut world = World::up(&dev::program(), 3, None).unwrap();
-    world.healed().await.unwrap();
-    world.write(3).await.unwrap();
-    world.run(&["backup", "key", "--out", &shelf.key]).unwrap();
-    let made = world.json(&["backup", "now", "--to", &shelf.to]).unwrap();
-    let id = made["id"].as_str().unwrap();
+async fn any_node_continues_binlog_archiving() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
+    cluster.wait_until_healthy().await.unwrap();
+    cluster.start_writers(3).await.unwrap();
+    cluster.run(&["backup", "key", "--out", &backups.key]).unwrap();
+    let backup = cluster.json(&["backup", "now", "--to", &backups.destination]).unwrap();
+    let id = backup["id"].as_str().unwrap();
     // Set the job's saved position, so that no node purges logs that have not been archived.
-    let mut server = world.server(&world.primary().await.unwrap()).await.unwrap();
-    let memory = "INSERT INTO elpis.tjob_memory (name, value) VALUES ('backup', '{\"saved\":1}')";
-    sqlx::raw_sql(memory).execute(&mut server).await.unwrap();
+    let mut server = cluster.connect_to_server(&cluster.primary().await.unwrap()).await.unwrap();
+    let job_state = "INSERT INTO elpis.tjob_memory (name, value) VALUES ('backup', '{\"saved\":1}')";
+    sqlx::raw_sql(job_state).execute(&mut server).await.unwrap();
     for node in ["n2", "n3", "n1"] {
-        world.run(&["database", "switchover", node]).unwrap();
+        cluster.run(&["database", "switchover", node]).unwrap();
         let moved = |status: &Value| status["database"]["primary"] == node;
-        world.until("a switchover", HEALED, moved).await.unwrap();
-        world.healed().await.unwrap();
+        cluster.wait_for_status("a switchover", RECOVERY_TIMEOUT, moved).await.unwrap();
+        cluster.wait_until_healthy().await.unwrap();
         for node in ["n1", "n2", "n3"] {
-            let state = save(&world, node, &shelf.to);
-            let why = fs::read_to_string(shelf.data(id).with_file_name("gap.json")).unwrap_or_default();
-            assert_eq!(state["backups"][0]["gap"], false, "{why} {:?}", pieces(&shelf, id));
+            let state = archive_binlogs(&cluster, node, &backups.destination);
+            let gap_info =
+                fs::read_to_string(backups.data_file(id).with_file_name("gap.json")).unwrap_or_default();
+            assert_eq!(state["backups"][0]["gap"], false, "{gap_info} {:?}", binlog_archives(&backups, id));
         }
     }
-    assert!(pieces(&shelf, id).len() > 3);
-    world.writers.stop();
-    world.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
-    save(&world, "n1", &shelf.to);
+    assert!(binlog_archives(&backups, id).len() > 3);
+    cluster.writers.stop();
+    cluster.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
+    archive_binlogs(&cluster, "n1", &backups.destination);
 
     // Manually purge logs that have not been archived.
-    world.run(&["user", "add", "bert", "--role", "reader"]).unwrap();
-    let mut server = world.server("n1").await.unwrap();
+    cluster.run(&["user", "add", "bert", "--role", "reader"]).unwrap();
+    let mut server = cluster.connect_to_server("n1").await.unwrap();
     sqlx::raw_sql("FLUSH BINARY LOGS").execute(&mut server).await.unwrap();
-    let begin = Instant::now();
+    let started = Instant::now();
     loop {
         let logs = sqlx::raw_sql("SHOW BINARY LOGS").fetch_all(&mut server).await.unwrap();
         if logs.len() == 1 {
             break;
         }
         // A log that a replica is still reading is not purged.
-        assert!(begin.elapsed() < HEALED, "the logs were not purged");
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "the logs were not purged");
         let newest: String = logs.last().unwrap().try_get_unchecked(0).unwrap();
         let purge = sqlx::AssertSqlSafe(format!("PURGE BINARY LOGS TO '{newest}'"));
         sqlx::raw_sql(purge).execute(&mut server).await.unwrap();
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let state = save(&world, "n1", &shelf.to);
+    let state = archive_binlogs(&cluster, "n1", &backups.destination);
     let all = state["backups"].as_array().unwrap();
     assert_eq!((all.len(), &all[0]["gap"], &all[1]["gap"]), (2, &false.into(), &true.into()), "{state}");
-    world.run(&["user", "add", "carl", "--role", "reader"]).unwrap();
-    save(&world, "n2", &shelf.to);
-    let written = rows(&mut server).await;
+    cluster.run(&["user", "add", "carl", "--role", "reader"]).unwrap();
+    archive_binlogs(&cluster, "n2", &backups.destination);
+    let written = row_summary(&mut server).await;
     assert!(written.0 > 0);
     drop(server);
-    drop(world);
+    drop(cluster);
 
-    let new = World::up(&dev::program(), 1, None).unwrap();
+    let new = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     let newer = all[0]["id"].as_str().unwrap();
     for (id, users) in [(id, &["admin", "anna"][..]), (newer, &["admin", "anna", "bert", "carl"])] {
-        let restore = ["backup", "restore", id, "--from", &shelf.to, "--yes", "--force", "--key", &shelf.key];
+        let restore = [
+            "backup",
+            "restore",
+            id,
+            "--from",
+            &backups.destination,
+            "--yes",
+            "--force",
+            "--key",
+            &backups.key,
+        ];
         new.run(&[&restore[..], &["--until", "latest"]].concat()).unwrap();
         assert_eq!(names(&new.json(&["user", "list"]).unwrap()), users);
-        assert_eq!(rows(&mut new.server("n1").await.unwrap()).await, written, "{id}");
+        assert_eq!(row_summary(&mut new.connect_to_server("n1").await.unwrap()).await, written, "{id}");
     }
 }
 
 /// Returns the count and a checksum of the writers' rows.
-async fn rows(server: &mut sqlx::mysql::MySqlConnection) -> (i64, u64) {
+async fn row_summary(server: &mut sqlx::mysql::MySqlConnection) -> (i64, u64) {
     let sum = "SELECT COUNT(*), CAST(BIT_XOR(CRC32(id)) AS UNSIGNED) FROM elpis.fault_rows";
     sqlx::query_as(sum).fetch_one(server).await.unwrap()
 }
@@ -414,65 +441,77 @@ async fn rows(server: &mut sqlx::mysql::MySqlConnection) -> (i64, u64) {
 /// operator's key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
-async fn a_cluster_goes_back_by_force_and_grows_again() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
-    let world = World::up(&dev::program(), 1, None).unwrap();
-    world.checks(20).await.unwrap();
-    world.run(&["backup", "key", "--out", &shelf.key]).unwrap();
-    let made = world.json(&["backup", "now", "--to", &shelf.to]).unwrap();
-    world.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
+async fn cluster_can_grow_after_forced_restore() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    cluster.add_checks(20).await.unwrap();
+    cluster.run(&["backup", "key", "--out", &backups.key]).unwrap();
+    let backup = cluster.json(&["backup", "now", "--to", &backups.destination]).unwrap();
+    cluster.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
     let second = next_second().await.to_string();
-    world.run(&["user", "add", "mallory", "--role", "admin"]).unwrap();
-    let back = ["backup", "restore", made["id"].as_str().unwrap(), "--from", &shelf.to, "--yes", "--force"];
+    cluster.run(&["user", "add", "mallory", "--role", "admin"]).unwrap();
+    let restore = [
+        "backup",
+        "restore",
+        backup["id"].as_str().unwrap(),
+        "--from",
+        &backups.destination,
+        "--yes",
+        "--force",
+    ];
     // No binary logs have been archived yet, so the cluster does that first.
-    world.run(&[&back[..], &["--until", &second]].concat()).unwrap();
-    assert_eq!(names(&world.json(&["user", "list"]).unwrap()), ["admin", "anna"]);
-    world.run(&back).unwrap();
-    assert_eq!(names(&world.json(&["user", "list"]).unwrap()), ["admin"]);
-    world.run(&["dev", "up", "--detach", "--nodes", "2"]).unwrap();
+    cluster.run(&[&restore[..], &["--until", &second]].concat()).unwrap();
+    assert_eq!(names(&cluster.json(&["user", "list"]).unwrap()), ["admin", "anna"]);
+    cluster.run(&restore).unwrap();
+    assert_eq!(names(&cluster.json(&["user", "list"]).unwrap()), ["admin"]);
+    cluster.run(&["dev", "up", "--detach", "--nodes", "2"]).unwrap();
     // The replica becomes semi-synchronous after its rows have been compared with the primary's.
-    world
-        .until("a semi-synchronous replica", HEALED, |status| status["database"]["mode"] == "sync")
+    cluster
+        .wait_for_status("a semi-synchronous replica", RECOVERY_TIMEOUT, |status| {
+            status["database"]["mode"] == "sync"
+        })
         .await
         .unwrap();
-    refused(&world, &[&back[..], &["--on", "n1"]].concat(), "has more than one node");
+    assert_fails(&cluster, &[&restore[..], &["--on", "n1"]].concat(), "has more than one node");
 }
 
 /// A full destination, a killed process, a corrupt byte or a truncated file must never yield a valid backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
-async fn half_a_backup_is_none() {
-    let _machine = super::turn();
-    let shelf = Shelf::new();
-    let world = World::up(&dev::program(), 1, None).unwrap();
-    world.checks(20).await.unwrap();
-    world.run(&["backup", "key", "--out", &shelf.key]).unwrap();
-    let listed = || world.json(&["backup", "list", "--from", &shelf.to]).unwrap();
+async fn rejects_incomplete_and_damaged_backups() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    cluster.add_checks(20).await.unwrap();
+    cluster.run(&["backup", "key", "--out", &backups.key]).unwrap();
+    let listed = || cluster.json(&["backup", "list", "--from", &backups.destination]).unwrap();
     let parts = || {
-        let names =
-            fs::read_dir(&shelf.to).unwrap().map(|one| one.unwrap().file_name().into_string().unwrap());
+        let names = fs::read_dir(&backups.destination)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name != ".lock").count()
     };
-    refused(&world, &["backup", "now", "--to", "/nowhere"], "cannot be written to");
+    assert_fails(&cluster, &["backup", "now", "--to", "/nowhere"], "cannot be written to");
 
     // Simulate a full disk with a file size limit.
     let program = dev::program().display().to_string();
-    let now = format!("exec {program} backup now --to {} --dir {}", shelf.to, world.dir().display());
+    let now =
+        format!("exec {program} backup now --to {} --dir {}", backups.destination, cluster.dir().display());
     let start = |before: &str| {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("{before} {now}")]).stdin(Stdio::null()).stderr(Stdio::piped());
         command.stdout(Stdio::null()).spawn().unwrap()
     };
     let full = start("trap '' XFSZ; ulimit -f 400;").wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&full.stderr).into_owned();
-    assert!(!full.status.success() && said.contains("make room there"), "{said}");
+    let output = String::from_utf8_lossy(&full.stderr).into_owned();
+    assert!(!full.status.success() && output.contains("make room there"), "{output}");
     assert_eq!((listed(), parts()), (serde_json::json!([]), 0));
 
     let mut killed = start("");
-    let begin = Instant::now();
+    let started = Instant::now();
     while parts() == 0 {
-        assert!(begin.elapsed() < HEALED && killed.try_wait().unwrap().is_none());
+        assert!(started.elapsed() < RECOVERY_TIMEOUT && killed.try_wait().unwrap().is_none());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     killed.kill().unwrap();
@@ -483,30 +522,30 @@ async fn half_a_backup_is_none() {
         "the leftovers must not be listed as a backup"
     );
 
-    let made = world.json(&["backup", "now", "--no-verify", "--to", &shelf.to]).unwrap();
-    assert_eq!((&made["verified"], parts()), (&false.into(), 1), "the leftovers must be removed: {made}");
-    let id = made["id"].as_str().unwrap();
-    let verify = ["backup", "verify", id, "--from", &shelf.to];
-    world.run(&verify).unwrap();
+    let backup = cluster.json(&["backup", "now", "--no-verify", "--to", &backups.destination]).unwrap();
+    assert_eq!((&backup["verified"], parts()), (&false.into(), 1), "the leftovers must be removed: {backup}");
+    let id = backup["id"].as_str().unwrap();
+    let verify = ["backup", "verify", id, "--from", &backups.destination];
+    cluster.run(&verify).unwrap();
     assert_eq!(listed()[0]["verified"], true);
-    let whole = fs::read(shelf.data(id)).unwrap();
-    let mut bent = whole.clone();
-    bent[whole.len() / 2] ^= 1;
-    for damaged in [&bent[..], &whole[..whole.len() - 1]] {
-        fs::write(shelf.data(id), damaged).unwrap();
-        refused(&world, &verify, "is damaged");
+    let intact = fs::read(backups.data_file(id)).unwrap();
+    let mut corrupt = intact.clone();
+    corrupt[intact.len() / 2] ^= 1;
+    for damaged in [&corrupt[..], &intact[..intact.len() - 1]] {
+        fs::write(backups.data_file(id), damaged).unwrap();
+        assert_fails(&cluster, &verify, "is damaged");
         assert_eq!(listed()[0]["verified"], false);
     }
-    fs::write(shelf.data(id), &whole).unwrap();
+    fs::write(backups.data_file(id), &intact).unwrap();
     // The data is intact but does not match the manifest.
-    let manifest = shelf.data(id).with_file_name("manifest.json");
+    let manifest = backups.data_file(id).with_file_name("manifest.json");
     let mut changed: Value = serde_json::from_slice(&fs::read(&manifest).unwrap()).unwrap();
     changed["tables"]["tagent"]["rows"] = 7.into();
     fs::write(&manifest, changed.to_string()).unwrap();
-    refused(&world, &verify, "tagent had 7 rows");
+    assert_fails(&cluster, &verify, "tagent had 7 rows");
     assert!(
-        fs::read_dir(world.dir().join("n1/database/scratch")).is_err(),
+        fs::read_dir(cluster.dir().join("n1/database/scratch")).is_err(),
         "temporary files were left behind"
     );
-    drop(shelf.place);
+    drop(backups.temp_dir);
 }

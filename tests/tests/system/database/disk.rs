@@ -1,8 +1,8 @@
 //! Full and nearly full disks, using a small separate file system for one node's database.
 
 use super::dev;
-use super::world::{HEALED, World};
-use super::writers::well;
+use super::world::{DatabaseCluster, RECOVERY_TIMEOUT};
+use super::writers::is_database_healthy;
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::posix_fallocate;
 use serde_json::Value;
@@ -12,36 +12,36 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Size of the file system, in bytes. It is critical below 5% (51 MiB) free, and full below 16 MiB.
-const DISK: u64 = 1 << 30;
+const DISK_SIZE: u64 = 1 << 30;
 const MIB: u64 = 1 << 20;
 /// Size of a development cluster's reserve file, in bytes.
-const RESERVE: u64 = 32 * MIB;
+const RESERVE_SIZE: u64 = 32 * MIB;
 /// Timeout for recovery. A server that is waiting for disk space checks only once per minute.
-const MINUTES: Duration = Duration::from_secs(180);
+const LONG_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A loop-mounted ext4 file system on a node's database directory. It is unmounted on drop.
 #[derive(Default)]
-struct Small {
+struct SmallDisk {
     image: PathBuf,
     mounted: Option<PathBuf>,
 }
 
-impl Small {
+impl SmallDisk {
     /// Mounts the file system on `folder` and moves the directory's contents onto it.
     fn mount(&mut self, image: &Path, folder: &Path) -> Result<()> {
         image.clone_into(&mut self.image);
-        fs::File::create(image)?.set_len(DISK)?;
-        tool("mkfs.ext4", &["-q", "-m", "0", &image.display().to_string()])?;
-        let there = folder.with_extension("there");
-        fs::rename(folder, &there)?;
+        fs::File::create(image)?.set_len(DISK_SIZE)?;
+        run_tool("mkfs.ext4", &["-q", "-m", "0", &image.display().to_string()])?;
+        let backup_dir = folder.with_extension("there");
+        fs::rename(folder, &backup_dir)?;
         fs::create_dir(folder)?;
         let mounted =
-            tool("mount", &["-o", "loop", &image.display().to_string(), &folder.display().to_string()]);
+            run_tool("mount", &["-o", "loop", &image.display().to_string(), &folder.display().to_string()]);
         if mounted.is_ok() {
             self.mounted = Some(folder.to_owned());
         }
-        tool("cp", &["-a", &format!("{}/.", there.display()), &folder.display().to_string()])?;
-        fs::remove_dir_all(there)?;
+        run_tool("cp", &["-a", &format!("{}/.", backup_dir.display()), &folder.display().to_string()])?;
+        fs::remove_dir_all(backup_dir)?;
         mounted
     }
 
@@ -49,24 +49,24 @@ impl Small {
         self.mounted.as_deref().unwrap_or(Path::new("/nowhere")).join(name)
     }
 
-    fn free(&self) -> Result<u64> {
-        let found = nix::sys::statvfs::statvfs(&self.file(""))?;
-        Ok(found.blocks_available() * found.fragment_size())
+    fn free_bytes(&self) -> Result<u64> {
+        let stats = nix::sys::statvfs::statvfs(&self.file(""))?;
+        Ok(stats.blocks_available() * stats.fragment_size())
     }
 
     /// Fills the file system until only `leave` bytes are free.
     fn fill(&self, leave: u64) -> Result<()> {
         let file = fs::OpenOptions::new().create(true).append(true).open(self.file("filler"))?;
-        let (mut length, mut piece) = (file.metadata()?.len(), 64 * MIB);
-        while piece >= 4096 {
-            let fits = self.free()? >= leave + piece;
-            if fits && posix_fallocate(&file, length.cast_signed(), piece.cast_signed()).is_ok() {
-                length += piece;
+        let (mut length, mut chunk) = (file.metadata()?.len(), 64 * MIB);
+        while chunk >= 4096 {
+            let fits = self.free_bytes()? >= leave + chunk;
+            if fits && posix_fallocate(&file, length.cast_signed(), chunk.cast_signed()).is_ok() {
+                length += chunk;
             } else {
-                piece /= 2;
+                chunk /= 2;
             }
         }
-        ensure!(self.free()? <= leave + MIB, "{} bytes are still free", self.free()?);
+        ensure!(self.free_bytes()? <= leave + MIB, "{} bytes are still free", self.free_bytes()?);
         Ok(())
     }
 
@@ -75,41 +75,46 @@ impl Small {
     }
 }
 
-impl Drop for Small {
+impl Drop for SmallDisk {
     fn drop(&mut self) {
         let Some(folder) = &self.mounted else { return };
-        if let Err(error) = tool("umount", &["-l", &folder.display().to_string()]) {
+        if let Err(error) = run_tool("umount", &["-l", &folder.display().to_string()]) {
             eprintln!("cannot unmount {}: {error:#}", folder.display());
         }
     }
 }
 
-fn tool(name: &str, arguments: &[&str]) -> Result<()> {
-    let done = Command::new(name).args(arguments).output().with_context(|| format!("cannot start {name}"))?;
-    ensure!(done.status.success(), "{name} {arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
+fn run_tool(name: &str, arguments: &[&str]) -> Result<()> {
+    let output =
+        Command::new(name).args(arguments).output().with_context(|| format!("cannot start {name}"))?;
+    ensure!(output.status.success(), "{name} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
-fn line<'a>(status: &'a Value, node: &str) -> &'a Value {
+fn node_entry<'a>(status: &'a Value, node: &str) -> &'a Value {
     let nodes = status["nodes"].as_array();
-    nodes.and_then(|nodes| nodes.iter().find(|line| line["name"] == node)).unwrap_or(&Value::Null)
+    nodes.and_then(|nodes| nodes.iter().find(|node_entry| node_entry["name"] == node)).unwrap_or(&Value::Null)
 }
 
 /// Retries a switchover until `node` is the primary. On a busy machine it can fail, for example if the
 /// candidate lags.
-async fn lead(world: &World, node: &str) {
-    let begin = Instant::now();
-    let leads = |status: &Value| status["database"]["primary"] == node && well(status);
-    while begin.elapsed() < MINUTES {
-        if let Err(error) = world.run(&["database", "switchover", node]) {
+async fn make_primary(cluster: &DatabaseCluster, node: &str) {
+    let started = Instant::now();
+    let is_primary = |status: &Value| status["database"]["primary"] == node && is_database_healthy(status);
+    while started.elapsed() < LONG_TIMEOUT {
+        if let Err(error) = cluster.run(&["database", "switchover", node]) {
             println!("switchover failed, retrying: {}", error.to_string().lines().next().unwrap_or_default());
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        if world.until("the node is the primary", Duration::from_secs(15), leads).await.is_ok() {
+        if cluster
+            .wait_for_status("the node is the primary", Duration::from_secs(15), is_primary)
+            .await
+            .is_ok()
+        {
             return;
         }
     }
-    panic!("{node} did not become the primary{}", world.logs());
+    panic!("{node} did not become the primary{}", cluster.logs());
 }
 
 /// The primary's disk fills up under write load. Another node takes over without losing a row. The old
@@ -118,96 +123,105 @@ async fn lead(world: &World, node: &str) {
 /// flap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
-async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
-    let _machine = super::turn();
+async fn full_disk_fails_over_and_nearly_full_disk_switches_over() {
+    let _lock = super::lock_exclusive();
     let scratch = tempfile::Builder::new().prefix("elpis-disk").tempdir().unwrap();
     // Declared in this order so that the cluster is dropped first, then the mount, then the directory.
-    let mut small = Small::default();
-    let mut world = World::up(&dev::program(), 3, Some(scratch.path().join("c"))).unwrap();
-    world.write(3).await.unwrap();
-    world.written_again(Instant::now(), HEALED).await.unwrap();
-    world.healed().await.unwrap();
-    let node = world.ackers().await.unwrap().pop().unwrap();
-    world.run(&["dev", "kill", &node]).unwrap();
-    if let Err(error) = small.mount(&scratch.path().join("image"), &world.dir().join(&node).join("database"))
+    let mut small_disk = SmallDisk::default();
+    let mut cluster = DatabaseCluster::up(&dev::program(), 3, Some(scratch.path().join("c"))).unwrap();
+    cluster.start_writers(3).await.unwrap();
+    cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await.unwrap();
+    cluster.wait_until_healthy().await.unwrap();
+    let node = cluster.ack_set().await.unwrap().pop().unwrap();
+    cluster.run(&["dev", "kill", &node]).unwrap();
+    if let Err(error) =
+        small_disk.mount(&scratch.path().join("image"), &cluster.dir().join(&node).join("database"))
     {
         println!("skipped: cannot mount a file system on this machine: {error:#}");
         return;
     }
-    world.run(&["dev", "start", &node]).unwrap();
+    cluster.run(&["dev", "start", &node]).unwrap();
     // A loop-mounted file system is slow on a busy machine.
-    world.until("one primary and two replicas", MINUTES, well).await.unwrap();
-    let kept = |status: &Value| line(status, &node)["disk"]["reserve_bytes"] == RESERVE;
-    world.until("a reserve file", HEALED, kept).await.unwrap();
-    lead(&world, &node).await;
-    let log = || fs::read_to_string(world.dir().join(&node).join("log/node.log")).unwrap();
+    cluster.wait_for_status("one primary and two replicas", LONG_TIMEOUT, is_database_healthy).await.unwrap();
+    let has_reserve = |status: &Value| node_entry(status, &node)["disk"]["reserve_bytes"] == RESERVE_SIZE;
+    cluster.wait_for_status("a reserve file", RECOVERY_TIMEOUT, has_reserve).await.unwrap();
+    make_primary(&cluster, &node).await;
+    let log = || fs::read_to_string(cluster.dir().join(&node).join("log/node.log")).unwrap();
     let rebuilt = || log().matches("Rebuild {").count();
     let before = rebuilt();
 
-    let begin = Instant::now();
-    small.fill(0).unwrap();
+    let started = Instant::now();
+    small_disk.fill(0).unwrap();
     let freed = |status: &Value| {
-        let disk = &line(status, &node)["disk"];
+        let disk = &node_entry(status, &node)["disk"];
         status["database"]["primary"] != node.as_str()
             // The failover entry is written once the new primary is writable.
             && status["database"]["moved"][0]["epoch"] == status["database"]["epoch"]
             && disk["reserve_bytes"] == 0
-            && disk["reserve_wanted_bytes"] == RESERVE
+            && disk["reserve_wanted_bytes"] == RESERVE_SIZE
     };
-    let status =
-        world.until("another node is the primary and the reserve is freed", HEALED, freed).await.unwrap();
+    let status = cluster
+        .wait_for_status("another node is the primary and the reserve is freed", RECOVERY_TIMEOUT, freed)
+        .await
+        .unwrap();
     let reason = status["database"]["moved"][0]["reason"].as_str().unwrap_or_default().to_owned();
-    world.written_again(Instant::now(), HEALED).await.unwrap();
+    cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await.unwrap();
     println!(
         "full: new primary after {:?}, longest pause {:?}, {reason}",
-        begin.elapsed(),
-        world.writers.longest_pause(begin)
+        started.elapsed(),
+        cluster.writers.longest_pause(started)
     );
     assert!(
         ["its disk is full", "its server ended", "it did not write"].contains(&reason.as_str()),
         "{reason}"
     );
     // The freed reserve is enough to start the server and replicate.
-    let position = |status: &Value, node: &str| line(status, node)["database"]["position"].as_u64();
+    let position = |status: &Value, node: &str| node_entry(status, node)["database"]["position"].as_u64();
     let reached = position(&status, status["database"]["primary"].as_str().unwrap());
     assert!(reached > Some(0), "{status}");
-    let follows = |status: &Value| position(status, &node) >= reached;
-    world.until("the old primary is replicating", MINUTES, follows).await.unwrap();
-    small.clear().unwrap();
-    let healed = world.until("healthy again", MINUTES, |status| well(status) && kept(status)).await;
-    println!("space freed: healthy after {:?}", begin.elapsed());
+    let has_caught_up = |status: &Value| position(status, &node) >= reached;
+    cluster.wait_for_status("the old primary is replicating", LONG_TIMEOUT, has_caught_up).await.unwrap();
+    small_disk.clear().unwrap();
+    let healed = cluster
+        .wait_for_status("healthy again", LONG_TIMEOUT, |status| {
+            is_database_healthy(status) && has_reserve(status)
+        })
+        .await;
+    println!("space freed: healthy after {:?}", started.elapsed());
     healed.unwrap();
-    world.judge().await.unwrap();
+    cluster.verify().await.unwrap();
     assert!(log().contains("is freed, so that the server can start"), "freeing the reserve must be logged");
     assert_eq!(rebuilt(), before, "a full disk must not cause a rebuild");
 
-    lead(&world, &node).await;
-    let epoch = world.status().await.unwrap()["database"]["epoch"].as_u64().unwrap();
-    let begin = Instant::now();
-    small.fill(40 * MIB).unwrap();
-    let moved = |status: &Value| status["database"]["primary"] != node.as_str() && well(status);
-    let status = world.until("the primary hands over", MINUTES, moved).await.unwrap();
+    make_primary(&cluster, &node).await;
+    let epoch = cluster.status().await.unwrap()["database"]["epoch"].as_u64().unwrap();
+    let started = Instant::now();
+    small_disk.fill(40 * MIB).unwrap();
+    let moved =
+        |status: &Value| status["database"]["primary"] != node.as_str() && is_database_healthy(status);
+    let status = cluster.wait_for_status("the primary hands over", LONG_TIMEOUT, moved).await.unwrap();
     println!(
         "nearly full: handed over after {:?}, longest pause {:?}",
-        begin.elapsed(),
-        world.writers.longest_pause(begin)
+        started.elapsed(),
+        cluster.writers.longest_pause(started)
     );
     assert_eq!(status["database"]["moved"][0]["reason"], "its disk is nearly full", "{}", status["database"]);
     assert_eq!(status["database"]["epoch"], epoch + 1);
-    assert_eq!(line(&status, &node)["disk"]["room"], "critical", "{status}");
-    let text = world.run(&["cluster", "status"]).unwrap();
+    assert_eq!(node_entry(&status, &node)["disk"]["room"], "critical", "{status}");
+    let text = cluster.run(&["cluster", "status"]).unwrap();
     assert!(text.contains("is nearly full") && text.contains("CRITICAL, "), "{text}");
-    let refused = world.run(&["database", "switchover", &node]).unwrap_err().to_string();
-    assert!(refused.contains("is nearly full"), "{refused}");
+    let rejection = cluster.run(&["database", "switchover", &node]).unwrap_err().to_string();
+    assert!(rejection.contains("is nearly full"), "{rejection}");
     // Wait longer than the minimum interval between switchovers.
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(
-        world.status().await.unwrap()["database"]["epoch"],
+        cluster.status().await.unwrap()["database"]["epoch"],
         epoch + 1,
         "the primary must stay on the node with free space"
     );
-    small.clear().unwrap();
-    let enough = |status: &Value| well(status) && line(status, &node)["disk"]["room"] == "enough";
-    world.until("enough free space again", MINUTES, enough).await.unwrap();
-    world.judge().await.unwrap();
+    small_disk.clear().unwrap();
+    let enough =
+        |status: &Value| is_database_healthy(status) && node_entry(status, &node)["disk"]["room"] == "enough";
+    cluster.wait_for_status("enough free space again", LONG_TIMEOUT, enough).await.unwrap();
+    cluster.verify().await.unwrap();
 }

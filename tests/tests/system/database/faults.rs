@@ -1,8 +1,8 @@
 //! Database faults: how each is injected, and what it must lead to in addition to
 //! [`DatabaseCluster::verify`].
 
-use super::world::{HEALED, World};
-use super::writers::well;
+use super::world::{DatabaseCluster, RECOVERY_TIMEOUT};
+use super::writers::is_database_healthy;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM};
 use serde_json::Value;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// How long a lock is held or the database proxies are paused.
-const LOCKED: Duration = Duration::from_secs(3);
+const STALL_DURATION: Duration = Duration::from_secs(3);
 
 /// A fault in a three-node cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Fault {
     }
 
     /// Returns whether the fault replaces the primary, which interrupts writes.
-    pub(crate) fn moves(self) -> bool {
+    pub(crate) fn replaces_primary(self) -> bool {
         use Fault::*;
         matches!(
             self,
@@ -94,7 +94,7 @@ impl Fault {
 
 /// The measurements of one fault.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct FaultOutcome {
     /// Time from the fault to the next acknowledged row. For a switchover or a paused node daemon, the
     /// longest time without one.
     pub(crate) written_ms: Option<u128>,
@@ -103,133 +103,137 @@ pub(crate) struct Seen {
 }
 
 /// Injects a fault, waits until the database is healthy again, and verifies the data.
-pub(crate) async fn run(world: &World, fault: Fault) -> Result<Seen> {
-    world.healed().await?;
-    let primary = world.primary().await?;
-    let epoch = world.status().await?["database"]["epoch"].as_u64().unwrap_or(0);
-    let (begin, written) =
-        strike(world, fault, &primary, epoch).await.with_context(|| format!("{fault:?}"))?;
-    world.healed().await.with_context(|| format!("{fault:?}"))?;
-    let healed_ms = begin.elapsed().as_millis();
-    world.written_again(Instant::now(), HEALED).await?;
-    world.judge().await.with_context(|| format!("after {fault:?}"))?;
-    Ok(Seen { written_ms: written.map(|time| time.as_millis()), healed_ms })
+pub(crate) async fn run(cluster: &DatabaseCluster, fault: Fault) -> Result<FaultOutcome> {
+    cluster.wait_until_healthy().await?;
+    let primary = cluster.primary().await?;
+    let epoch = cluster.status().await?["database"]["epoch"].as_u64().unwrap_or(0);
+    let (started, written) =
+        inject(cluster, fault, &primary, epoch).await.with_context(|| format!("{fault:?}"))?;
+    cluster.wait_until_healthy().await.with_context(|| format!("{fault:?}"))?;
+    let healed_ms = started.elapsed().as_millis();
+    cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await?;
+    cluster.verify().await.with_context(|| format!("after {fault:?}"))?;
+    Ok(FaultOutcome { written_ms: written.map(|time| time.as_millis()), healed_ms })
 }
 
-async fn strike(
-    world: &World,
+async fn inject(
+    cluster: &DatabaseCluster,
     fault: Fault,
     primary: &str,
     epoch: u64,
 ) -> Result<(Instant, Option<Duration>)> {
-    let limit = Duration::from_secs(40);
-    let mut begin = Instant::now();
+    let timeout = Duration::from_secs(40);
+    let mut started = Instant::now();
     match fault {
-        Fault::Kill => world.signal(primary, "mariadbd", SIGKILL)?,
-        Fault::Term => world.signal(primary, "mariadbd", SIGTERM)?,
+        Fault::Kill => cluster.signal(primary, "mariadbd", SIGKILL)?,
+        Fault::Term => cluster.signal(primary, "mariadbd", SIGTERM)?,
         Fault::Stop(seconds) => {
-            world.signal(primary, "mariadbd", SIGSTOP)?;
-            let pid = world.pid(primary, "mariadbd")?;
-            let written = world.written_again(begin, limit).await?;
-            sleep(Duration::from_secs(seconds).saturating_sub(begin.elapsed())).await;
+            cluster.signal(primary, "mariadbd", SIGSTOP)?;
+            let pid = cluster.pid(primary, "mariadbd")?;
+            let written = cluster.wait_for_write(started, timeout).await?;
+            sleep(Duration::from_secs(seconds).saturating_sub(started.elapsed())).await;
             // The node daemon normally kills the server long before this. If not, resume it now.
             let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), SIGCONT);
-            return Ok((begin, Some(written)));
+            return Ok((started, Some(written)));
         }
         Fault::Host => {
-            world.run(&["dev", "kill", primary])?;
+            cluster.run(&["dev", "kill", primary])?;
             // Ignore rows that were written while the command was starting.
-            begin = Instant::now();
-            let written = world.written_again(begin, limit).await?;
+            started = Instant::now();
+            let written = cluster.wait_for_write(started, timeout).await?;
             sleep(Duration::from_secs(1)).await;
-            world.run(&["dev", "start", primary])?;
-            return Ok((begin, Some(written)));
+            cluster.run(&["dev", "start", primary])?;
+            return Ok((started, Some(written)));
         }
         Fault::Agent => {
-            world.signal(primary, "node", SIGSTOP)?;
+            cluster.signal(primary, "node", SIGSTOP)?;
             let moved = |status: &Value| status["database"]["epoch"].as_u64() > Some(epoch);
-            let moved = world.until("a new epoch", limit, moved).await;
-            let written = world.written_again(Instant::now(), limit).await;
-            world.signal(primary, "node", SIGCONT)?;
+            let moved = cluster.wait_for_status("a new epoch", timeout, moved).await;
+            let written = cluster.wait_for_write(Instant::now(), timeout).await;
+            cluster.signal(primary, "node", SIGCONT)?;
             moved.and(written)?;
             // The database proxy keeps working until the lease expires.
-            return Ok((begin, Some(world.writers.longest_pause(begin))));
+            return Ok((started, Some(cluster.writers.longest_pause(started))));
         }
         Fault::Gate => {
-            world.signal(primary, "db-gate", SIGSTOP)?;
+            cluster.signal(primary, "db-gate", SIGSTOP)?;
         }
         Fault::Ackers => {
-            for acker in world.ackers().await? {
-                world.signal(&acker, "mariadbd", SIGKILL)?;
+            for replica in cluster.ack_set().await? {
+                cluster.signal(&replica, "mariadbd", SIGKILL)?;
             }
-            let written = world.written_again(begin, limit).await?;
-            let after = world.status().await?["database"]["epoch"].as_u64();
+            let written = cluster.wait_for_write(started, timeout).await?;
+            let after = cluster.status().await?["database"]["epoch"].as_u64();
             ensure!(after == Some(epoch), "the primary was replaced although it was healthy");
-            return Ok((begin, Some(written)));
+            return Ok((started, Some(written)));
         }
         Fault::SqlThread => {
-            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
-            world.server(&acker).await?.execute("STOP SLAVE SQL_THREAD").await?;
+            let replica = cluster.ack_set().await?.pop().context("the ack set is empty")?;
+            cluster.connect_to_server(&replica).await?.execute("STOP SLAVE SQL_THREAD").await?;
         }
         Fault::Lagging => {
-            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
-            let mut lock = world.server(&acker).await?;
+            let replica = cluster.ack_set().await?.pop().context("the ack set is empty")?;
+            let mut lock = cluster.connect_to_server(&replica).await?;
             lock.execute("FLUSH TABLES WITH READ LOCK").await?;
             sleep(Duration::from_secs(1)).await;
-            begin = Instant::now();
-            world.signal(primary, "mariadbd", SIGKILL)?;
-            sleep(LOCKED).await;
+            started = Instant::now();
+            cluster.signal(primary, "mariadbd", SIGKILL)?;
+            sleep(STALL_DURATION).await;
             // The supervisor may have closed the session.
             let _ = lock.execute("UNLOCK TABLES").await;
         }
         Fault::AckPath => {
-            let ackers = world.ackers().await?;
-            let gates: Vec<i32> =
-                ackers.iter().map(|acker| world.pid(acker, "db-gate")).collect::<Result<_>>()?;
-            for acker in &ackers {
-                world.signal(acker, "db-gate", SIGSTOP)?;
+            let replicas = cluster.ack_set().await?;
+            let proxies: Vec<i32> =
+                replicas.iter().map(|replica| cluster.pid(replica, "db-gate")).collect::<Result<_>>()?;
+            for replica in &replicas {
+                cluster.signal(replica, "db-gate", SIGSTOP)?;
             }
-            sleep(LOCKED).await;
-            for gate in gates {
+            sleep(STALL_DURATION).await;
+            for proxy in proxies {
                 // A proxy that hung for long enough has been killed and restarted.
-                let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(gate), SIGCONT);
+                let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(proxy), SIGCONT);
             }
-            world.written_again(Instant::now(), limit).await?;
-            return Ok((begin, Some(world.writers.longest_pause(begin))));
+            cluster.wait_for_write(Instant::now(), timeout).await?;
+            return Ok((started, Some(cluster.writers.longest_pause(started))));
         }
         Fault::Errant => {
-            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
+            let replica = cluster.ack_set().await?.pop().context("the ack set is empty")?;
             let row = "INSERT INTO elpis.fault_rows (id) VALUES (18446744073709551000)";
-            world.server(&acker).await?.execute(row).await?;
+            cluster.connect_to_server(&replica).await?.execute(row).await?;
             // The replica is rebuilt from the primary.
             sleep(Duration::from_secs(1)).await;
-            world.until("the diverged replica is out of service", HEALED, |status| !well(status)).await?;
+            cluster
+                .wait_for_status("the diverged replica is out of service", RECOVERY_TIMEOUT, |status| {
+                    !is_database_healthy(status)
+                })
+                .await?;
         }
         Fault::HostAndAcker => {
-            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
-            world.run(&["dev", "kill", primary])?;
-            world.run(&["dev", "kill", &acker])?;
+            let replica = cluster.ack_set().await?.pop().context("the ack set is empty")?;
+            cluster.run(&["dev", "kill", primary])?;
+            cluster.run(&["dev", "kill", &replica])?;
             sleep(Duration::from_secs(4)).await;
-            begin = Instant::now();
-            world.run(&["dev", "start", &acker])?;
+            started = Instant::now();
+            cluster.run(&["dev", "start", &replica])?;
             sleep(Duration::from_millis(500)).await;
-            world.run(&["dev", "start", primary])?;
+            cluster.run(&["dev", "start", primary])?;
         }
         Fault::NoMaster => {
-            let others: Vec<String> = world.nodes()?.into_iter().filter(|node| node != primary).collect();
+            let others: Vec<String> = cluster.nodes()?.into_iter().filter(|node| node != primary).collect();
             for node in &others {
-                world.signal(node, "node", SIGSTOP)?;
+                cluster.signal(node, "node", SIGSTOP)?;
             }
-            let server = world.pid(primary, "mariadbd")?;
+            let server = cluster.pid(primary, "mariadbd")?;
             sleep(Duration::from_secs(3)).await;
             for node in &others {
-                world.signal(node, "node", SIGCONT)?;
+                cluster.signal(node, "node", SIGCONT)?;
             }
             ensure!(
-                world.pid(primary, "mariadbd")? == server,
+                cluster.pid(primary, "mariadbd")? == server,
                 "the primary was killed while there was no master"
             );
-            let after = world.until("a master", HEALED, |_| true).await?;
+            let after = cluster.wait_for_status("a master", RECOVERY_TIMEOUT, |_| true).await?;
             ensure!(
                 after["database"]["epoch"] == epoch,
                 "a replica was promoted while there was no master: {}",
@@ -237,26 +241,26 @@ async fn strike(
             );
         }
         Fault::CrashLoop => {
-            world.signal(primary, "mariadbd", SIGKILL)?;
-            let written = world.written_again(begin, limit).await?;
+            cluster.signal(primary, "mariadbd", SIGKILL)?;
+            let written = cluster.wait_for_write(started, timeout).await?;
             for _ in 0..3 {
                 sleep(Duration::from_millis(700)).await;
                 // The server may not have restarted yet.
-                let _ = world.signal(primary, "mariadbd", SIGKILL);
+                let _ = cluster.signal(primary, "mariadbd", SIGKILL);
             }
-            return Ok((begin, Some(written)));
+            return Ok((started, Some(written)));
         }
         Fault::MasterToo(after_ms) => {
-            let status = world.status().await?;
+            let status = cluster.status().await?;
             let master = status["master"].as_str().unwrap_or_default().to_owned();
-            world.signal(primary, "mariadbd", SIGKILL)?;
+            cluster.signal(primary, "mariadbd", SIGKILL)?;
             sleep(Duration::from_millis(after_ms)).await;
-            world.signal(&master, "node", SIGKILL)?;
+            cluster.signal(&master, "node", SIGKILL)?;
         }
         Fault::PowerCut(order) => {
-            let mut nodes = world.nodes()?;
+            let mut nodes = cluster.nodes()?;
             for node in &nodes {
-                world.run(&["dev", "kill", node])?;
+                cluster.run(&["dev", "kill", node])?;
             }
             let count = nodes.len();
             nodes.rotate_left(order % count);
@@ -265,32 +269,33 @@ async fn strike(
             }
             let (last, first) = nodes.split_last().context("no nodes")?;
             for node in first {
-                world.run(&["dev", "start", node])?;
+                cluster.run(&["dev", "start", node])?;
                 sleep(Duration::from_millis(300)).await;
             }
             sleep(Duration::from_secs(3)).await;
-            begin = Instant::now();
-            world.run(&["dev", "start", last])?;
-            return Ok((begin, Some(world.written_again(begin, HEALED).await?)));
+            started = Instant::now();
+            cluster.run(&["dev", "start", last])?;
+            return Ok((started, Some(cluster.wait_for_write(started, RECOVERY_TIMEOUT).await?)));
         }
         Fault::Switchover => {
-            let to = world.ackers().await?.pop().context("the ack set is empty")?;
-            world.run(&["database", "switchover", &to])?;
+            let to = cluster.ack_set().await?.pop().context("the ack set is empty")?;
+            cluster.run(&["database", "switchover", &to])?;
             let moved = |status: &Value| {
                 status["database"]["primary"] == to.as_str() && status["database"]["failing_over"] == false
             };
-            world.until("the requested node is the primary", limit, moved).await?;
-            world.written_again(Instant::now(), limit).await?;
+            cluster.wait_for_status("the requested node is the primary", timeout, moved).await?;
+            cluster.wait_for_write(Instant::now(), timeout).await?;
             // Writes pause some time after the request, not immediately.
-            return Ok((begin, Some(world.writers.longest_pause(begin))));
+            return Ok((started, Some(cluster.writers.longest_pause(started))));
         }
     }
-    let written = if fault.moves() { Some(world.written_again(begin, limit).await?) } else { None };
+    let written =
+        if fault.replaces_primary() { Some(cluster.wait_for_write(started, timeout).await?) } else { None };
     // A server that dies together with its node daemon is restarted in the same epoch, because its failure
     // was never observed.
-    if fault.moves() && !matches!(fault, Fault::Gate | Fault::MasterToo(_)) {
+    if fault.replaces_primary() && !matches!(fault, Fault::Gate | Fault::MasterToo(_)) {
         let moved = |status: &Value| status["database"]["epoch"].as_u64() > Some(epoch);
-        world.until("a new epoch", limit, moved).await?;
+        cluster.wait_for_status("a new epoch", timeout, moved).await?;
     }
-    Ok((begin, written))
+    Ok((started, written))
 }

@@ -1,7 +1,7 @@
 //! Test harness: a cluster whose nodes run the database, continuous writers, and the checks that follow each
 //! fault.
 
-use super::writers::{self, Writers, well};
+use super::writers::{self, Writers, is_database_healthy};
 use anyhow::{Context, Result, bail, ensure};
 use elpis_node_api::Method;
 use serde_json::Value;
@@ -12,11 +12,11 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-pub(crate) const WRITERS: usize = 16;
-const LOOK: Duration = Duration::from_millis(20);
-pub(crate) const HEALED: Duration = Duration::from_secs(60);
+pub(crate) const WRITER_COUNT: usize = 16;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct World {
+pub(crate) struct DatabaseCluster {
     program: PathBuf,
     dir: PathBuf,
     /// Environment variables inherited by all of the cluster's processes.
@@ -26,33 +26,33 @@ pub(crate) struct World {
     pub(crate) writers: Writers,
 }
 
-impl World {
+impl DatabaseCluster {
     /// Starts a cluster with this many nodes, without writers.
-    pub(crate) fn up(program: &Path, nodes: usize, folder: Option<PathBuf>) -> Result<World> {
-        World::up_with(program, nodes, folder, &[])
+    pub(crate) fn up(program: &Path, nodes: usize, folder: Option<PathBuf>) -> Result<DatabaseCluster> {
+        DatabaseCluster::up_with_env(program, nodes, folder, &[])
     }
 
     /// Starts a cluster with extra environment variables for all its processes.
-    pub(crate) fn up_with(
+    pub(crate) fn up_with_env(
         program: &Path,
         nodes: usize,
         folder: Option<PathBuf>,
         env: &[(&str, &str)],
-    ) -> Result<World> {
+    ) -> Result<DatabaseCluster> {
         let scratch = match folder {
             None => Some(tempfile::Builder::new().prefix("elpis-db").tempdir()?),
             Some(_) => None,
         };
         let dir = folder.or_else(|| Some(scratch.as_ref()?.path().to_owned())).context("no directory")?;
-        let world = World {
+        let cluster = DatabaseCluster {
             program: program.to_owned(),
             dir,
             env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             _scratch: scratch,
             writers: Writers::default(),
         };
-        world.run(&["dev", "up", "--detach", "--nodes", &nodes.to_string()])?;
-        Ok(world)
+        cluster.run(&["dev", "up", "--detach", "--nodes", &nodes.to_string()])?;
+        Ok(cluster)
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -64,10 +64,15 @@ impl World {
         let mut command = Command::new(&self.program);
         command.args(arguments).arg("--dir").arg(self.dir()).stdin(Stdio::null());
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
-        let done = command.output().with_context(|| format!("cannot start {}", self.program.display()))?;
-        let text = String::from_utf8_lossy(&done.stdout).into_owned();
-        let said = String::from_utf8_lossy(&done.stderr).into_owned();
-        ensure!(done.status.success(), "elpis {} failed: {text}{said}{}", arguments.join(" "), self.logs());
+        let output = command.output().with_context(|| format!("cannot start {}", self.program.display()))?;
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(
+            output.status.success(),
+            "elpis {} failed: {text}{stderr}{}",
+            arguments.join(" "),
+            self.logs()
+        );
         Ok(text)
     }
 
@@ -78,23 +83,23 @@ impl World {
     /// Returns the last lines of the nodes' logs.
     pub(crate) fn logs(&self) -> String {
         let script = "tail -n 12 n*/log/node.log n*/log/mariadbd.log 2>/dev/null";
-        let done = Command::new("sh").args(["-c", script]).current_dir(self.dir()).output();
-        done.map(|done| format!("\n{}", String::from_utf8_lossy(&done.stdout))).unwrap_or_default()
+        let output = Command::new("sh").args(["-c", script]).current_dir(self.dir()).output();
+        output.map(|output| format!("\n{}", String::from_utf8_lossy(&output.stdout))).unwrap_or_default()
     }
 
     /// Starts the writers, spread over the database proxies of all nodes.
-    pub(crate) async fn write(&mut self, nodes: usize) -> Result<()> {
-        Writers::prepare(&self.through_gate(1).await?).await?;
-        for writer in 0..WRITERS {
+    pub(crate) async fn start_writers(&mut self, nodes: usize) -> Result<()> {
+        Writers::prepare(&self.proxy_options(1).await?).await?;
+        for writer in 0..WRITER_COUNT {
             let node = writer % nodes + 1;
-            let options = self.through_gate(node).await?;
+            let options = self.proxy_options(node).await?;
             self.writers.start(node, options);
         }
         Ok(())
     }
 
     /// Adds TCP checks of the sink with a one-second interval, to put load on the services.
-    pub(crate) async fn checks(&self, count: u32) -> Result<()> {
+    pub(crate) async fn add_checks(&self, count: u32) -> Result<()> {
         let env = self.run(&["dev", "env"])?;
         let sink =
             env.lines().find_map(|line| line.strip_prefix("ELPIS_SINK=127.0.0.1:")).context("no sink")?;
@@ -104,20 +109,22 @@ impl World {
         };
         let body = serde_json::json!({ "checks": (0..count).map(check).collect::<Vec<_>>() });
         let socket = self.dir().join("n1/run/api.sock");
-        let begin = Instant::now();
+        let started = Instant::now();
         loop {
             // A console that is still registering with the fence asks the client to retry.
             let path = "/api/v1/checks/bulk";
             match elpis_node_api::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
-                Err(elpis_node_api::LinkError::Refused { status: 503, .. }) if begin.elapsed() < HEALED => {
-                    sleep(LOOK).await;
+                Err(elpis_node_api::NodeApiError::Refused { status: 503, .. })
+                    if started.elapsed() < RECOVERY_TIMEOUT =>
+                {
+                    sleep(POLL_INTERVAL).await;
                 }
-                done => return Ok(done.map(drop)?),
+                result => return Ok(result.map(drop)?),
             }
         }
     }
 
-    async fn through_gate(&self, node: usize) -> Result<MySqlConnectOptions> {
+    async fn proxy_options(&self, node: usize) -> Result<MySqlConnectOptions> {
         let password = std::fs::read_to_string(self.dir().join("db.password"))?;
         let socket = self.dir().join(format!("n{node}/run/gate/db.sock"));
         let options = MySqlConnectOptions::new().socket(socket).username("elpis-admin").database("elpis");
@@ -125,20 +132,20 @@ impl World {
     }
 
     /// Returns the socket of a node's database server.
-    fn own_socket(&self, node: &str) -> PathBuf {
+    fn server_socket(&self, node: &str) -> PathBuf {
         self.dir().join(node).join("database/gate/s")
     }
 
     /// Connects directly to a node's database server, as its supervisor does.
-    pub(crate) async fn server(&self, node: &str) -> Result<MySqlConnection> {
-        writers::server(&self.own_socket(node)).await
+    pub(crate) async fn connect_to_server(&self, node: &str) -> Result<MySqlConnection> {
+        writers::connect_directly(&self.server_socket(node)).await
     }
 
     pub(crate) async fn status(&self) -> Result<Value> {
         for node in self.nodes()? {
             let socket = self.dir().join(&node).join("run/node.sock");
-            let asked = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
-            if let Ok(Ok(status)) = timeout(Duration::from_millis(800), asked).await
+            let request = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
+            if let Ok(Ok(status)) = timeout(Duration::from_millis(800), request).await
                 && !status["master"].is_null()
             {
                 return Ok(status);
@@ -160,39 +167,42 @@ impl World {
     }
 
     /// Polls the cluster status until it meets the condition.
-    pub(crate) async fn until(
+    pub(crate) async fn wait_for_status(
         &self,
         what: &str,
-        limit: Duration,
-        good: impl Fn(&Value) -> bool,
+        time_limit: Duration,
+        condition: impl Fn(&Value) -> bool,
     ) -> Result<Value> {
-        let begin = Instant::now();
+        let started = Instant::now();
         let mut last = Value::Null;
-        while begin.elapsed() < limit {
+        while started.elapsed() < time_limit {
             if let Ok(status) = self.status().await {
-                if good(&status) {
+                if condition(&status) {
                     return Ok(status);
                 }
                 last = status;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         bail!(
             "timed out after {} s waiting for: {what}; last status: {}{}",
-            limit.as_secs(),
-            brief(&last),
+            time_limit.as_secs(),
+            summarize(&last),
             self.logs()
         )
     }
 
     pub(crate) async fn primary(&self) -> Result<String> {
-        let status =
-            self.until("a primary", HEALED, |status| status["database"]["primary"].is_string()).await?;
+        let status = self
+            .wait_for_status("a primary", RECOVERY_TIMEOUT, |status| {
+                status["database"]["primary"].is_string()
+            })
+            .await?;
         Ok(status["database"]["primary"].as_str().unwrap_or_default().to_owned())
     }
 
     /// Returns the nodes in the ack set.
-    pub(crate) async fn ackers(&self) -> Result<Vec<String>> {
+    pub(crate) async fn ack_set(&self) -> Result<Vec<String>> {
         let status = self.status().await?;
         let set = status["database"]["ack_set"].as_array().context("no ack set")?;
         Ok(set.iter().filter_map(|name| Some(name.as_str()?.to_owned())).collect())
@@ -212,35 +222,35 @@ impl World {
 
     /// Waits for the first acknowledgement of a write that started after `since`, and returns the time from
     /// `since` to it.
-    pub(crate) async fn written_again(&self, since: Instant, limit: Duration) -> Result<Duration> {
-        while since.elapsed() < limit {
-            if let Some(after) = self.writers.written_after(since) {
+    pub(crate) async fn wait_for_write(&self, since: Instant, time_limit: Duration) -> Result<Duration> {
+        while since.elapsed() < time_limit {
+            if let Some(after) = self.writers.time_to_first_write(since) {
                 return Ok(after);
             }
             sleep(Duration::from_millis(5)).await;
         }
-        bail!("no row was acknowledged within {} s{}", limit.as_secs(), self.logs())
+        bail!("no row was acknowledged within {} s{}", time_limit.as_secs(), self.logs())
     }
 
     /// Waits until there is a healthy primary with two semi-synchronous replicas.
-    pub(crate) async fn healed(&self) -> Result<Duration> {
-        let begin = Instant::now();
-        self.until("the database is healthy", HEALED, well).await?;
-        Ok(begin.elapsed())
+    pub(crate) async fn wait_until_healthy(&self) -> Result<Duration> {
+        let started = Instant::now();
+        self.wait_for_status("the database is healthy", RECOVERY_TIMEOUT, is_database_healthy).await?;
+        Ok(started.elapsed())
     }
 
     /// Checks that every acknowledged row is on the primary, and that all tables are identical on all
     /// replicas.
-    pub(crate) async fn judge(&self) -> Result<()> {
+    pub(crate) async fn verify(&self) -> Result<()> {
         let primary = self.primary().await?;
         let others = self.nodes()?.into_iter().filter(|node| *node != primary);
-        let others: Vec<PathBuf> = others.map(|node| self.own_socket(&node)).collect();
+        let others: Vec<PathBuf> = others.map(|node| self.server_socket(&node)).collect();
         let others: Vec<&Path> = others.iter().map(PathBuf::as_path).collect();
-        self.writers.judge(&self.own_socket(&primary), &others).await
+        self.writers.verify(&self.server_socket(&primary), &others).await
     }
 }
 
-impl Drop for World {
+impl Drop for DatabaseCluster {
     fn drop(&mut self) {
         self.writers.stop();
         if let Err(error) = self.run(&["dev", "down"]) {
@@ -249,7 +259,7 @@ impl Drop for World {
     }
 }
 
-fn brief(status: &Value) -> String {
+fn summarize(status: &Value) -> String {
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     let nodes: Vec<String> =
         nodes.iter().map(|node| format!("{} {} {}", node["name"], node["state"], node["database"])).collect();

@@ -1,7 +1,7 @@
 //! A development cluster of real processes in a temporary directory, controlled through the CLI.
 #![allow(dead_code)] // each test uses only some of the helpers
 
-use super::{Turn, turn};
+use super::{ExclusiveGuard, lock_exclusive};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,43 +16,43 @@ pub(crate) fn program() -> PathBuf {
 }
 
 /// A development cluster. It is stopped when the test ends, even after a panic.
-pub(crate) struct Dev {
+pub(crate) struct DevCluster {
     dir: tempfile::TempDir,
-    _turn: Turn,
+    _lock: ExclusiveGuard,
 }
 
-impl Dev {
+impl DevCluster {
     /// Starts a cluster with one external database, which is faster. `options` are passed to `elpis dev up`.
-    pub(crate) fn up(options: &[&str]) -> Dev {
-        Dev::managed(&[&["--one-database"], options].concat())
+    pub(crate) fn up(options: &[&str]) -> DevCluster {
+        DevCluster::managed(&[&["--one-database"], options].concat())
     }
 
     /// Starts a cluster whose nodes run the database.
-    pub(crate) fn managed(options: &[&str]) -> Dev {
-        let dev = Dev::empty();
+    pub(crate) fn managed(options: &[&str]) -> DevCluster {
+        let dev = DevCluster::empty();
         dev.run(&[&["dev", "up", "--detach"], options].concat());
         dev
     }
 
     /// Creates the directory without starting anything.
-    pub(crate) fn empty() -> Dev {
-        Dev { _turn: turn(), dir: tempfile::tempdir().unwrap() }
+    pub(crate) fn empty() -> DevCluster {
+        DevCluster { _lock: lock_exclusive(), dir: tempfile::tempdir().unwrap() }
     }
 
     pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    pub(crate) fn command(&self, arguments: &[&str]) -> (bool, String) {
-        let done =
+    pub(crate) fn try_run(&self, arguments: &[&str]) -> (bool, String) {
+        let output =
             Command::new(program()).args(arguments).arg("--dir").arg(self.dir.path()).output().unwrap();
-        let text = String::from_utf8_lossy(&done.stdout).into_owned();
-        (done.status.success(), text + &String::from_utf8_lossy(&done.stderr))
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        (output.status.success(), text + &String::from_utf8_lossy(&output.stderr))
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
-        let (good, text) = self.command(arguments);
-        assert!(good, "elpis {}: {text}{}", arguments.join(" "), self.logs());
+        let (success, text) = self.try_run(arguments);
+        assert!(success, "elpis {}: {text}{}", arguments.join(" "), self.logs());
         text
     }
 
@@ -62,32 +62,36 @@ impl Dev {
     }
 
     /// Repeats a command until its JSON output meets the condition. Returns the elapsed time.
-    pub(crate) fn until(
+    pub(crate) fn wait_for_json(
         &self,
         what: &str,
-        limit: Duration,
+        timeout: Duration,
         arguments: &[&str],
-        good: impl Fn(&Value) -> bool,
+        condition: impl Fn(&Value) -> bool,
     ) -> Duration {
-        let begin = Instant::now();
+        let started = Instant::now();
         let all = [arguments, &["--json"]].concat();
         let mut last = String::new();
-        while begin.elapsed() < limit {
-            let (done, text) = self.command(&all);
-            if done && serde_json::from_str(&text).is_ok_and(|value| good(&value)) {
-                return begin.elapsed();
+        while started.elapsed() < timeout {
+            let (success, text) = self.try_run(&all);
+            if success && serde_json::from_str(&text).is_ok_and(|value| condition(&value)) {
+                return started.elapsed();
             }
             last = text;
             std::thread::sleep(Duration::from_millis(50));
         }
-        panic!("timed out after {limit:?} waiting for: {what}; last output: {last}{}", self.logs());
+        panic!("timed out after {timeout:?} waiting for: {what}; last output: {last}{}", self.logs());
     }
 
     /// Waits until the condition is true.
-    pub(crate) fn wait(&self, what: &str, limit: Duration, so: impl Fn() -> bool) {
-        let begin = Instant::now();
-        while !so() {
-            assert!(begin.elapsed() < limit, "timed out after {limit:?} waiting for: {what}{}", self.logs());
+    pub(crate) fn wait_until(&self, what: &str, timeout: Duration, condition: impl Fn() -> bool) {
+        let started = Instant::now();
+        while !condition() {
+            assert!(
+                started.elapsed() < timeout,
+                "timed out after {timeout:?} waiting for: {what}{}",
+                self.logs()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -108,19 +112,19 @@ impl Dev {
     /// Returns the last lines of all logs.
     fn logs(&self) -> String {
         let script = "tail -n 5 n*/log/*.log supervisor.log mariadb/log 2>/dev/null";
-        let done = Command::new("sh").args(["-c", script]).current_dir(self.dir.path()).output().unwrap();
-        format!("\n{}", String::from_utf8_lossy(&done.stdout))
+        let output = Command::new("sh").args(["-c", script]).current_dir(self.dir.path()).output().unwrap();
+        format!("\n{}", String::from_utf8_lossy(&output.stdout))
     }
 }
 
-impl Drop for Dev {
+impl Drop for DevCluster {
     fn drop(&mut self) {
-        self.command(&["dev", "down"]);
+        self.try_run(&["dev", "down"]);
     }
 }
 
 /// Returns whether every shard is owned by a node with a valid lease.
-pub(crate) fn all_owned(status: &Value) -> bool {
+pub(crate) fn all_shards_owned(status: &Value) -> bool {
     !status["master"].is_null() && status["shards"]["owned"].as_u64() == status["shards"]["total"].as_u64()
 }
 

@@ -6,83 +6,90 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The received messages: emails with their headers, or request bodies.
-pub(crate) type Kept = Arc<Mutex<Vec<String>>>;
+pub(crate) type Received = Arc<Mutex<Vec<String>>>;
 
 /// How the SMTP server behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum Behavior {
     /// Accepts everything.
-    Kind,
+    AcceptAll,
     /// Records an email, then disconnects without confirming it.
-    Mute,
+    DisconnectAfterData,
     /// Rejects recipients that start with `gone@`.
-    Picky,
+    RejectGone,
 }
 
 pub(crate) struct Recorder {
     pub(crate) port: u16,
-    kept: Kept,
-    manner: Arc<Mutex<Manner>>,
+    received: Received,
+    behavior: Arc<Mutex<Behavior>>,
 }
 
 impl Recorder {
     /// Starts an SMTP server.
-    pub(crate) fn mail(manner: Manner) -> Recorder {
-        Recorder::start(manner, mail)
+    pub(crate) fn smtp(behavior: Behavior) -> Recorder {
+        Recorder::start(behavior, serve_smtp)
     }
 
     /// Starts a webhook receiver.
-    pub(crate) fn web() -> Recorder {
-        Recorder::start(Manner::Kind, |stream, kept, _| web(stream, kept))
+    pub(crate) fn webhook() -> Recorder {
+        Recorder::start(Behavior::AcceptAll, |stream, received, _| serve_http(stream, received))
     }
 
-    fn start(manner: Manner, serve: fn(TcpStream, &Kept, Manner) -> std::io::Result<()>) -> Recorder {
+    fn start(
+        behavior: Behavior,
+        serve: fn(TcpStream, &Received, Behavior) -> std::io::Result<()>,
+    ) -> Recorder {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (kept, manner): (Kept, _) = (Kept::default(), Arc::new(Mutex::new(manner)));
-        let (keeps, behaves) = (kept.clone(), manner.clone());
+        let (received, behavior): (Received, _) = (Received::default(), Arc::new(Mutex::new(behavior)));
+        let (shared_received, shared_behavior) = (received.clone(), behavior.clone());
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (keeps, manner) =
-                    (keeps.clone(), *behaves.lock().unwrap_or_else(PoisonError::into_inner));
+                let (shared_received, behavior) = (
+                    shared_received.clone(),
+                    *shared_behavior.lock().unwrap_or_else(PoisonError::into_inner),
+                );
                 // Errors are ignored: a client that disconnects early was killed by the test.
-                std::thread::spawn(move || serve(stream, &keeps, manner));
+                std::thread::spawn(move || serve(stream, &shared_received, behavior));
             }
         });
-        Recorder { port, kept, manner }
+        Recorder { port, received, behavior }
     }
 
     /// Sets the behavior for new connections.
-    pub(crate) fn behave(&self, manner: Manner) {
-        *self.manner.lock().unwrap_or_else(PoisonError::into_inner) = manner;
+    pub(crate) fn set_behavior(&self, behavior: Behavior) {
+        *self.behavior.lock().unwrap_or_else(PoisonError::into_inner) = behavior;
     }
 
-    pub(crate) fn kept(&self) -> Vec<String> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn received(&self) -> Vec<String> {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-fn keep(kept: &Kept, text: String) {
-    kept.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+fn record(received: &Received, text: String) {
+    received.lock().unwrap_or_else(PoisonError::into_inner).push(text);
 }
 
 /// Serves the subset of SMTP that the tests need.
-fn mail(mut stream: TcpStream, kept: &Kept, manner: Manner) -> std::io::Result<()> {
+fn serve_smtp(mut stream: TcpStream, received: &Received, behavior: Behavior) -> std::io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(120)))?;
     let mut lines = BufReader::new(stream.try_clone()?);
-    let mut say = |text: &str| stream.write_all(format!("{text}\r\n").as_bytes());
-    say("220 recorder")?;
+    let mut reply = |text: &str| stream.write_all(format!("{text}\r\n").as_bytes());
+    reply("220 recorder")?;
     loop {
         let mut line = String::new();
         if lines.read_line(&mut line)? == 0 {
             return Ok(());
         }
-        let order = line.trim_end().to_uppercase();
-        match order.get(..4).unwrap_or_default() {
-            "EHLO" => say("250-recorder\r\n250 8BITMIME")?,
-            "RCPT" if manner == Manner::Picky && order.contains("<GONE@") => say("550 no such mailbox")?,
+        let command = line.trim_end().to_uppercase();
+        match command.get(..4).unwrap_or_default() {
+            "EHLO" => reply("250-recorder\r\n250 8BITMIME")?,
+            "RCPT" if behavior == Behavior::RejectGone && command.contains("<GONE@") => {
+                reply("550 no such mailbox")?
+            }
             "DATA" => {
-                say("354 go on")?;
+                reply("354 go on")?;
                 let mut text = String::new();
                 loop {
                     let mut line = String::new();
@@ -94,19 +101,19 @@ fn mail(mut stream: TcpStream, kept: &Kept, manner: Manner) -> std::io::Result<(
                     }
                     text.push_str(&line);
                 }
-                keep(kept, text);
-                if manner == Manner::Mute {
+                record(received, text);
+                if behavior == Behavior::DisconnectAfterData {
                     return Ok(());
                 }
-                say("250 taken")?;
+                reply("250 taken")?;
             }
-            "QUIT" => return say("221 bye"),
-            _ => say("250 ok")?,
+            "QUIT" => return reply("221 bye"),
+            _ => reply("250 ok")?,
         }
     }
 }
 
-fn web(mut stream: TcpStream, kept: &Kept) -> std::io::Result<()> {
+fn serve_http(mut stream: TcpStream, received: &Received) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?);
     let mut length = 0;
     loop {
@@ -121,6 +128,6 @@ fn web(mut stream: TcpStream, kept: &Kept) -> std::io::Result<()> {
     }
     let mut body = vec![0; length];
     lines.read_exact(&mut body)?;
-    keep(kept, String::from_utf8_lossy(&body).into_owned());
+    record(received, String::from_utf8_lossy(&body).into_owned());
     stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok")
 }

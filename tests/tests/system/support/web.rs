@@ -17,10 +17,10 @@ pub(crate) async fn sign_in(address: &str, certificate: &Path, password: &str) -
         form.len()
     );
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The server may close the connection without a TLS close_notify.
-    let _ = stream.read_to_end(&mut answer).await;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let cookie = answer.split("__Host-elpis=").nth(1).unwrap_or_else(|| panic!("no session in {answer}"));
+    let _ = stream.read_to_end(&mut response).await;
+    let response = String::from_utf8_lossy(&response).into_owned();
+    let cookie = response.split("__Host-elpis=").nth(1).unwrap_or_else(|| panic!("no session in {response}"));
     cookie.split(';').next().unwrap().to_owned()
 }

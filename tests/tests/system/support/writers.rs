@@ -13,33 +13,33 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time after which a writer stops waiting for a response. The outcome of that write is unknown.
-const ANSWER: Duration = Duration::from_secs(4);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A row that was acknowledged.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Acknowledged {
+pub(crate) struct AcknowledgedRow {
     pub(crate) row: u64,
     /// The node whose database proxy was used.
     #[allow(dead_code)] // used by the partition tests
     pub(crate) node: usize,
-    pub(crate) asked: Instant,
-    pub(crate) answered: Instant,
+    pub(crate) sent_at: Instant,
+    pub(crate) acked_at: Instant,
 }
 
 /// State shared by the writers.
 #[derive(Default)]
-struct Known {
-    next: AtomicU64,
+struct SharedState {
+    last_row: AtomicU64,
     pause: AtomicBool,
-    acknowledged: Mutex<Vec<Acknowledged>>,
+    acknowledged: Mutex<Vec<AcknowledgedRow>>,
 }
 
 /// Tasks that insert single rows. They are stopped on drop.
 #[derive(Default)]
 pub(crate) struct Writers {
-    known: Arc<Known>,
+    shared: Arc<SharedState>,
     tasks: JoinSet<()>,
 }
 
@@ -55,8 +55,8 @@ impl Writers {
 
     /// Starts another writer that uses this node's database proxy.
     pub(crate) fn start(&mut self, node: usize, options: MySqlConnectOptions) {
-        let known = Arc::clone(&self.known);
-        self.tasks.spawn(async move { write(node, &options, &known).await });
+        let shared = Arc::clone(&self.shared);
+        self.tasks.spawn(async move { write(node, &options, &shared).await });
     }
 
     pub(crate) fn stop(&mut self) {
@@ -64,79 +64,89 @@ impl Writers {
     }
 
     pub(crate) fn pause(&self, pause: bool) {
-        self.known.pause.store(pause, Ordering::SeqCst);
+        self.shared.pause.store(pause, Ordering::SeqCst);
     }
 
-    fn held(&self) -> MutexGuard<'_, Vec<Acknowledged>> {
-        self.known.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_rows(&self) -> MutexGuard<'_, Vec<AcknowledgedRow>> {
+        self.shared.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns all acknowledged rows.
-    pub(crate) fn acknowledged(&self) -> Vec<Acknowledged> {
-        self.held().clone()
+    pub(crate) fn acknowledged(&self) -> Vec<AcknowledgedRow> {
+        self.lock_rows().clone()
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.held().len()
+        self.lock_rows().len()
     }
 
     /// Allows these rows to be missing, because the test deliberately accepted their loss.
-    pub(crate) fn forget(&self, rows: &BTreeSet<u64>) {
-        self.held().retain(|one| !rows.contains(&one.row));
+    pub(crate) fn allow_loss(&self, rows: &BTreeSet<u64>) {
+        self.lock_rows().retain(|entry| !rows.contains(&entry.row));
     }
 
     /// Returns the time from `since` to the first acknowledgement of a write that started after it.
-    pub(crate) fn written_after(&self, since: Instant) -> Option<Duration> {
-        let held = self.held();
-        let first =
-            held.iter().rev().take(20_000).filter(|one| one.asked >= since).map(|one| one.answered).min();
+    pub(crate) fn time_to_first_write(&self, since: Instant) -> Option<Duration> {
+        let rows_guard = self.lock_rows();
+        let first = rows_guard
+            .iter()
+            .rev()
+            .take(20_000)
+            .filter(|entry| entry.sent_at >= since)
+            .map(|entry| entry.acked_at)
+            .min();
         first.map(|first| first.saturating_duration_since(since))
     }
 
     /// Returns the longest gap between acknowledgements after `since`.
     pub(crate) fn longest_pause(&self, since: Instant) -> Duration {
-        let mut answers: Vec<Instant> =
-            self.held().iter().map(|one| one.answered).filter(|answered| *answered >= since).collect();
-        answers.sort();
-        answers.windows(2).map(|two| two[1] - two[0]).max().unwrap_or_default()
+        let mut ack_times: Vec<Instant> = self
+            .lock_rows()
+            .iter()
+            .map(|entry| entry.acked_at)
+            .filter(|acked_at| *acked_at >= since)
+            .collect();
+        ack_times.sort();
+        ack_times.windows(2).map(|two| two[1] - two[0]).max().unwrap_or_default()
     }
 
     /// Returns the sorted latencies of the writes started in this period, in milliseconds.
-    pub(crate) fn answers(&self, from: Instant, to: Instant) -> Vec<f64> {
-        let held = self.held();
-        let rows = held.iter().filter(|one| one.asked >= from && one.asked <= to);
-        let mut answers: Vec<f64> = rows.map(|one| (one.answered - one.asked).as_secs_f64() * 1e3).collect();
+    pub(crate) fn latencies(&self, from: Instant, to: Instant) -> Vec<f64> {
+        let rows_guard = self.lock_rows();
+        let rows = rows_guard.iter().filter(|entry| entry.sent_at >= from && entry.sent_at <= to);
+        let mut answers: Vec<f64> =
+            rows.map(|entry| (entry.acked_at - entry.sent_at).as_secs_f64() * 1e3).collect();
         answers.sort_by(f64::total_cmp);
         answers
     }
 
     /// Pauses the writers, then checks that every acknowledged row is on the primary and that all tables are
     /// identical on all replicas. Connects directly to each server's socket, as the user that runs it.
-    pub(crate) async fn judge(&self, primary: &Path, others: &[&Path]) -> Result<()> {
+    pub(crate) async fn verify(&self, primary: &Path, others: &[&Path]) -> Result<()> {
         self.pause(true);
-        let judged = self.judge_locked(primary, others).await;
+        let result = self.verify_locked(primary, others).await;
         self.pause(false);
-        judged
+        result
     }
 
-    async fn judge_locked(&self, primary: &Path, others: &[&Path]) -> Result<()> {
-        let mut lock = server(primary).await?;
+    async fn verify_locked(&self, primary: &Path, others: &[&Path]) -> Result<()> {
+        let mut lock = connect_directly(primary).await?;
         // Block all writes except the supervisor's probe, because a primary that cannot write is replaced.
         let locks: Vec<String> =
             tables(&mut lock).await?.into_iter().map(|table| format!("{table} READ")).collect();
         lock.execute(AssertSqlSafe(format!("LOCK TABLES {}", locks.join(", ")))).await?;
-        let judged = self.compare(primary, others).await;
+        let result = self.compare(primary, others).await;
         lock.execute("UNLOCK TABLES").await?;
-        judged
+        result
     }
 
     async fn compare(&self, primary: &Path, others: &[&Path]) -> Result<()> {
-        let mut first = server(primary).await?;
+        let mut first = connect_directly(primary).await?;
         let rows: Vec<u64> =
             sqlx::query_scalar("SELECT id FROM elpis.fault_rows").fetch_all(&mut first).await?;
-        let there: BTreeSet<u64> = rows.into_iter().collect();
-        let lost: Vec<Acknowledged> =
-            self.acknowledged().into_iter().filter(|one| !there.contains(&one.row)).collect();
+        let existing: BTreeSet<u64> = rows.into_iter().collect();
+        let lost: Vec<AcknowledgedRow> =
+            self.acknowledged().into_iter().filter(|entry| !existing.contains(&entry.row)).collect();
         ensure!(
             lost.is_empty(),
             "{} acknowledged rows were lost, the first is {:?}",
@@ -146,19 +156,19 @@ impl Writers {
         let position: String = sqlx::query_scalar("SELECT @@gtid_binlog_pos").fetch_one(&mut first).await?;
         let sums = checksums(&mut first).await?;
         for other in others {
-            let mut replica = server(other).await?;
+            let mut replica = connect_directly(other).await?;
             let reached: i32 = sqlx::query_scalar("SELECT MASTER_GTID_WAIT(?, 20)")
                 .bind(&position)
                 .fetch_one(&mut replica)
                 .await?;
             ensure!(reached == 0, "{} did not reach {position}", other.display());
-            let theirs = checksums(&mut replica).await?;
+            let replica_sums = checksums(&mut replica).await?;
             ensure!(
-                theirs == sums,
+                replica_sums == sums,
                 "{} differs from {}: {:?}",
                 other.display(),
                 primary.display(),
-                differing(&sums, &theirs)
+                differing_tables(&sums, &replica_sums)
             );
         }
         Ok(())
@@ -166,14 +176,14 @@ impl Writers {
 }
 
 /// Connects directly to a server's socket.
-pub(crate) async fn server(socket: &Path) -> Result<MySqlConnection> {
+pub(crate) async fn connect_directly(socket: &Path) -> Result<MySqlConnection> {
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?;
     let user = user.ok_or_else(|| anyhow::anyhow!("the current user has no name"))?.name;
     let options = MySqlConnectOptions::new().socket(socket).username(&user).disable_statement_logging();
     Ok(timeout(Duration::from_secs(5), options.connect()).await??)
 }
 
-fn differing(a: &[(String, String)], b: &[(String, String)]) -> Vec<String> {
+fn differing_tables(a: &[(String, String)], b: &[(String, String)]) -> Vec<String> {
     a.iter().filter(|sum| !b.contains(sum)).map(|sum| sum.0.clone()).collect()
 }
 
@@ -187,17 +197,17 @@ async fn tables(server: &mut MySqlConnection) -> Result<Vec<String>> {
 async fn checksums(server: &mut MySqlConnection) -> Result<Vec<(String, String)>> {
     let text = format!("CHECKSUM TABLE {}", tables(server).await?.join(", "));
     let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(&mut *server).await?;
-    let of = |row: &sqlx::mysql::MySqlRow| {
+    let to_pair = |row: &sqlx::mysql::MySqlRow| {
         let sum: Option<String> = row.try_get_unchecked(1).ok().flatten();
         Ok::<_, anyhow::Error>((row.try_get_unchecked(0)?, sum.unwrap_or_default()))
     };
-    rows.iter().map(of).collect()
+    rows.iter().map(to_pair).collect()
 }
 
 /// Returns whether the primary is writable and has two semi-synchronous replicas.
-pub(crate) fn well(status: &Value) -> bool {
+pub(crate) fn is_database_healthy(status: &Value) -> bool {
     let database = &status["database"];
-    let works = |name: &Value| {
+    let is_working = |name: &Value| {
         let nodes = status["nodes"].as_array();
         nodes
             .and_then(|nodes| nodes.iter().find(|node| node["name"] == *name))
@@ -207,29 +217,29 @@ pub(crate) fn well(status: &Value) -> bool {
     database["mode"] == "sync"
         && database["failing_over"] == false
         && set.len() == 2
-        && works(&database["primary"])
-        && set.iter().all(works)
+        && is_working(&database["primary"])
+        && set.iter().all(is_working)
 }
 
 /// Inserts rows one at a time, forever.
-async fn write(node: usize, options: &MySqlConnectOptions, known: &Known) {
+async fn write(node: usize, options: &MySqlConnectOptions, shared: &SharedState) {
     loop {
-        if let Ok(Ok(mut conn)) = timeout(ANSWER, options.connect()).await {
+        if let Ok(Ok(mut conn)) = timeout(RESPONSE_TIMEOUT, options.connect()).await {
             loop {
-                while known.pause.load(Ordering::SeqCst) {
-                    sleep(LOOK).await;
+                while shared.pause.load(Ordering::SeqCst) {
+                    sleep(POLL_INTERVAL).await;
                 }
-                let row = known.next.fetch_add(1, Ordering::SeqCst) + 1;
-                let asked = Instant::now();
+                let row = shared.last_row.fetch_add(1, Ordering::SeqCst) + 1;
+                let sent_at = Instant::now();
                 let insert =
                     sqlx::query("INSERT INTO fault_rows (id) VALUES (?)").bind(row).execute(&mut conn);
                 // Without a response the outcome of the write is unknown, and the connection is not reused.
-                let Ok(Ok(_)) = timeout(ANSWER, insert).await else { break };
-                let answered = Instant::now();
-                let one = Acknowledged { row, node, asked, answered };
-                known.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).push(one);
+                let Ok(Ok(_)) = timeout(RESPONSE_TIMEOUT, insert).await else { break };
+                let acked_at = Instant::now();
+                let entry = AcknowledgedRow { row, node, sent_at, acked_at };
+                shared.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).push(entry);
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,12 +1,12 @@
 use super::*;
-use crate::database::{Entry, Local, Memory, Mode, Order, Planner};
+use crate::database::{Entry, Planner, ReplicationMode, ServerStatus, SupervisorCommand, SupervisorState};
 
 fn set(nodes: &[NodeId]) -> BTreeSet<NodeId> {
     nodes.iter().copied().collect()
 }
 
 /// Returns a group of nodes 2 (primary), 3 and 4. In [`ReplicationMode::Sync`], nodes 3 and 4 acknowledge.
-fn group(mode: Mode) -> Group {
+fn group(mode: ReplicationMode) -> Group {
     let mut group = Group::new(2);
     for node in [3, 4] {
         group.apply(&Entry::Joined { node }).unwrap();
@@ -14,27 +14,27 @@ fn group(mode: Mode) -> Group {
     for node in [2, 3, 4] {
         group.apply(&Entry::Verified { epoch: 1, node }).unwrap();
     }
-    if mode != Mode::Single {
+    if mode != ReplicationMode::Single {
         for entry in
             [Entry::Grow { epoch: 1, node: 3 }, Entry::Grow { epoch: 1, node: 4 }, Entry::Waits { epoch: 1 }]
         {
             group.apply(&entry).unwrap();
         }
     }
-    if mode == Mode::Sync {
+    if mode == ReplicationMode::Sync {
         group.apply(&Entry::Sync { epoch: 1 }).unwrap();
     }
     group
 }
 
-fn failing(mode: Mode) -> Group {
+fn failing_over_group(mode: ReplicationMode) -> Group {
     let mut group = group(mode);
     group.apply(&Entry::FailoverStart { epoch: 2, prefer: None }).unwrap();
     group
 }
 
-fn replica(seq: u64) -> Report {
-    let local = Local {
+fn replica(seq: u64) -> MemberReport {
+    let local = ServerStatus {
         up: true,
         instance: 1,
         read_only: true,
@@ -44,95 +44,111 @@ fn replica(seq: u64) -> Report {
         io_seq: seq,
         applied_seq: seq,
         binlog_seq: seq,
-        ..Local::default()
+        ..ServerStatus::default()
     };
-    Report { echo: u64::MAX, local, memory: Memory { instance: 1, whole: true, ..Memory::default() } }
+    MemberReport {
+        seen_round: u64::MAX,
+        local,
+        memory: SupervisorState { instance: 1, complete: true, ..SupervisorState::default() },
+    }
 }
 
-fn restarted(seq: u64) -> Report {
+fn restarted(seq: u64) -> MemberReport {
     let mut report = replica(seq);
-    report.memory.whole = false;
+    report.memory.complete = false;
     report
 }
 
-fn down(broken: bool) -> Report {
-    Report { echo: u64::MAX, local: Local { broken, ..Local::default() }, memory: Memory::default() }
+fn down(broken: bool) -> MemberReport {
+    MemberReport {
+        seen_round: u64::MAX,
+        local: ServerStatus { broken, ..ServerStatus::default() },
+        memory: SupervisorState::default(),
+    }
 }
 
 #[test]
-fn who_is_waited_for() {
-    let on = |group: &Group, live: &[NodeId], three: Report| {
-        let reports = BTreeMap::from([(3, three), (4, replica(9))]);
-        waits(group, &set(live), &reports).map(|wait| (wait.on, wait.restarted, wait.best))
+fn reports_nodes_that_block_failover() {
+    let blocked_on = |group: &Group, live: &[NodeId], node3_report: MemberReport| {
+        let reports = BTreeMap::from([(3, node3_report), (4, replica(9))]);
+        blocked_failover(group, &set(live), &reports)
+            .map(|wait| (wait.waiting_for, wait.restarted, wait.best))
     };
-    let single = group(Mode::Single);
-    assert_eq!(on(&single, &[2, 3, 4], replica(5)), None, "the primary is live");
-    assert_eq!(on(&single, &[3, 4], replica(5)), Some((set(&[2]), set(&[]), Some(4))));
-    assert_eq!(on(&group(Mode::Waiting), &[3, 4], replica(12)), Some((set(&[2]), set(&[]), Some(3))));
-    assert_eq!(on(&group(Mode::Sync), &[3, 4], replica(5)), None, "a normal failover starts");
-    let sync = failing(Mode::Sync);
-    assert_eq!(on(&sync, &[3, 4], replica(5)), None, "the whole ack set is live");
-    assert_eq!(on(&sync, &[3], replica(5)), Some((set(&[2, 4]), set(&[]), Some(3))));
-    assert_eq!(on(&sync, &[3, 4], restarted(5)), Some((set(&[2]), set(&[3]), Some(4))));
-    assert_eq!(on(&sync, &[3], down(false)), Some((set(&[2, 4]), set(&[3]), None)));
+    let single = group(ReplicationMode::Single);
+    assert_eq!(blocked_on(&single, &[2, 3, 4], replica(5)), None, "the primary is live");
+    assert_eq!(blocked_on(&single, &[3, 4], replica(5)), Some((set(&[2]), set(&[]), Some(4))));
+    assert_eq!(
+        blocked_on(&group(ReplicationMode::Waiting), &[3, 4], replica(12)),
+        Some((set(&[2]), set(&[]), Some(3)))
+    );
+    assert_eq!(
+        blocked_on(&group(ReplicationMode::Sync), &[3, 4], replica(5)),
+        None,
+        "a normal failover starts"
+    );
+    let sync = failing_over_group(ReplicationMode::Sync);
+    assert_eq!(blocked_on(&sync, &[3, 4], replica(5)), None, "the whole ack set is live");
+    assert_eq!(blocked_on(&sync, &[3], replica(5)), Some((set(&[2, 4]), set(&[]), Some(3))));
+    assert_eq!(blocked_on(&sync, &[3, 4], restarted(5)), Some((set(&[2]), set(&[3]), Some(4))));
+    assert_eq!(blocked_on(&sync, &[3], down(false)), Some((set(&[2, 4]), set(&[3]), None)));
 }
 
 /// (group, live nodes, report of node 3, node to adopt, nodes declared lost, expected result). Node 4 is at
 /// position 9.
-type Case<'a> = (&'a Group, &'a [NodeId], Report, NodeId, &'a [NodeId], Result<(), Unfit>);
+type Case<'a> = (&'a Group, &'a [NodeId], MemberReport, NodeId, &'a [NodeId], Result<(), AdoptError>);
 
 #[test]
-fn what_an_operator_may_choose() {
-    use Unfit::*;
-    let single = group(Mode::Single);
-    let sync = failing(Mode::Sync);
+fn validates_adoption_requests() {
+    use AdoptError::*;
+    let single = group(ReplicationMode::Single);
+    let sync = failing_over_group(ReplicationMode::Sync);
     let cases: [Case<'_>; 13] = [
         (&single, &[3, 4], replica(9), 3, &[2], Ok(())),
         (&single, &[3, 4], replica(12), 3, &[2], Ok(())),
-        (&single, &[3, 4], replica(5), 3, &[2], Err(More(4, 9))),
+        (&single, &[3, 4], replica(5), 3, &[2], Err(HasNewerData(4, 9))),
         (&single, &[3, 4], down(true), 3, &[2], Err(NoCopy(3))),
-        (&single, &[3, 4], down(false), 4, &[2], Err(Unknown(3))),
+        (&single, &[3, 4], down(false), 4, &[2], Err(UnknownPosition(3))),
         (&single, &[3, 4], down(true), 4, &[2], Ok(())),
-        (&single, &[2, 3, 4], replica(9), 3, &[2], Err(Lives(2))),
-        (&single, &[3, 4], replica(9), 3, &[2, 4], Err(Lives(4))),
-        (&single, &[3], replica(5), 3, &[2], Err(NotNamed(4))),
+        (&single, &[2, 3, 4], replica(9), 3, &[2], Err(NodeLive(2))),
+        (&single, &[3, 4], replica(9), 3, &[2, 4], Err(NodeLive(4))),
+        (&single, &[3], replica(5), 3, &[2], Err(NotDeclaredLost(4))),
         (&single, &[3], replica(5), 3, &[2, 4], Ok(())),
-        (&single, &[3], replica(5), 2, &[2, 4], Err(NoMember(2))),
+        (&single, &[3], replica(5), 2, &[2, 4], Err(NotMember(2))),
         (&sync, &[3, 4], replica(9), 3, &[2], Err(NotNeeded)),
         (&sync, &[3, 4], restarted(9), 3, &[2], Ok(())),
     ];
-    for (number, (group, live, three, node, without, expected)) in cases.into_iter().enumerate() {
-        let reports = BTreeMap::from([(3, three), (4, replica(9))]);
-        let got = may_adopt(group, &set(live), &reports, node, &set(without));
+    for (number, (group, live, node3_report, node, without, expected)) in cases.into_iter().enumerate() {
+        let reports = BTreeMap::from([(3, node3_report), (4, replica(9))]);
+        let got = check_adoption(group, &set(live), &reports, node, &set(without));
         assert_eq!(got, expected, "case {number}");
-        if let Err(why) = got {
-            assert!(!why.words(|node| format!("n{node}")).is_empty());
+        if let Err(error) = got {
+            assert!(!error.describe(|node| format!("n{node}")).is_empty());
         }
     }
 }
 
-struct Led {
+struct PlannerHarness {
     group: Group,
     planner: Planner,
-    reports: BTreeMap<NodeId, Report>,
+    reports: BTreeMap<NodeId, MemberReport>,
     live: BTreeSet<NodeId>,
     now_ms: i64,
 }
 
-impl Led {
-    fn look(&mut self) -> (Option<Entry>, Option<Order>) {
+impl PlannerHarness {
+    fn plan_once(&mut self) -> (Option<Entry>, Option<SupervisorCommand>) {
         self.now_ms += 100;
         let plan = self.planner.plan(&self.group, &self.live, &self.reports, 4, |_| false, self.now_ms);
-        (plan.entry, plan.orders.get(&3).cloned())
+        (plan.entry, plan.commands.get(&3).cloned())
     }
 }
 
 /// The copy is frozen and detached before the promotion is proposed. No node is commanded to lead before
 /// then.
 #[test]
-fn the_planner_adopts_as_it_fails_over() {
-    let mut group = group(Mode::Single);
-    let mut led = Led {
+fn adoption_follows_normal_failover_steps() {
+    let mut group = group(ReplicationMode::Single);
+    let mut harness = PlannerHarness {
         planner: Planner::default(),
         reports: BTreeMap::from([(3, replica(5))]),
         live: set(&[3]),
@@ -140,54 +156,61 @@ fn the_planner_adopts_as_it_fails_over() {
         group: group.clone(),
     };
     for _ in 0..100 {
-        let (entry, order) = led.look();
+        let (entry, command) = harness.plan_once();
         assert_eq!(entry, None, "no copy is adopted without an operator");
-        assert!(matches!(order, Some(Order::Follow { .. })));
+        assert!(matches!(command, Some(SupervisorCommand::Follow { .. })));
     }
     group.apply(&Entry::Adopt { epoch: 2, node: 3, without: set(&[2, 4]) }).unwrap();
-    led.group = group;
-    assert_eq!(led.look(), (None, Some(Order::Freeze { epoch: 2 })));
-    let report = led.reports.get_mut(&3).unwrap();
+    harness.group = group;
+    assert_eq!(harness.plan_once(), (None, Some(SupervisorCommand::Freeze { epoch: 2 })));
+    let report = harness.reports.get_mut(&3).unwrap();
     // The server restarts in between. It loses its unapplied transactions and has to be started first.
     *report = down(false);
-    assert!(matches!(led.look().1, Some(Order::Follow { acks: true, .. })));
-    *led.reports.get_mut(&3).unwrap() = restarted(7);
-    assert_eq!(led.look(), (None, Some(Order::Freeze { epoch: 2 })));
-    let report = led.reports.get_mut(&3).unwrap();
+    assert!(matches!(harness.plan_once().1, Some(SupervisorCommand::Follow { acks: true, .. })));
+    *harness.reports.get_mut(&3).unwrap() = restarted(7);
+    assert_eq!(harness.plan_once(), (None, Some(SupervisorCommand::Freeze { epoch: 2 })));
+    let report = harness.reports.get_mut(&3).unwrap();
     (report.local.io, report.memory.frozen, report.local.binlog_seq) = (false, Some(2), 6);
-    assert_eq!(led.look(), (None, Some(Order::Detach { epoch: 2, upto: 7 })));
-    let report = led.reports.get_mut(&3).unwrap();
+    assert_eq!(harness.plan_once(), (None, Some(SupervisorCommand::Detach { epoch: 2, upto: 7 })));
+    let report = harness.reports.get_mut(&3).unwrap();
     (report.local.source, report.local.binlog_seq, report.memory.detached) = (None, 7, Some(2));
     // The old primary returns in time, so no data has to be discarded.
-    led.live.insert(2);
-    led.reports.insert(2, down(false));
-    assert!(matches!(led.look().0, Some(Entry::Promoted { primary: 2, .. })));
-    led.live.remove(&2);
-    led.reports.remove(&2);
-    let (entry, order) = led.look();
+    harness.live.insert(2);
+    harness.reports.insert(2, down(false));
+    assert!(matches!(harness.plan_once().0, Some(Entry::Promoted { primary: 2, .. })));
+    harness.live.remove(&2);
+    harness.reports.remove(&2);
+    let (entry, command) = harness.plan_once();
     assert_eq!(entry, Some(Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }));
     assert_eq!(
-        order,
-        Some(Order::Detach { epoch: 2, upto: 7 }),
+        command,
+        Some(SupervisorCommand::Detach { epoch: 2, upto: 7 }),
         "the new primary opens only after the promotion is committed"
     );
-    led.group.apply(&entry.unwrap()).unwrap();
-    led.live.insert(2);
-    led.reports.insert(2, replica(20));
-    let plan = led.planner.plan(&led.group, &led.live, &led.reports, 4, |_| false, led.now_ms);
+    harness.group.apply(&entry.unwrap()).unwrap();
+    harness.live.insert(2);
+    harness.reports.insert(2, replica(20));
+    let plan =
+        harness.planner.plan(&harness.group, &harness.live, &harness.reports, 4, |_| false, harness.now_ms);
     assert!(
-        matches!(plan.orders.get(&3), Some(Order::Lead { epoch: 2, sync: false, install: false, .. })),
+        matches!(
+            plan.commands.get(&3),
+            Some(SupervisorCommand::Lead { epoch: 2, sync: false, install: false, .. })
+        ),
         "{plan:?}"
     );
     assert!(
-        matches!(plan.orders.get(&2), Some(Order::Follow { primary: 3, acks: false, verify: true, .. })),
+        matches!(
+            plan.commands.get(&2),
+            Some(SupervisorCommand::Follow { primary: 3, acks: false, verify: true, .. })
+        ),
         "the old primary must be verified: {plan:?}"
     );
 }
 
 #[test]
-fn all_of_the_ack_set_back_makes_the_choice_needless() {
-    let mut group = failing(Mode::Sync);
+fn complete_ack_set_overrides_adoption() {
+    let mut group = failing_over_group(ReplicationMode::Sync);
     group.apply(&Entry::Adopt { epoch: 2, node: 3, without: set(&[2, 4]) }).unwrap();
     let frozen = |seq: u64| {
         let mut report = replica(seq);
@@ -196,5 +219,9 @@ fn all_of_the_ack_set_back_makes_the_choice_needless() {
     };
     let reports = BTreeMap::from([(3, frozen(5)), (4, frozen(9))]);
     let plan = Planner::default().plan(&group, &set(&[3, 4]), &reports, 3, |_| false, 0);
-    assert_eq!(plan.orders.get(&4), Some(&Order::Detach { epoch: 2, upto: 9 }), "node 4 has received more");
+    assert_eq!(
+        plan.commands.get(&4),
+        Some(&SupervisorCommand::Detach { epoch: 2, upto: 9 }),
+        "node 4 has received more"
+    );
 }

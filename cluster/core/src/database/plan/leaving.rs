@@ -1,38 +1,38 @@
 //! Chooses a successor for a primary whose node should no longer hold a copy of the database. Pure.
 
-use super::{Report, disk};
-use crate::database::disk_space::Room;
+use super::{MemberReport, disk};
+use crate::database::disk_space::DiskLevel;
 use crate::database::group::Group;
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the candidate that should take over. It must be one that keeps its copy.
-pub(super) fn heir(
+pub(super) fn successor(
     group: &Group,
-    current: &BTreeMap<NodeId, &Report>,
+    current: &BTreeMap<NodeId, &MemberReport>,
     leaving: &BTreeSet<NodeId>,
-    near: impl Fn(u64) -> bool,
+    is_caught_up: impl Fn(u64) -> bool,
 ) -> Option<NodeId> {
-    let heirs = group.heirs();
-    let stays = current.iter().filter(|(node, report)| {
-        heirs.contains(node) && !leaving.contains(node) && report.local.room < Room::Critical
+    let candidates = group.failover_candidates();
+    let staying = current.iter().filter(|(node, report)| {
+        candidates.contains(node) && !leaving.contains(node) && report.local.disk_level < DiskLevel::Critical
     });
-    disk::ready(stays.map(|(node, report)| (*node, *report)), near)
+    disk::best_ready(staying.map(|(node, report)| (*node, *report)), is_caught_up)
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::database::disk_space::Room::Enough;
-    use crate::database::plan::Order;
-    use crate::database::plan::test_cluster::World;
+    use crate::database::disk_space::DiskLevel::Enough;
+    use crate::database::plan::SupervisorCommand;
+    use crate::database::plan::test_cluster::TestCluster;
 
     #[test]
-    fn a_copy_leaves_the_ack_set_first_and_a_primary_hands_over() {
-        let mut world = World::new([Enough; 3]);
+    fn leaving_replica_exits_ack_set_and_leaving_primary_hands_over() {
+        let mut world = TestCluster::new([Enough; 3]);
         world.leaving = [3].into();
         world.run(2_000, [9, 9, 9]);
         assert_eq!((world.group.members.contains_key(&3), &world.group.ack_set), (false, &[4].into()));
-        assert_eq!((world.moves.len(), world.orders.get(&3)), (0, Some(&Order::Kill)));
+        assert_eq!((world.failovers.len(), world.commands.get(&3)), (0, Some(&SupervisorCommand::Kill)));
         // The node gets a copy again, which is verified before the node joins the ack set.
         world.leaving.clear();
         world.run(2_000, [9, 9, 9]);
@@ -40,10 +40,10 @@ mod tests {
 
         world.leaving = [2].into();
         world.run(9_000, [9, 9, 9]);
-        assert_eq!(world.moves, [], "no back-to-back switchovers");
+        assert_eq!(world.failovers, [], "no back-to-back switchovers");
         world.run(4_000, [9, 9, 9]);
-        let (_, to, why) = world.moves[0];
-        assert_eq!((world.moves.len(), to, why), (1, 3, "its node is set to hold no database copy"));
+        let (_, to, reason) = world.failovers[0];
+        assert_eq!((world.failovers.len(), to, reason), (1, 3, "its node is set to hold no database copy"));
         assert!(!world.group.members.contains_key(&2));
     }
 }

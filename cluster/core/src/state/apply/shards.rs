@@ -1,39 +1,41 @@
 //! Applies changes to shard ownership and to moves in progress.
 
-use crate::state::{Applied, ClusterState, Shard};
+use crate::state::{ApplyOutcome, ClusterState, Shard};
 use elpis_node_api::NodeId;
 
 impl ClusterState {
-    pub(super) fn assign(&mut self, shards: &[(u16, NodeId)]) -> Applied {
-        self.each(
+    pub(super) fn assign(&mut self, shards: &[(u16, NodeId)]) -> ApplyOutcome {
+        self.update_shards(
             shards,
-            |state, shard, to| !state.live(shard.owner) && state.live(to),
-            |shard, to| shard.give(to),
+            |state, shard, to| !state.is_live(shard.owner) && state.is_live(to),
+            |shard, to| shard.assign_to(to),
         )
     }
 
-    pub(super) fn release(&mut self, shards: &[(u16, NodeId)]) -> Applied {
-        self.each(
+    pub(super) fn release(&mut self, shards: &[(u16, NodeId)]) -> ApplyOutcome {
+        self.update_shards(
             shards,
             |state, shard, to| {
-                shard.to.is_none() && shard.owner != to && state.live(shard.owner) && state.live(to)
+                shard.to.is_none() && shard.owner != to && state.is_live(shard.owner) && state.is_live(to)
             },
             |shard, to| {
-                shard.named += 1;
+                shard.max_epoch += 1;
                 shard.to = Some(to);
             },
         )
     }
 
     /// Returns whether a move of this shard with this epoch is in progress.
-    pub(super) fn names(&self, shard: u16, epoch: u64) -> bool {
-        self.shards.get(usize::from(shard)).is_some_and(|shard| shard.to.is_some() && shard.named == epoch)
+    pub(super) fn has_pending_move(&self, shard: u16, epoch: u64) -> bool {
+        self.shards
+            .get(usize::from(shard))
+            .is_some_and(|shard| shard.to.is_some() && shard.max_epoch == epoch)
     }
 
-    pub(super) fn complete(&mut self, shards: &[(u16, u64)]) -> Applied {
-        self.each(
+    pub(super) fn complete_moves(&mut self, shards: &[(u16, u64)]) -> ApplyOutcome {
+        self.update_shards(
             shards,
-            |state, shard, epoch| shard.named == epoch && shard.to.is_some_and(|to| state.live(to)),
+            |state, shard, epoch| shard.max_epoch == epoch && shard.to.is_some_and(|to| state.is_live(to)),
             |shard, epoch| {
                 if let Some(to) = shard.to.take() {
                     shard.owner = to;
@@ -43,16 +45,16 @@ impl ClusterState {
         )
     }
 
-    pub(super) fn abort(&mut self, shards: &[(u16, u64)]) -> Applied {
-        self.each(
+    pub(super) fn abort_moves(&mut self, shards: &[(u16, u64)]) -> ApplyOutcome {
+        self.update_shards(
             shards,
-            |_, shard, epoch| shard.named == epoch && shard.to.is_some(),
+            |_, shard, epoch| shard.max_epoch == epoch && shard.to.is_some(),
             |shard, _| {
                 if crate::mutants::on("release-taken-back") {
                     shard.to = None;
-                    shard.named -= 1;
+                    shard.max_epoch -= 1;
                 } else {
-                    shard.give(shard.owner);
+                    shard.assign_to(shard.owner);
                 }
             },
         )
@@ -60,31 +62,31 @@ impl ClusterState {
 
     /// Changes those listed shards whose precondition still holds. A list planned against an older state must
     /// not undo later changes.
-    fn each<T: Copy>(
+    fn update_shards<T: Copy>(
         &mut self,
         list: &[(u16, T)],
-        fits: impl Fn(&ClusterState, Shard, T) -> bool,
+        precondition: impl Fn(&ClusterState, Shard, T) -> bool,
         change: impl Fn(&mut Shard, T),
-    ) -> Applied {
+    ) -> ApplyOutcome {
         let mut count = 0;
         for (number, argument) in list {
             let Some(shard) = self.shards.get(usize::from(*number)).copied() else {
                 continue;
             };
-            if fits(self, shard, *argument) {
+            if precondition(self, shard, *argument) {
                 change(&mut self.shards[usize::from(*number)], *argument);
                 count += 1;
             }
         }
-        Applied::Shards(count)
+        ApplyOutcome::Shards(count)
     }
 }
 
 impl Shard {
     /// Assigns the shard to `owner` with an epoch that has never been used or reserved.
-    pub(super) fn give(&mut self, owner: NodeId) {
-        self.named += 1;
-        self.epoch = self.named;
+    pub(super) fn assign_to(&mut self, owner: NodeId) {
+        self.max_epoch += 1;
+        self.epoch = self.max_epoch;
         self.owner = owner;
         self.to = None;
     }

@@ -14,20 +14,20 @@ fn admit(name: &str) -> Command {
 }
 
 /// Returns a cluster of nodes 2, 3 and 4, all up, and the next log index.
-fn three() -> (ClusterState, u64) {
+fn three_nodes() -> (ClusterState, u64) {
     let mut state = ClusterState::new();
     state.apply(1, &Command::InitCluster { uuid: "u".into(), name: "c".into() }).unwrap();
     for (index, name) in [(2, "a"), (3, "b"), (4, "c")] {
-        assert_eq!(state.apply(index, &admit(name)), Ok(Applied::Admitted(index)));
+        assert_eq!(state.apply(index, &admit(name)), Ok(ApplyOutcome::Admitted(index)));
         state.apply(index + 10, &Command::NodeUp { node: index, session: 1 }).unwrap();
     }
     (state, 20)
 }
 
 #[test]
-fn ids_are_log_indexes_and_a_repeated_admission_is_the_same_node() {
-    let (mut state, at) = three();
-    assert_eq!(state.apply(at, &admit("b")), Ok(Applied::Admitted(3)));
+fn node_id_is_log_index_and_admission_is_idempotent() {
+    let (mut state, at) = three_nodes();
+    assert_eq!(state.apply(at, &admit("b")), Ok(ApplyOutcome::Admitted(3)));
     let copy = Command::AdmitNode {
         uuid: "uuid-b".into(),
         name: "x".into(),
@@ -38,56 +38,71 @@ fn ids_are_log_indexes_and_a_repeated_admission_is_the_same_node() {
         console_address: String::new(),
         version: String::new(),
     };
-    assert_eq!(state.apply(at, &copy), Err(Refused::IdentityTaken(3)));
+    assert_eq!(state.apply(at, &copy), Err(CommandError::IdentityTaken(3)));
 }
 
 #[test]
-fn a_lease_over_raises_the_session_once() {
-    let (mut state, at) = three();
-    let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
-    state.apply(at, &over).unwrap();
+fn lease_expiry_increments_session_once() {
+    let (mut state, at) = three_nodes();
+    let expire = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
+    state.apply(at, &expire).unwrap();
     assert_eq!(state.nodes[&3].session, 2);
     state.apply(at + 1, &Command::NodeUp { node: 3, session: 2 }).unwrap();
-    assert_eq!(state.apply(at + 2, &over), Err(Refused::StaleSession { node: 3, given: 1, current: 2 }));
-    assert!(state.live(3));
+    assert_eq!(
+        state.apply(at + 2, &expire),
+        Err(CommandError::StaleSession { node: 3, given: 1, current: 2 })
+    );
+    assert!(state.is_live(3));
     assert_eq!(state.nodes[&3].up_index, at + 1);
 }
 
 #[test]
-fn a_shard_of_a_live_owner_cannot_be_assigned_away() {
-    let (mut state, at) = three();
-    assert_eq!(state.apply(at, &Command::Assign { shards: vec![(7, 2)] }), Ok(Applied::Shards(1)));
-    assert_eq!(state.apply(at + 1, &Command::Assign { shards: vec![(7, 3)] }), Ok(Applied::Shards(0)));
+fn shard_of_live_owner_cannot_be_reassigned() {
+    let (mut state, at) = three_nodes();
+    assert_eq!(state.apply(at, &Command::Assign { shards: vec![(7, 2)] }), Ok(ApplyOutcome::Shards(1)));
+    assert_eq!(state.apply(at + 1, &Command::Assign { shards: vec![(7, 3)] }), Ok(ApplyOutcome::Shards(0)));
     assert_eq!(state.revision, at);
     assert_eq!((state.shards[7].owner, state.shards[7].epoch), (2, 1));
 }
 
 #[test]
-fn a_move_ends_with_its_epoch_and_survives_every_death() {
+fn move_completes_with_its_epoch_and_survives_node_failures() {
     let start = || {
-        let (mut state, at) = three();
+        let (mut state, at) = three_nodes();
         state.apply(at, &Command::Assign { shards: vec![(7, 2)] }).unwrap();
         state.apply(at + 1, &Command::Release { shards: vec![(7, 3)] }).unwrap();
         assert_eq!(state.moves().collect::<Vec<_>>(), [Move { shard: 7, from: 2, to: 3, epoch: 2 }]);
         (state, at + 2)
     };
-    let over = |node| Command::LeaseOver { node, session: 1, at_ms: 0, reason: String::new() };
+    let expire = |node| Command::LeaseOver { node, session: 1, at_ms: 0, reason: String::new() };
 
     let (mut state, at) = start();
-    assert_eq!(state.apply(at, &Command::CompleteMoves { shards: vec![(7, 1)] }), Ok(Applied::Shards(0)));
-    assert_eq!(state.apply(at, &Command::CompleteMoves { shards: vec![(7, 2)] }), Ok(Applied::Shards(1)));
+    assert_eq!(
+        state.apply(at, &Command::CompleteMoves { shards: vec![(7, 1)] }),
+        Ok(ApplyOutcome::Shards(0))
+    );
+    assert_eq!(
+        state.apply(at, &Command::CompleteMoves { shards: vec![(7, 2)] }),
+        Ok(ApplyOutcome::Shards(1))
+    );
     assert_eq!((state.shards[7].owner, state.shards[7].epoch), (3, 2));
 
     // The new owner fails: the old owner gets the shard back, with an epoch that was never released.
     let (mut state, at) = start();
-    state.apply(at, &over(3)).unwrap();
+    state.apply(at, &expire(3)).unwrap();
     assert_eq!((state.shards[7].owner, state.shards[7].epoch, state.shards[7].to), (2, 3, None));
-    assert_eq!(state.apply(at + 1, &Command::CompleteMoves { shards: vec![(7, 2)] }), Ok(Applied::Shards(0)));
+    assert_eq!(
+        state.apply(at + 1, &Command::CompleteMoves { shards: vec![(7, 2)] }),
+        Ok(ApplyOutcome::Shards(0))
+    );
 
     // The old owner fails: the shard becomes an orphan, and its next epoch is above the reserved one.
     let (mut state, at) = start();
-    state.apply(at, &over(2)).unwrap();
-    assert_eq!(state.apply(at + 1, &Command::CompleteMoves { shards: vec![(7, 2)] }), Ok(Applied::Shards(0)));
+    state.apply(at, &expire(2)).unwrap();
+    assert_eq!(
+        state.apply(at + 1, &Command::CompleteMoves { shards: vec![(7, 2)] }),
+        Ok(ApplyOutcome::Shards(0))
+    );
     state.apply(at + 2, &Command::Assign { shards: vec![(7, 4)] }).unwrap();
     assert_eq!((state.shards[7].owner, state.shards[7].epoch), (4, 3));
 
@@ -97,8 +112,8 @@ fn a_move_ends_with_its_epoch_and_survives_every_death() {
 }
 
 #[test]
-fn a_batch_is_all_or_nothing() {
-    let (mut state, at) = three();
+fn batch_is_atomic() {
+    let (mut state, at) = three_nodes();
     let before = state.clone();
     let batch = Command::Batch(vec![
         Command::Assign { shards: vec![(1, 2)] },
@@ -106,26 +121,29 @@ fn a_batch_is_all_or_nothing() {
     ]);
     assert!(state.apply(at, &batch).is_err());
     assert_eq!(state, before);
-    assert_eq!(state.apply(at, &Command::Batch(vec![Command::Batch(vec![])])), Err(Refused::NestedBatch));
+    assert_eq!(
+        state.apply(at, &Command::Batch(vec![Command::Batch(vec![])])),
+        Err(CommandError::NestedBatch)
+    );
 }
 
 #[test]
-fn a_node_that_lives_and_owns_cannot_be_removed_and_its_name_is_free_afterwards() {
-    let (mut state, at) = three();
+fn live_owner_cannot_be_removed_and_removed_node_cannot_return() {
+    let (mut state, at) = three_nodes();
     state.apply(at, &Command::Assign { shards: vec![(1, 2)] }).unwrap();
-    assert_eq!(state.apply(at + 1, &Command::Remove { node: 2 }), Err(Refused::StillOwns(2)));
+    assert_eq!(state.apply(at + 1, &Command::Remove { node: 2 }), Err(CommandError::StillOwns(2)));
     state
         .apply(at + 2, &Command::LeaseOver { node: 2, session: 1, at_ms: 0, reason: String::new() })
         .unwrap();
     state.apply(at + 3, &Command::Remove { node: 2 }).unwrap();
     assert!(!state.map().nodes.contains_key(&2));
-    assert_eq!(state.apply(at + 4, &Command::NodeUp { node: 2, session: 3 }), Err(Refused::Removed(2)));
-    assert_eq!(state.apply(at + 5, &admit("a")), Err(Refused::Removed(2)));
+    assert_eq!(state.apply(at + 4, &Command::NodeUp { node: 2, session: 3 }), Err(CommandError::Removed(2)));
+    assert_eq!(state.apply(at + 5, &admit("a")), Err(CommandError::Removed(2)));
 }
 
 #[test]
-fn the_database_epoch_grows_with_the_way_in_not_with_ready() {
-    let (mut state, at) = three();
+fn database_epoch_changes_with_connection_settings_not_readiness() {
+    let (mut state, at) = three_nodes();
     let set = |url: &str, ready| Command::SetDatabase {
         url: url.into(),
         user: "root".into(),
@@ -143,7 +161,7 @@ fn the_database_epoch_grows_with_the_way_in_not_with_ready() {
 
 #[test]
 fn lists_are_bounded() {
-    let (mut state, at) = three();
+    let (mut state, at) = three_nodes();
     for n in 0..600 {
         let n = at + n;
         state.apply(n, &Command::Audit { at_ms: 0, who: "w".into(), what: "x".into() }).unwrap();
@@ -154,35 +172,35 @@ fn lists_are_bounded() {
             tries: 3,
         };
         state.apply(n, &join).unwrap();
-        let seen = Failover { node: 2, at_ms: n.cast_signed(), ..Failover::default() };
-        state.apply(n, &Command::FailoverSeen(seen)).unwrap();
+        let failover = Failover { node: 2, at_ms: n.cast_signed(), ..Failover::default() };
+        state.apply(n, &Command::FailoverSeen(failover)).unwrap();
     }
     assert_eq!(
         (state.audit.len(), state.joins.len(), state.failovers.len()),
-        (MAX_AUDIT, MAX_JOINS, MAX_FAILOVERS)
+        (MAX_AUDIT_RECORDS, MAX_JOIN_CODES, MAX_FAILOVERS)
     );
-    let long = Command::Audit { at_ms: 0, who: "w".repeat(MAX_TEXT + 1), what: String::new() };
-    assert!(matches!(state.apply(9999, &long), Err(Refused::TooLong(_))));
+    let long = Command::Audit { at_ms: 0, who: "w".repeat(MAX_TEXT_BYTES + 1), what: String::new() };
+    assert!(matches!(state.apply(9999, &long), Err(CommandError::TooLong(_))));
 }
 
 #[test]
-fn state_and_commands_survive_postcard() {
-    let (mut state, at) = three();
+fn state_round_trips_through_postcard() {
+    let (mut state, at) = three_nodes();
     state.apply(at, &Command::Assign { shards: (0..4096).map(|n| (n, 2)).collect() }).unwrap();
     // Postcard has no field names, so a field that is skipped while unused must be set for this test.
     let primary = state.live_nodes().into_iter().next().unwrap();
-    state.apply(at + 1, &Command::History(history::Change::Begin { primary })).unwrap();
+    state.apply(at + 1, &Command::History(history::HistoryChange::Enable { primary })).unwrap();
     let bytes = postcard::to_allocvec(&state).unwrap();
     assert!(bytes.len() < 64 << 10, "{}", bytes.len());
     assert_eq!(postcard::from_bytes::<ClusterState>(&bytes).unwrap(), state);
 }
 
 #[test]
-fn a_batch_cannot_complete_the_move_that_it_starts() {
-    let (mut state, at) = three();
+fn batch_cannot_complete_move_that_it_starts() {
+    let (mut state, at) = three_nodes();
     let ids: Vec<NodeId> = state.members().map(|(id, _)| id).collect();
     state.apply(at, &Command::Assign { shards: vec![(0, ids[0])] }).unwrap();
-    let epoch = state.shards[0].named + 1;
+    let epoch = state.shards[0].max_epoch + 1;
     let release = Command::Release { shards: vec![(0, ids[1])] };
     let complete = Command::CompleteMoves { shards: vec![(0, epoch)] };
     state.apply(at + 1, &Command::Batch(vec![release, complete.clone()])).unwrap();
@@ -220,8 +238,8 @@ mod random {
         /// that a new owner means a higher epoch), epochs and sessions only increase, and a live owner loses
         /// a shard only through a completed move.
         #[test]
-        fn epochs_and_sessions_only_grow(commands in prop::collection::vec(command(), 1..200)) {
-            let (mut state, at) = three();
+        fn epochs_and_sessions_only_increase(commands in prop::collection::vec(command(), 1..200)) {
+            let (mut state, at) = three_nodes();
             for (index, command) in (at..).zip(&commands) {
                 let before = state.clone();
                 let outcome = state.apply(index, command);
@@ -230,10 +248,10 @@ mod random {
                 }
                 prop_assert_eq!(state.shards.len(), 4096);
                 for (old, new) in before.shards.iter().zip(state.shards.iter()) {
-                    prop_assert!(new.epoch >= old.epoch && new.named >= old.named && new.named >= new.epoch);
+                    prop_assert!(new.epoch >= old.epoch && new.max_epoch >= old.max_epoch && new.max_epoch >= new.epoch);
                     prop_assert!(new.owner == old.owner || new.epoch > old.epoch);
                     let same_session = |owner| {
-                        before.live(owner) && state.live(owner) && before.nodes[&owner].session == state.nodes[&owner].session
+                        before.is_live(owner) && state.is_live(owner) && before.nodes[&owner].session == state.nodes[&owner].session
                     };
                     if new.owner != old.owner && same_session(old.owner) {
                         prop_assert!(old.to.is_some(), "moved before the old owner could have acknowledged");
@@ -241,15 +259,15 @@ mod random {
                         // the move.
                         if !matches!(command, Command::Batch(_)) {
                             prop_assert_eq!(old.to, Some(new.owner));
-                            prop_assert_eq!(new.epoch, old.named);
+                            prop_assert_eq!(new.epoch, old.max_epoch);
                         }
                     }
-                    prop_assert!(new.to.is_none() || new.named > new.epoch);
+                    prop_assert!(new.to.is_none() || new.max_epoch > new.epoch);
                 }
                 for (id, old) in &before.nodes {
                     let new = &state.nodes[id];
                     prop_assert!(new.session >= old.session);
-                    prop_assert!(new.state == old.state || new.live() || new.session > old.session
+                    prop_assert!(new.state == old.state || new.is_live() || new.session > old.session
                         || old.state == NodeState::Joining);
                 }
                 for (name, old) in &before.jobs {
@@ -262,8 +280,8 @@ mod random {
 }
 
 #[test]
-fn a_code_admits_one_node_and_stays_as_spent() {
-    let (mut state, at) = three();
+fn join_code_admits_one_node_and_is_kept_as_used() {
+    let (mut state, at) = three_nodes();
     let open = |code: &str| Command::OpenJoin {
         code: code.into(),
         verifier: "v".into(),
@@ -292,12 +310,12 @@ fn a_code_admits_one_node_and_stays_as_spent() {
     };
     state.apply(at + 2, &admit("x")).unwrap();
     let before = state.clone();
-    assert_eq!(state.apply(at + 3, &admit("y")), Err(Refused::NoSuchCode("a".into())));
-    assert_eq!(state.apply(at + 4, &burn(false)), Err(Refused::NoSuchCode("a".into())));
+    assert_eq!(state.apply(at + 3, &admit("y")), Err(CommandError::NoSuchCode("a".into())));
+    assert_eq!(state.apply(at + 4, &burn(false)), Err(CommandError::NoSuchCode("a".into())));
     assert_eq!(state, before);
     // A used-up code is evicted first.
-    for n in 0..MAX_JOINS {
+    for n in 0..MAX_JOIN_CODES {
         state.apply(at + 5, &open(&n.to_string())).unwrap();
     }
-    assert!(!state.joins.contains_key("a") && state.joins.len() == MAX_JOINS);
+    assert!(!state.joins.contains_key("a") && state.joins.len() == MAX_JOIN_CODES);
 }

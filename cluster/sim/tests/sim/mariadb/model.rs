@@ -1,24 +1,24 @@
 //! The simulator's model servers, with replication running automatically as on real servers.
 
-use super::scripts::Trio;
-use elpis_sim::mariadb::{Outcome, Role, Servers, Stopped};
+use super::scripts::ServerGroup;
+use elpis_sim::mariadb::{Outcome, ReplicationError, Role, Servers};
 
-pub(crate) struct Twin {
+pub(crate) struct ModelServers {
     servers: Servers,
-    seen: Vec<String>,
+    observations: Vec<String>,
 }
 
-impl Twin {
-    pub(crate) fn new() -> Twin {
-        Twin { servers: Servers::new(3), seen: Vec::new() }
+impl ModelServers {
+    pub(crate) fn new() -> ModelServers {
+        ModelServers { servers: Servers::new(3), observations: Vec::new() }
     }
 
-    fn run(&mut self) {
+    fn replicate(&mut self) {
         while (0..3).any(|server| self.servers.receive(server) | self.servers.apply(server)) {}
     }
 }
 
-impl Trio for Twin {
+impl ServerGroup for ModelServers {
     fn start(&mut self, server: usize, role: Role, id: u32) {
         self.servers.start(server, role, id);
     }
@@ -37,7 +37,7 @@ impl Trio for Twin {
     }
 
     fn outcome(&mut self, row: u64) -> Outcome {
-        self.run();
+        self.replicate();
         self.servers.outcome(row)
     }
 
@@ -86,31 +86,31 @@ impl Trio for Twin {
     }
 
     fn rows(&mut self, server: usize) -> Vec<u64> {
-        self.run();
-        self.servers.at(server).rows().into_iter().collect()
+        self.replicate();
+        self.servers.get(server).rows().into_iter().collect()
     }
 
     fn positions(&mut self, server: usize) -> (u64, u64) {
-        (self.servers.at(server).io_pos(), self.servers.at(server).slave_pos())
+        (self.servers.get(server).io_pos(), self.servers.get(server).slave_pos())
     }
 
     fn binlog(&mut self, server: usize) -> Option<(u64, u32)> {
-        self.servers.at(server).binlog_pos().map(|event| (event.seq, event.server))
+        self.servers.get(server).binlog_pos().map(|event| (event.seq, event.server))
     }
 
-    fn error(&mut self, server: usize) -> Option<Stopped> {
-        self.servers.at(server).error
+    fn error(&mut self, server: usize) -> Option<ReplicationError> {
+        self.servers.get(server).error
     }
 
     fn settle(&mut self) {
         self.servers.settle();
     }
 
-    fn see(&mut self, what: String) {
-        self.seen.push(what);
+    fn record(&mut self, observation: String) {
+        self.observations.push(observation);
     }
 
-    fn seen(&self) -> &[String] {
-        &self.seen
+    fn observations(&self) -> &[String] {
+        &self.observations
     }
 }

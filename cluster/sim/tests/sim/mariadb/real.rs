@@ -1,7 +1,7 @@
 //! Three local MariaDB servers, controlled through the standard client.
 
-use super::scripts::Trio;
-use elpis_sim::mariadb::{Outcome, Role, Stopped};
+use super::scripts::ServerGroup;
+use elpis_sim::mariadb::{Outcome, ReplicationError, Role};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
@@ -11,14 +11,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Time without a response after which a statement counts as hung.
-const HANGS: Duration = Duration::from_millis(800);
-const PATIENCE: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(20);
+const HANG_TIMEOUT: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time to wait for InnoDB, which flushes its log once per second.
-const FLUSH: Duration = Duration::from_millis(1_200);
+const FLUSH_WAIT: Duration = Duration::from_millis(1_200);
 
 /// Creates the accounts and the table. Not written to any binary log.
-const FIRST: &str = "CREATE DATABASE d;\nCREATE TABLE d.t (id BIGINT PRIMARY KEY) ENGINE=InnoDB;\n\
+const INIT_SQL: &str = "CREATE DATABASE d;\nCREATE TABLE d.t (id BIGINT PRIMARY KEY) ENGINE=InnoDB;\n\
     CREATE USER app@localhost IDENTIFIED BY 'a';\nGRANT SELECT, INSERT ON d.* TO app@localhost;\n\
     CREATE USER repl@'127.0.0.1' IDENTIFIED BY 'r';\nGRANT REPLICATION SLAVE ON *.* TO repl@'127.0.0.1';\n";
 
@@ -34,14 +34,14 @@ const SETTINGS: &str = "skip-name-resolve\nskip-slave-start\nread-only=ON\nlog-b
     aria-pagecache-buffer-size=1M\nmax-connections=30\nquery-cache-size=0\nperformance-schema=OFF\n\
     innodb-buffer-pool-dump-at-shutdown=0\ninnodb-buffer-pool-load-at-startup=0\n";
 
-pub(crate) struct Real {
+pub(crate) struct RealServers {
     dir: tempfile::TempDir,
     round: u32,
     ports: [u16; 3],
     servers: [Option<Child>; 3],
     clients: BTreeMap<u64, Child>,
     outcomes: BTreeMap<u64, Outcome>,
-    seen: Vec<String>,
+    observations: Vec<String>,
 }
 
 fn user() -> Vec<String> {
@@ -51,39 +51,39 @@ fn user() -> Vec<String> {
 }
 
 /// Waits for a process to exit and returns whether it succeeded, or `None` if it is still running.
-fn ended(child: &mut Child, limit: Duration) -> Option<bool> {
-    let begin = Instant::now();
+fn wait_for_exit(child: &mut Child, limit: Duration) -> Option<bool> {
+    let started = Instant::now();
     loop {
         if let Some(status) = child.try_wait().unwrap() {
             return Some(status.success());
         }
-        if begin.elapsed() > limit {
+        if started.elapsed() > limit {
             return None;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-impl Real {
+impl RealServers {
     /// Creates the template data directory for all servers.
-    pub(crate) fn new() -> Result<Real, String> {
+    pub(crate) fn new() -> Result<RealServers, String> {
         let dir = tempfile::Builder::new().prefix("elpis-twin").tempdir().unwrap();
         let first = dir.path().join("first");
-        let made = Command::new("mariadb-install-db")
+        let output = Command::new("mariadb-install-db")
             .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"])
             .arg(format!("--datadir={}", first.display()))
             .args(user())
             .output()
             .map_err(|error| format!("cannot start mariadb-install-db: {error}"))?;
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        std::fs::write(dir.path().join("first.sql"), FIRST).unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        std::fs::write(dir.path().join("first.sql"), INIT_SQL).unwrap();
         // Bind all ports at once, because a port that was closed again may be allocated twice.
         let free: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let ports = [0, 1, 2].map(|at: usize| free[at].local_addr().unwrap().port());
         drop(free);
         let servers = [None, None, None];
-        let (clients, outcomes, seen) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        let mut real = Real { dir, round: 0, ports, servers, clients, outcomes, seen };
+        let (clients, outcomes, observations) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let mut real = RealServers { dir, round: 0, ports, servers, clients, outcomes, observations };
         let init = format!("--init-file={}", real.dir.path().join("first.sql").display());
         let socket = real.dir.path().join("first.sock");
         let mut server = Command::new("mariadbd")
@@ -95,21 +95,21 @@ impl Real {
             .stderr(Stdio::null())
             .spawn()
             .map_err(|error| format!("cannot start mariadbd: {error}"))?;
-        let begin = Instant::now();
-        while !real.answers(&socket) {
-            assert!(begin.elapsed() < PATIENCE, "the first server did not start");
-            std::thread::sleep(LOOK);
+        let started = Instant::now();
+        while !real.is_responsive(&socket) {
+            assert!(started.elapsed() < TIMEOUT, "the first server did not start");
+            std::thread::sleep(POLL_INTERVAL);
         }
         real.signal(&server, "TERM");
-        assert_eq!(ended(&mut server, PATIENCE), Some(true));
-        real.fresh();
+        assert_eq!(wait_for_exit(&mut server, TIMEOUT), Some(true));
+        real.reset();
         Ok(real)
     }
 
     /// Replaces all servers with empty ones.
-    pub(crate) fn fresh(&mut self) {
-        self.end();
-        (self.outcomes, self.seen) = (BTreeMap::new(), Vec::new());
+    pub(crate) fn reset(&mut self) {
+        self.stop_all();
+        (self.outcomes, self.observations) = (BTreeMap::new(), Vec::new());
         self.round += 1;
         for server in 0..3 {
             let folder = self.folder(server);
@@ -124,7 +124,7 @@ impl Real {
         }
     }
 
-    fn end(&mut self) {
+    fn stop_all(&mut self) {
         let children = self.servers.iter_mut().filter_map(Option::take);
         for mut child in children.chain(std::mem::take(&mut self.clients).into_values()) {
             let _ = child.kill();
@@ -156,33 +156,33 @@ impl Real {
         client
     }
 
-    fn answers(&self, socket: &Path) -> bool {
-        Real::client(socket, "root", "SELECT 1").output().is_ok_and(|done| done.status.success())
+    fn is_responsive(&self, socket: &Path) -> bool {
+        RealServers::client(socket, "root", "SELECT 1").output().is_ok_and(|done| done.status.success())
     }
 
     fn sql(&self, server: usize, sql: &str) -> String {
-        let done = Real::client(&self.socket(server), "root", sql).output().unwrap();
-        assert!(done.status.success(), "{sql} at {server}: {}", String::from_utf8_lossy(&done.stderr));
-        String::from_utf8_lossy(&done.stdout).trim().to_owned()
+        let output = RealServers::client(&self.socket(server), "root", sql).output().unwrap();
+        assert!(output.status.success(), "{sql} at {server}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
     fn slave_status(&self, server: usize) -> String {
         // Unlike the other queries, this one needs the column names.
-        let mut client = Real::client(&self.socket(server), "root", "SHOW ALL SLAVES STATUS\\G");
-        let done = client.arg("--column-names").output().unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-        String::from_utf8_lossy(&done.stdout).into_owned()
+        let mut client = RealServers::client(&self.socket(server), "root", "SHOW ALL SLAVES STATUS\\G");
+        let output = client.arg("--column-names").output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Returns one field of `SHOW ALL SLAVES STATUS`.
-    fn replica(&self, server: usize, name: &str) -> String {
+    fn replica_status_field(&self, server: usize, name: &str) -> String {
         let text = self.slave_status(server);
         let line = text.lines().find_map(|line| line.trim().strip_prefix(&format!("{name}:")));
         line.unwrap_or_default().trim().to_owned()
     }
 
     /// Returns the replication state of all running servers.
-    fn standing(&self) -> Vec<String> {
+    fn replication_state(&self) -> Vec<String> {
         let up = (0..3).filter(|server| self.servers[*server].is_some());
         let names =
             ["Gtid_IO_Pos", "Slave_IO_Running", "Slave_SQL_Running", "Last_IO_Errno", "Last_SQL_Errno"];
@@ -200,7 +200,7 @@ fn sequence(gtid: &str) -> u64 {
     gtid.rsplit('-').next().unwrap_or_default().parse().unwrap_or(0)
 }
 
-impl Trio for Real {
+impl ServerGroup for RealServers {
     fn start(&mut self, server: usize, role: Role, id: u32) {
         let folder = self.folder(server);
         let settings = format!(
@@ -224,14 +224,14 @@ impl Trio for Real {
             .spawn()
             .unwrap();
         self.servers[server] = Some(child);
-        let begin = Instant::now();
-        while !self.answers(&self.socket(server)) {
+        let started = Instant::now();
+        while !self.is_responsive(&self.socket(server)) {
             assert!(
-                begin.elapsed() < PATIENCE,
+                started.elapsed() < TIMEOUT,
                 "server {server} did not start: {}",
                 std::fs::read_to_string(folder.join("log")).unwrap_or_default()
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -244,19 +244,19 @@ impl Trio for Real {
     fn terminate(&mut self, server: usize) {
         let mut child = self.servers[server].take().unwrap();
         self.signal(&child, "TERM");
-        assert!(ended(&mut child, PATIENCE).is_some(), "server {server} did not exit");
+        assert!(wait_for_exit(&mut child, TIMEOUT).is_some(), "server {server} did not exit");
     }
 
     fn insert(&mut self, server: usize, row: u64) -> Outcome {
         let sql = format!("INSERT INTO d.t VALUES ({row})");
-        let client = Real::client(&self.socket(server), "app", &sql).spawn().unwrap();
+        let client = RealServers::client(&self.socket(server), "app", &sql).spawn().unwrap();
         self.clients.insert(row, client);
         self.outcome(row)
     }
 
     fn outcome(&mut self, row: u64) -> Outcome {
         let Some(client) = self.clients.get_mut(&row) else { return self.outcomes[&row] };
-        let outcome = match ended(client, HANGS) {
+        let outcome = match wait_for_exit(client, HANG_TIMEOUT) {
             None => return Outcome::Hangs,
             Some(true) => Outcome::Acknowledged,
             Some(false) => {
@@ -274,8 +274,8 @@ impl Trio for Real {
 
     fn read_only(&mut self, server: usize, on: bool) -> bool {
         let sql = format!("SET GLOBAL read_only={}", u8::from(on));
-        let mut client = Real::client(&self.socket(server), "root", &sql).spawn().unwrap();
-        let done = ended(&mut client, HANGS);
+        let mut client = RealServers::client(&self.socket(server), "root", &sql).spawn().unwrap();
+        let done = wait_for_exit(&mut client, HANG_TIMEOUT);
         if done.is_none() {
             let _ = client.kill();
             let _ = client.wait();
@@ -340,7 +340,7 @@ impl Trio for Real {
 
     fn positions(&mut self, server: usize) -> (u64, u64) {
         let applied = self.sql(server, "SELECT @@gtid_slave_pos");
-        (sequence(&self.replica(server, "Gtid_IO_Pos")), sequence(&applied))
+        (sequence(&self.replica_status_field(server, "Gtid_IO_Pos")), sequence(&applied))
     }
 
     fn binlog(&mut self, server: usize) -> Option<(u64, u32)> {
@@ -349,42 +349,45 @@ impl Trio for Real {
         Some((sequence(&text), id))
     }
 
-    fn error(&mut self, server: usize) -> Option<Stopped> {
-        let (io, sql) = (self.replica(server, "Last_IO_Errno"), self.replica(server, "Last_SQL_Errno"));
+    fn error(&mut self, server: usize) -> Option<ReplicationError> {
+        let (io, sql) = (
+            self.replica_status_field(server, "Last_IO_Errno"),
+            self.replica_status_field(server, "Last_SQL_Errno"),
+        );
         match (io.as_str(), sql.as_str()) {
-            ("1236", _) => Some(Stopped::Diverged),
-            (_, "1950") => Some(Stopped::OutOfOrder),
+            ("1236", _) => Some(ReplicationError::Diverged),
+            (_, "1950") => Some(ReplicationError::OutOfOrder),
             ("0" | "", "0" | "") => None,
             other => panic!("unexpected replication errors: {other:?}"),
         }
     }
 
     fn settle(&mut self) {
-        let begin = Instant::now();
-        let mut before = self.standing();
+        let started = Instant::now();
+        let mut before = self.replication_state();
         loop {
             // Longer than a replica's reconnect interval.
-            std::thread::sleep(FLUSH);
-            let now = self.standing();
+            std::thread::sleep(FLUSH_WAIT);
+            let now = self.replication_state();
             if now == before {
                 return;
             }
-            assert!(begin.elapsed() < PATIENCE, "replication did not settle: {now:?}");
+            assert!(started.elapsed() < TIMEOUT, "replication did not settle: {now:?}");
             before = now;
         }
     }
 
-    fn see(&mut self, what: String) {
-        self.seen.push(what);
+    fn record(&mut self, observation: String) {
+        self.observations.push(observation);
     }
 
-    fn seen(&self) -> &[String] {
-        &self.seen
+    fn observations(&self) -> &[String] {
+        &self.observations
     }
 }
 
-impl Drop for Real {
+impl Drop for RealServers {
     fn drop(&mut self) {
-        self.end();
+        self.stop_all();
     }
 }

@@ -1,14 +1,14 @@
 //! PURE: The options of a module's graph. All of them are encoded in the URL, so that a view can be shared.
 
 use crate::api::time_input::{ClusterClock, TimeInput};
-use crate::error::Refused;
-use elpis_monitor::graph::LONGEST_S;
+use crate::error::ApiError;
+use elpis_monitor::graph::MAX_WINDOW_S;
 use elpis_monitor::time::{Unit, parse_duration_in};
 use jiff::tz::TimeZone;
 use serde::Deserialize;
 
 /// Preset time ranges that end now: length in seconds, and label.
-pub(super) const SPANS: [(i64, &str); 8] = [
+pub(super) const PRESET_RANGES: [(i64, &str); 8] = [
     (3600, "1 h"),
     (6 * 3600, "6 h"),
     (86_400, "24 h"),
@@ -18,15 +18,15 @@ pub(super) const SPANS: [(i64, &str); 8] = [
     (365 * 86_400, "1 y"),
     (5 * 365 * 86_400, "5 y"),
 ];
-const CHOOSE: &str = "Choose 1 h, 6 h, 24 h, 7 d, 30 d, 90 d, 1 y or 5 y, or specify a start and an end";
-const SHORTEST_S: u32 = 60;
+const RANGE_HINT: &str = "Choose 1 h, 6 h, 24 h, 7 d, 30 d, 90 d, 1 y or 5 y, or specify a start and an end";
+const MIN_RANGE_S: u32 = 60;
 const WEEK_S: i64 = 7 * 86_400;
 /// Maximum number of modules that can be added to a graph.
-pub(super) const MOST: usize = 8;
+pub(super) const MAX_ADDED_MODULES: usize = 8;
 
 /// The graph's query parameters, not yet validated.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct GraphQuery {
     /// Length of a time range that ends now.
     span: Option<String>,
     /// Start of the time range, such as Unix seconds or the value of a browser's date field:
@@ -44,87 +44,100 @@ pub(crate) struct Asked {
 
 /// The validated graph options.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Choice {
+pub(crate) struct GraphOptions {
     pub(super) span: (i64, i64),
     /// Length of the time range in seconds, if the range ends now.
     pub(crate) length: Option<i64>,
     /// Whether to show event and alert markers.
-    pub(super) marks: bool,
+    pub(super) show_events: bool,
     /// Whether to show the 95th percentile: the level that the value did not exceed for 95 % of the time.
     pub(super) p95: bool,
     /// Whether to overlay an earlier period with the same weekdays.
-    pub(super) before: bool,
-    pub(super) with: Vec<u32>,
+    pub(super) compare_earlier: bool,
+    pub(super) added_modules: Vec<u32>,
     /// The cluster's time zone, in which the range is entered.
     pub(super) zone: TimeZone,
 }
 
-impl Asked {
-    pub(crate) fn choice(&self, clock: &ClusterClock) -> Result<Choice, Refused> {
-        let (span, length) = self.window(clock)?;
+impl GraphQuery {
+    pub(crate) fn to_options(&self, clock: &ClusterClock) -> Result<GraphOptions, ApiError> {
+        let (span, length) = self.time_range(clock)?;
         let listed = self.with.iter().chain(&self.add).flat_map(|ids| ids.split(','));
         let mut with: Vec<u32> = Vec::new();
         for id in listed.map(str::trim).filter(|id| !id.is_empty()) {
             let id = id.parse().map_err(|_| {
-                Refused::bad(format!("{id:?} is not a module ID; separate multiple IDs with commas"))
+                ApiError::bad_request(format!("{id:?} is not a module ID; separate multiple IDs with commas"))
             })?;
             if !with.contains(&id) {
                 with.push(id);
             }
         }
-        if with.len() > MOST {
-            return Err(Refused::bad(format!(
-                "{} modules are too many for one graph; at most {MOST} can be added",
+        if with.len() > MAX_ADDED_MODULES {
+            return Err(ApiError::bad_request(format!(
+                "{} modules are too many for one graph; at most {MAX_ADDED_MODULES} can be added",
                 with.len()
             )));
         }
-        let is = |typed: &Option<String>, usual: &str| typed.as_deref().unwrap_or(usual) == "on";
-        let (marks, p95, before) = (is(&self.marks, "on"), is(&self.p95, "off"), is(&self.before, "off"));
-        Ok(Choice { span, length, marks, p95, before, with, zone: clock.zone.clone() })
+        let is_enabled =
+            |param: &Option<String>, default_value: &str| param.as_deref().unwrap_or(default_value) == "on";
+        let (marks, p95, before) =
+            (is_enabled(&self.marks, "on"), is_enabled(&self.p95, "off"), is_enabled(&self.before, "off"));
+        Ok(GraphOptions {
+            span,
+            length,
+            show_events: marks,
+            p95,
+            compare_earlier: before,
+            added_modules: with,
+            zone: clock.zone.clone(),
+        })
     }
 
-    fn window(&self, clock: &ClusterClock) -> Result<((i64, i64), Option<i64>), Refused> {
-        let (now, input) = (clock.now, |typed: &Option<String>| TimeInput(typed.clone().unwrap_or_default()));
+    fn time_range(&self, clock: &ClusterClock) -> Result<((i64, i64), Option<i64>), ApiError> {
+        let (now, input) = (clock.now, |param: &Option<String>| TimeInput(param.clone().unwrap_or_default()));
         match clock.parse_range(&input(&self.from), &input(&self.to))? {
             (None, None) => {}
             (Some(from), to) => {
                 let to = to.unwrap_or(now);
-                if from < 0 || to <= from || to - from > LONGEST_S {
-                    return Err(Refused::bad(format!(
+                if from < 0 || to <= from || to - from > MAX_WINDOW_S {
+                    return Err(ApiError::bad_request(format!(
                         "Invalid time range: the start must be before the end, and the range can span \
-                         at most five years. {CHOOSE}."
+                         at most five years. {RANGE_HINT}."
                     )));
                 }
                 return Ok(((from, to), None));
             }
-            _ => return Err(Refused::bad(format!("Invalid time range. {CHOOSE}."))),
+            _ => return Err(ApiError::bad_request(format!("Invalid time range. {RANGE_HINT}."))),
         }
         let span = match self.span.as_deref() {
             None => 6 * 3600,
-            Some(typed) => {
-                let range = SHORTEST_S..=u32::try_from(LONGEST_S).unwrap_or(u32::MAX);
-                let span = parse_duration_in(typed, Unit::Seconds, range);
-                i64::from(span.map_err(|why| Refused::bad(format!("Invalid time range: {why}. {CHOOSE}.")))?)
+            Some(param) => {
+                let range = MIN_RANGE_S..=u32::try_from(MAX_WINDOW_S).unwrap_or(u32::MAX);
+                let span = parse_duration_in(param, Unit::Seconds, range);
+                i64::from(span.map_err(|why| {
+                    ApiError::bad_request(format!("Invalid time range: {why}. {RANGE_HINT}."))
+                })?)
             }
         };
         Ok(((now - span, now), Some(span)))
     }
 }
 
-impl Choice {
+impl GraphOptions {
     /// Returns the query parameters other than the time range, omitting those with default values.
-    pub(super) fn layers(&self) -> Vec<(&'static str, String)> {
-        let mut all = Vec::new();
-        let mut tell = |is: bool, name, value: String| all.extend(is.then_some((name, value)));
-        tell(!self.marks, "marks", "off".to_owned());
-        tell(self.p95, "p95", "on".to_owned());
-        tell(self.before, "before", "on".to_owned());
-        let ids: Vec<String> = self.with.iter().map(u32::to_string).collect();
-        tell(!ids.is_empty(), "with", ids.join(","));
-        all
+    pub(super) fn overlay_params(&self) -> Vec<(&'static str, String)> {
+        let mut params = Vec::new();
+        let mut push_if =
+            |is_enabled: bool, name, value: String| params.extend(is_enabled.then_some((name, value)));
+        push_if(!self.show_events, "marks", "off".to_owned());
+        push_if(self.p95, "p95", "on".to_owned());
+        push_if(self.compare_earlier, "before", "on".to_owned());
+        let ids: Vec<String> = self.added_modules.iter().map(u32::to_string).collect();
+        push_if(!ids.is_empty(), "with", ids.join(","));
+        params
     }
 
-    pub(super) fn time(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn time_params(&self) -> Vec<(&'static str, String)> {
         match self.length {
             Some(length) => vec![("span", length.to_string())],
             None => vec![("from", self.span.0.to_string()), ("to", self.span.1.to_string())],
@@ -132,20 +145,20 @@ impl Choice {
     }
 
     /// Returns the query string, including the leading `?`.
-    pub(super) fn query(&self) -> String {
-        let parts = self.time().into_iter().chain(self.layers());
+    pub(super) fn query_string(&self) -> String {
+        let parts = self.time_params().into_iter().chain(self.overlay_params());
         let parts: Vec<String> = parts.map(|(name, value)| format!("{name}={value}")).collect();
         format!("?{}", parts.join("&"))
     }
 
     /// Returns the same options with a time range of `length` seconds that ends now.
-    pub(super) fn of_length(&self, length: i64) -> Choice {
-        Choice { length: Some(length), ..self.clone() }
+    pub(super) fn with_length(&self, length: i64) -> GraphOptions {
+        GraphOptions { length: Some(length), ..self.clone() }
     }
 
     /// Returns how many weeks earlier the comparison period is. It has the same weekdays and does not overlap
     /// this time range.
-    pub(super) fn weeks_before(&self) -> i64 {
+    pub(super) fn comparison_weeks(&self) -> i64 {
         (self.span.1 - self.span.0 + WEEK_S - 1) / WEEK_S
     }
 
@@ -166,29 +179,29 @@ mod tests {
 
     const NOW: i64 = 1_800_000_000;
 
-    fn asked(query: &str) -> Result<Choice, String> {
-        let mut asked = Asked::default();
+    fn parse_query(query: &str) -> Result<GraphOptions, String> {
+        let mut params = GraphQuery::default();
         for (name, value) in query.split('&').filter_map(|part| part.split_once('=')) {
-            let place = match name {
-                "span" => &mut asked.span,
-                "from" => &mut asked.from,
-                "to" => &mut asked.to,
-                "marks" => &mut asked.marks,
-                "p95" => &mut asked.p95,
-                "before" => &mut asked.before,
-                "with" => &mut asked.with,
-                _ => &mut asked.add,
+            let field = match name {
+                "span" => &mut params.span,
+                "from" => &mut params.from,
+                "to" => &mut params.to,
+                "marks" => &mut params.marks,
+                "p95" => &mut params.p95,
+                "before" => &mut params.before,
+                "with" => &mut params.with,
+                _ => &mut params.add,
             };
-            *place = Some(value.to_owned());
+            *field = Some(value.to_owned());
         }
-        asked
-            .choice(&ClusterClock { now: NOW, zone: TimeZone::fixed(jiff::tz::offset(1)) })
-            .map_err(|refused| refused.text)
+        params
+            .to_options(&ClusterClock { now: NOW, zone: TimeZone::fixed(jiff::tz::offset(1)) })
+            .map_err(|error| error.message)
     }
 
     #[test]
-    fn an_address_says_all_of_it_and_is_written_the_same() {
-        for (query, again) in [
+    fn options_round_trip_through_query_string() {
+        for (query, canonical) in [
             ("", "?span=21600"),
             ("span=3600&marks=on", "?span=3600"),
             ("span=2 hours", "?span=7200"),
@@ -197,15 +210,15 @@ mod tests {
             ("from=1799999000&to=", "?from=1799999000&to=1800000000"),
             ("with=3,4,3&add=5", "?span=21600&with=3,4,5"),
         ] {
-            let choice = asked(query).unwrap();
-            assert_eq!(choice.query(), again, "{query}");
-            assert_eq!(asked(choice.query().trim_start_matches('?')).unwrap(), choice);
+            let options = parse_query(query).unwrap();
+            assert_eq!(options.query_string(), canonical, "{query}");
+            assert_eq!(parse_query(options.query_string().trim_start_matches('?')).unwrap(), options);
         }
     }
 
     #[test]
-    fn what_cannot_be_shown_is_refused_with_a_way_out() {
-        for (query, says) in [
+    fn rejects_invalid_options_with_helpful_message() {
+        for (query, expected) in [
             ("span=abc", "\"abc\" is not a duration"),
             ("span=99999999999", "is too long"),
             ("from=1&to=x", "to: \"x\" is not a time"),
@@ -215,15 +228,15 @@ mod tests {
             ("with=3,x", "\"x\" is not a module ID"),
             ("with=1,2,3,4,5,6,7,8&add=9", "at most 8"),
         ] {
-            let text = asked(query).unwrap_err();
-            assert!(text.contains(says), "{query}: {text}");
+            let text = parse_query(query).unwrap_err();
+            assert!(text.contains(expected), "{query}: {text}");
         }
     }
 
     #[test]
-    fn weeks_are_compared_with_whole_weeks() {
+    fn comparison_offset_rounds_up_to_whole_weeks() {
         for (span, weeks) in [(3600, 1), (WEEK_S, 1), (30 * 86_400, 5), (365 * 86_400, 53)] {
-            assert_eq!(asked(&format!("span={span}")).unwrap().weeks_before(), weeks);
+            assert_eq!(parse_query(&format!("span={span}")).unwrap().comparison_weeks(), weeks);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The audit log page.
 
-use super::crumbs;
+use super::breadcrumbs;
 use crate::app::App;
-use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, time_as};
+use crate::pages::layout::{LiveUpdate, View};
+use crate::pages::{ErrorPage, format_utc};
 use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
@@ -13,10 +13,10 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 /// Number of records per page.
-const ROWS: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 #[derive(Default, Deserialize)]
-pub(crate) struct Which {
+pub(crate) struct AuditQuery {
     user: Option<String>,
     before: Option<u64>,
 }
@@ -24,19 +24,19 @@ pub(crate) struct Which {
 pub(crate) async fn show(
     view: View,
     State(app): State<Arc<App>>,
-    Query(which): Query<Which>,
-) -> Result<Response, Oops> {
-    let user = which.user.unwrap_or_default();
+    Query(query): Query<AuditQuery>,
+) -> Result<Response, ErrorPage> {
+    let user = query.user.unwrap_or_default();
     let filter =
-        AuditFilter { user: user.clone(), before: which.before, limit: ROWS, ..AuditFilter::default() };
+        AuditFilter { user: user.clone(), before: query.before, limit: PAGE_SIZE, ..AuditFilter::default() };
     let rows = view.caller.store(&app)?.audit(&filter).await?;
-    let older = rows.last().filter(|_| rows.len() == ROWS as usize).map(|last| last.id);
+    let older_cursor = rows.last().filter(|_| rows.len() == PAGE_SIZE as usize).map(|last| last.id);
     let row = |row: &AuditRow| {
         html! { tr {
-            td.nowrap { time datetime=(time_as(row.timestamp, "%Y-%m-%dT%H:%M:%SZ")) { (time_as(row.timestamp, "%Y-%m-%d %H:%M:%S")) } }
-            td.name { (crate::pages::short(&row.user, 80)) small { (row.means) @if !row.address.is_empty() { " from " (row.address) } } }
-            td { (row.operation) @if row.refused { " " (crate::pages::mark_as("critical", "rejected")) } }
-            td.text { (crate::pages::short(&row.summary, 400)) }
+            td.nowrap { time datetime=(format_utc(row.timestamp, "%Y-%m-%dT%H:%M:%SZ")) { (format_utc(row.timestamp, "%Y-%m-%d %H:%M:%S")) } }
+            td.name { (crate::pages::ellipsize(&row.user, 80)) small { (row.source) @if !row.address.is_empty() { " from " (row.address) } } }
+            td { (row.operation) @if row.refused { " " (crate::pages::labelled_badge("critical", "rejected")) } }
+            td.text { (crate::pages::ellipsize(&row.summary, 400)) }
             @if view.may_change() { td {
                 @if !row.refused && row.objects > 0 && matches!(row.operation.as_str(), "module set" | "module set many" | "agent set" | "agent set many" | "undo") {
                     form method="post" action="/undo" {
@@ -48,7 +48,7 @@ pub(crate) async fn show(
         } }
     };
     let body = html! {
-        (crumbs()) div.head { h1 { "Audit log" } span.sub { "who changed what; retained for 400 days" } }
+        (breadcrumbs()) div.head { h1 { "Audit log" } span.sub { "who changed what; retained for 400 days" } }
         section.panel {
             form.pad.tools method="get" role="search" aria-label="Audit log" {
                 input type="search" name="user" value=(user) placeholder="User" aria-label="User" maxlength="150";
@@ -57,10 +57,10 @@ pub(crate) async fn show(
             @if rows.is_empty() { div.empty { strong { "No audit records" } "Every change is listed here with its old and new values." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Audit log" { table {
                 thead { tr { th { "Time (UTC)" } th { "User" } th { "Operation" } th { "Result" } @if view.may_change() { th { span.vh { "Undo" } } } } }
-                tbody { @for one in &rows { (row(one)) } }
+                tbody { @for record in &rows { (row(record)) } }
             } } }
-            @if let Some(before) = older { nav.pager aria-label="Pagination" { a.button href={"/settings/audit?user=" (crate::pages::encoded(&user)) "&before=" (before)} rel="next" { "Older" } } }
+            @if let Some(before) = older_cursor { nav.pager aria-label="Pagination" { a.button href={"/settings/audit?user=" (crate::pages::url_encode(&user)) "&before=" (before)} rel="next" { "Older" } } }
         }
     };
-    Ok(view.show("Audit log", "Settings", &Live::Refresh(0), &body))
+    Ok(view.render("Audit log", "Settings", &LiveUpdate::Refresh(0), &body))
 }

@@ -1,45 +1,52 @@
 //! The General settings page: cluster-wide settings that apply to all agents.
 
-use super::crumbs;
-use crate::access::Filled;
-use crate::api::settings::order;
+use super::breadcrumbs;
+use crate::access::CsrfForm;
+use crate::api::settings::save;
 use crate::app::App;
-use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, backups, flash, form};
+use crate::pages::layout::{LiveUpdate, View};
+use crate::pages::{ErrorPage, backups, flash, form};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::Wanted;
-use elpis_store::{Change, GENERAL};
+use elpis_monitor::SettingValues;
+use elpis_store::{GENERAL_SETTINGS, SettingsUpdate};
 use maud::html;
 use std::sync::Arc;
 
-async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Response, Oops> {
-    let general = view.caller.store(app)?.general().await?;
+async fn render_page(
+    view: &View,
+    app: &App,
+    input: &SettingValues,
+    error: &str,
+) -> Result<Response, ErrorPage> {
+    let general = view.caller.store(app)?.general_settings().await?;
     let body = html! {
-        (crumbs()) div.head { h1 { "General" } span.sub { "settings for all agents, on every node" } }
+        (breadcrumbs()) div.head { h1 { "General" } span.sub { "settings for all agents, on every node" } }
         section.panel { form.pad method="post" action="/settings/general" {
-            (form::summary(GENERAL, error))
+            (form::error_summary(GENERAL_SETTINGS, error))
             (view.csrf())
-            @for setting in GENERAL.iter().filter(|one| !backups::is_ours(one)) { (form::field(setting, &(setting.get)(&general), typed, error)) }
+            @for setting in GENERAL_SETTINGS.iter().filter(|one| !backups::is_backup_setting(one)) { (form::field(setting, &(setting.get)(&general), input, error)) }
             @if view.may_change() { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.show("General", "Settings", &Live::Refresh(0), &body))
+    Ok(view.render("General", "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
-pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
-    sheet(&view, &app, &Wanted::new(), "").await
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render_page(&view, &app, &SettingValues::new(), "").await
 }
 
 pub(crate) async fn submit(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(typed): Filled<Wanted>,
-) -> Result<Response, Oops> {
-    let (wanted, stands) = form::changed(&typed);
-    let change = Change { wanted: wanted.clone(), stands, ..Change::default() };
-    Ok(match order(&view.caller, &app, change).await {
-        Ok(done) => flash::settled("/settings/general", &done),
-        Err(refused) => (refused.status, sheet(&view, &app, &wanted, &refused.text).await?).into_response(),
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, expected) = form::changed_values(&input);
+    let change = SettingsUpdate { values: values.clone(), expected, ..SettingsUpdate::default() };
+    Ok(match save(&view.caller, &app, change).await {
+        Ok(result) => flash::redirect_after_save("/settings/general", &result),
+        Err(error) => {
+            (error.status, render_page(&view, &app, &values, &error.message).await?).into_response()
+        }
     })
 }

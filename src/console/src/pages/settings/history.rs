@@ -1,27 +1,32 @@
 //! The History database page: the archiving settings and the archiving progress.
 
-use super::crumbs;
-use crate::access::Filled;
-use crate::access::sign_in::Nothing;
-use crate::api::history::{Meant, end, name, standing};
+use super::breadcrumbs;
+use crate::access::CsrfForm;
+use crate::access::sign_in::EmptyForm;
+use crate::api::history::{Confirmations, configure, load_status, stop_archiving};
 use crate::app::App;
-use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, flash, form, restore, time_as};
+use crate::pages::layout::{LiveUpdate, View};
+use crate::pages::{ErrorPage, flash, form, format_utc, restore};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::Wanted;
-use elpis_store::{HISTORY, HISTORY_KEEP, ReleaseRetentionHold};
+use elpis_monitor::SettingValues;
+use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, ReleaseRetentionHold};
 use maud::{Markup, html};
 use serde_json::Value;
 use std::sync::Arc;
 
 /// Name of the "same host" checkbox. Browsers submit a checkbox only if it is checked.
-const SAME_HOST: &str = "same_host";
+const SAME_HOST_FIELD: &str = "same_host";
 
-async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Response, Oops> {
-    let (history, keep, state) = standing(&view.caller, app).await?;
+async fn render_page(
+    view: &View,
+    app: &App,
+    input: &SettingValues,
+    error: &str,
+) -> Result<Response, ErrorPage> {
+    let (history, retention, state) = load_status(&view.caller, app).await?;
     let body = html! {
-        (crumbs()) div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
+        (breadcrumbs()) div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
         @if let Some(notice) = history.hold_notice() {
             form.note method="post" action="/settings/history/release-hold" {
                 p { (restore::with_code(&notice)) }
@@ -31,8 +36,8 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
                 }
             }
         }
-        @if history.is_named() { (facts(&state)) }
-        @if !history.is_named() && view.may_change() {
+        @if history.is_configured() { (progress_panel(&state)) }
+        @if !history.is_configured() && view.may_change() {
             section.panel { form.pad method="post" action="/settings/history" {
                 (view.csrf())
                 input type="hidden" name="was.url" value="";
@@ -43,12 +48,12 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
             } }
         }
         section.panel { form.pad method="post" action="/settings/history" {
-            (form::summary(HISTORY, error))
+            (form::error_summary(HISTORY_SETTINGS, error))
             (view.csrf())
-            (form::fields(HISTORY, &history, typed, error))
-            (form::fields(HISTORY_KEEP, &keep, typed, error))
+            (form::fields(HISTORY_SETTINGS, &history, input, error))
+            (form::fields(HISTORY_RETENTION_SETTINGS, &retention, input, error))
             @if view.may_change() {
-                div.field { label { input type="checkbox" name=(SAME_HOST) value="yes" checked[typed.contains_key(SAME_HOST)]; " Allow it to run on the same host as the main database" } }
+                div.field { label { input type="checkbox" name=(SAME_HOST_FIELD) value="yes" checked[input.contains_key(SAME_HOST_FIELD)]; " Allow it to run on the same host as the main database" } }
                 div.tools { button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Start archiving" } } }
             }
         } }
@@ -60,19 +65,19 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
             } }
         }
     };
-    Ok(view.show("History database", "Settings", &Live::Refresh(0), &body))
+    Ok(view.render("History database", "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
-fn facts(state: &Value) -> Markup {
+fn progress_panel(state: &Value) -> Markup {
     let time = |at: &Value| match at.as_i64().unwrap_or(0) {
         0 => "none yet".to_owned(),
-        at => time_as(at, "before %Y-%m-%d %H:%M UTC"),
+        at => format_utc(at, "before %Y-%m-%d %H:%M UTC"),
     };
     let events = &state["events"];
-    let events_move = state["event_days"] != 0 || events["rows"] != 0;
+    let archives_events = state["event_days"] != 0 || events["rows"] != 0;
     let problem = state["problem"].as_str().unwrap_or_default();
     html! {
-        (wrong_server(problem))
+        (server_error_banner(problem))
         section.panel { header { h2 { "Progress" } } dl.facts.pad {
             dt { "Server" } dd { @if problem.is_empty() { "available" } @else { "unavailable" } }
             @if let Some(nodes) = state["nodes"].as_array().filter(|nodes| !nodes.is_empty()) {
@@ -83,7 +88,7 @@ fn facts(state: &Value) -> Markup {
             dt { "Numeric samples copied" } dd { (state["rows"]) }
             dt { "Data copied" } dd { (time(&state["copied_until"])) }
             dt { "Data only in the history database" } dd { (time(&state["watermark"])) }
-            @if events_move {
+            @if archives_events {
                 dt { "Events copied" } dd { (events["rows"]) ", " (time(&events["copied_until"])) }
                 dt { "Events only in the history database" } dd { (time(&events["watermark"])) }
             }
@@ -91,55 +96,57 @@ fn facts(state: &Value) -> Markup {
     }
 }
 
-fn wrong_server(problem: &str) -> Markup {
+fn server_error_banner(problem: &str) -> Markup {
     html! { @if !problem.is_empty() { p.note.bad role="alert" { (problem) } } }
 }
 
-pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
-    sheet(&view, &app, &Wanted::new(), "").await
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render_page(&view, &app, &SettingValues::new(), "").await
 }
 
 pub(crate) async fn submit(
     view: View,
     State(app): State<Arc<App>>,
-    Filled(typed): Filled<Wanted>,
-) -> Result<Response, Oops> {
-    let (mut wanted, _) = form::changed(&typed);
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (mut values, _) = form::changed_values(&input);
     // Enabling text archiving requires an explicit text retention, so submit that field even if it is
     // unchanged.
-    if let (true, Some(keep)) = (wanted.contains_key("text_days"), typed.get("text_keep")) {
-        wanted.insert("text_keep".to_owned(), keep.clone());
+    if let (true, Some(retention)) = (values.contains_key("text_days"), input.get("text_keep")) {
+        values.insert("text_keep".to_owned(), retention.clone());
     }
-    let same_host = typed.contains_key(SAME_HOST);
-    let meant = Meant { same_host, ..Meant::default() };
-    Ok(match name(&view.caller, &app, &wanted, meant).await {
-        Ok(done) => flash::settled("/settings/history", &done),
-        Err(refused) => {
+    let same_host = input.contains_key(SAME_HOST_FIELD);
+    let confirmations = Confirmations { same_host, ..Confirmations::default() };
+    Ok(match configure(&view.caller, &app, &values, confirmations).await {
+        Ok(result) => flash::redirect_after_save("/settings/history", &result),
+        Err(error) => {
             if same_host {
-                wanted.insert(SAME_HOST.to_owned(), "yes".to_owned());
+                values.insert(SAME_HOST_FIELD.to_owned(), "yes".to_owned());
             }
-            (refused.status, sheet(&view, &app, &wanted, &refused.text).await?).into_response()
+            (error.status, render_page(&view, &app, &values, &error.message).await?).into_response()
         }
     })
 }
 
-pub(crate) async fn off(
+pub(crate) async fn disable(
     view: View,
     State(app): State<Arc<App>>,
-    _: Filled<Nothing>,
-) -> Result<Response, Oops> {
-    Ok(match end(&view.caller, &app, false).await {
-        Ok(_) => flash::with("/settings/history", "saved"),
-        Err(refused) => {
-            (refused.status, sheet(&view, &app, &Wanted::new(), &refused.text).await?).into_response()
-        }
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    Ok(match stop_archiving(&view.caller, &app, false).await {
+        Ok(_) => flash::redirect_with("/settings/history", "saved"),
+        Err(error) => (error.status, render_page(&view, &app, &SettingValues::new(), &error.message).await?)
+            .into_response(),
     })
 }
 
 pub(crate) async fn release_hold(
     view: View,
     State(app): State<Arc<App>>,
-    _: Filled<Nothing>,
-) -> Result<Response, Oops> {
-    Ok(flash::settled("/settings/history", &view.caller.order(&app, &ReleaseRetentionHold).await?))
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    Ok(flash::redirect_after_save(
+        "/settings/history",
+        &view.caller.execute(&app, &ReleaseRetentionHold).await?,
+    ))
 }

@@ -15,7 +15,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::Instant;
 
 /// Maximum wait for chromedriver to respond or for a page to show the expected text.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Driver {
     _child: Child,
@@ -40,7 +40,7 @@ impl Driver {
             .spawn()
             .ok()?;
         let mut lines = BufReader::new(child.stdout.take()?).lines();
-        let port = tokio::time::timeout(PATIENCE, async {
+        let port = tokio::time::timeout(TIMEOUT, async {
             while let Ok(Some(line)) = lines.next_line().await {
                 if let Some(port) = line.split("successfully on port ").nth(1) {
                     return port.trim_end_matches('.').parse::<u16>().ok();
@@ -59,7 +59,7 @@ impl Driver {
             "--window-size=1360,900".to_owned(),
             format!("--user-data-dir={}", profile.path().display()),
         ];
-        let wanted = json!({"capabilities": {"alwaysMatch": {
+        let capabilities = json!({"capabilities": {"alwaysMatch": {
             "acceptInsecureCerts": true,
             "goog:loggingPrefs": {"browser": "ALL"},
             "goog:chromeOptions": {"args": arguments},
@@ -75,8 +75,8 @@ impl Driver {
             artefacts,
             _profile: profile,
         };
-        let answer = driver.call("POST", "/session", Some(wanted)).await;
-        driver.session = answer["sessionId"].as_str()?.to_owned();
+        let response = driver.call("POST", "/session", Some(capabilities)).await;
+        driver.session = response["sessionId"].as_str()?.to_owned();
         Some(driver)
     }
 
@@ -98,24 +98,25 @@ impl Driver {
         serde_json::from_slice::<Value>(&bytes).unwrap()["value"].take()
     }
 
-    async fn ask(&self, method: &str, path: &str, body: Option<Value>) -> Value {
+    async fn session_call(&self, method: &str, path: &str, body: Option<Value>) -> Value {
         self.call(method, &format!("/session/{}{path}", self.session), body).await
     }
 
-    pub(crate) async fn go(&self, address: &str) {
-        let answer = self.ask("POST", "/url", Some(json!({"url": address}))).await;
-        assert!(answer.is_null(), "{address}: {answer}");
+    pub(crate) async fn goto(&self, url: &str) {
+        let response = self.session_call("POST", "/url", Some(json!({"url": url}))).await;
+        assert!(response.is_null(), "{url}: {response}");
     }
 
     async fn element(&self, css: &str) -> String {
-        let found = self.ask("POST", "/element", Some(json!({"using": "css selector", "value": css}))).await;
+        let found =
+            self.session_call("POST", "/element", Some(json!({"using": "css selector", "value": css}))).await;
         let id = found.as_object().and_then(|o| o.values().next()).and_then(Value::as_str);
         id.unwrap_or_else(|| panic!("no element matches {css}: {found}")).to_owned()
     }
 
     pub(crate) async fn fill(&self, css: &str, text: &str) {
         let id = self.element(css).await;
-        self.ask("POST", &format!("/element/{id}/value"), Some(json!({"text": text}))).await;
+        self.session_call("POST", &format!("/element/{id}/value"), Some(json!({"text": text}))).await;
     }
 
     /// Signs in as `admin`. The browser must be on the sign-in page.
@@ -127,13 +128,13 @@ impl Driver {
 
     pub(crate) async fn click(&self, css: &str) {
         let id = self.element(css).await;
-        let answer = self.ask("POST", &format!("/element/{id}/click"), Some(json!({}))).await;
-        assert!(answer.is_null(), "{css}: {answer}");
+        let response = self.session_call("POST", &format!("/element/{id}/click"), Some(json!({}))).await;
+        assert!(response.is_null(), "{css}: {response}");
     }
 
-    pub(crate) async fn keys(&self, keys: &str) {
+    pub(crate) async fn send_keys(&self, keys: &str) {
         let id = self.element("body").await;
-        self.ask("POST", &format!("/element/{id}/value"), Some(json!({"text": keys}))).await;
+        self.session_call("POST", &format!("/element/{id}/value"), Some(json!({"text": keys}))).await;
     }
 
     /// Waits until the page shows `text`.
@@ -143,18 +144,18 @@ impl Driver {
 
     /// Waits until the element that matches `css` shows `text`.
     pub(crate) async fn wait_in(&self, css: &str, text: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let read = "return document.querySelector(arguments[0])?.innerText ?? ''";
             let script = json!({"script": read, "args": [css]});
-            let seen = self.ask("POST", "/execute/sync", Some(script)).await;
-            let seen = seen.as_str().unwrap_or("");
-            if seen.contains(text) {
+            let actual = self.session_call("POST", "/execute/sync", Some(script)).await;
+            let actual = actual.as_str().unwrap_or("");
+            if actual.contains(text) {
                 return;
             }
             assert!(
                 Instant::now() < deadline,
-                "timed out waiting for {css} to show {text:?}; it shows\n{seen}"
+                "timed out waiting for {css} to show {text:?}; it shows\n{actual}"
             );
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -162,51 +163,52 @@ impl Driver {
 
     /// Runs a script in the page and returns its result.
     pub(crate) async fn run(&self, script: &str) -> Value {
-        self.ask("POST", "/execute/sync", Some(json!({"script": script, "args": []}))).await
+        self.session_call("POST", "/execute/sync", Some(json!({"script": script, "args": []}))).await
     }
 
     /// Runs an asynchronous script and returns the value that it passes to its callback, which is its last
     /// argument.
     pub(crate) async fn run_async(&self, script: &str) -> Value {
-        self.ask("POST", "/execute/async", Some(json!({"script": script, "args": []}))).await
+        self.session_call("POST", "/execute/async", Some(json!({"script": script, "args": []}))).await
     }
 
     async fn devtools(&self, command: &str, params: Value) {
-        let answer =
-            self.ask("POST", "/goog/cdp/execute", Some(json!({"cmd": command, "params": params}))).await;
-        assert!(answer.get("error").is_none(), "{command}: {answer}");
+        let response = self
+            .session_call("POST", "/goog/cdp/execute", Some(json!({"cmd": command, "params": params})))
+            .await;
+        assert!(response.get("error").is_none(), "{command}: {response}");
     }
 
     /// Sets the viewport size in pixels. A width below 700 emulates a phone.
-    pub(crate) async fn size(&self, width: u32, height: u32) {
+    pub(crate) async fn set_viewport(&self, width: u32, height: u32) {
         let metrics =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 700});
         self.devtools("Emulation.setDeviceMetricsOverride", metrics).await;
     }
 
     /// Emulates the system's preferred color scheme, `light` or `dark`.
-    pub(crate) async fn prefers(&self, theme: &str) {
+    pub(crate) async fn set_color_scheme(&self, theme: &str) {
         let features = json!({"features": [{"name": "prefers-color-scheme", "value": theme}]});
         self.devtools("Emulation.setEmulatedMedia", features).await;
     }
 
     /// Waits until the result of `script` satisfies `predicate`.
-    pub(crate) async fn until(
+    pub(crate) async fn wait_until(
         &self,
-        what: &str,
-        limit: Duration,
+        description: &str,
+        timeout: Duration,
         script: &str,
-        good: impl Fn(&Value) -> bool,
+        predicate: impl Fn(&Value) -> bool,
     ) {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + timeout;
         loop {
-            let seen = self.run(script).await;
-            if good(&seen) {
+            let actual = self.run(script).await;
+            if predicate(&actual) {
                 return;
             }
             assert!(
                 Instant::now() < deadline,
-                "timed out after {limit:?} waiting until {what}; the script returned {seen}"
+                "timed out after {timeout:?} waiting until {description}; the script returned {actual}"
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -219,20 +221,20 @@ impl Driver {
 
     /// Saves a screenshot of the window as a build artifact.
     pub(crate) async fn screenshot(&self, name: &str) {
-        let picture = self.ask("GET", "/screenshot", None).await;
-        std::fs::write(self.artefacts.join(format!("{name}.png")), base64(picture.as_str().unwrap()))
+        let encoded = self.session_call("GET", "/screenshot", None).await;
+        std::fs::write(self.artefacts.join(format!("{name}.png")), decode_base64(encoded.as_str().unwrap()))
             .unwrap();
     }
 
     /// Returns the errors in the browser's console log.
-    pub(crate) async fn complaints(&self) -> Vec<String> {
-        let log = self.ask("POST", "/se/log", Some(json!({"type": "browser"}))).await;
+    pub(crate) async fn console_errors(&self) -> Vec<String> {
+        let log = self.session_call("POST", "/se/log", Some(json!({"type": "browser"}))).await;
         let severe = log.as_array().unwrap().iter().filter(|entry| entry["level"] == "SEVERE");
         severe.map(|entry| entry["message"].as_str().unwrap_or("").to_owned()).collect()
     }
 
-    pub(crate) async fn end(&self) {
-        self.ask("DELETE", "", None).await;
+    pub(crate) async fn quit(&self) {
+        self.session_call("DELETE", "", None).await;
     }
 }
 
@@ -243,13 +245,13 @@ impl Drop for Driver {
             && let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", self.port))
         {
             let request = format!("DELETE /session/{} HTTP/1.1\r\nHost: localhost\r\n\r\n", self.session);
-            let _ = stream.set_read_timeout(Some(PATIENCE));
+            let _ = stream.set_read_timeout(Some(TIMEOUT));
             let _ = stream.write_all(request.as_bytes()).and_then(|()| stream.read(&mut [0; 1]));
         }
     }
 }
 
-fn base64(text: &str) -> Vec<u8> {
+fn decode_base64(text: &str) -> Vec<u8> {
     let digit = |c: u8| match c {
         b'A'..=b'Z' => Some(c - b'A'),
         b'a'..=b'z' => Some(c - b'a' + 26),
@@ -260,9 +262,9 @@ fn base64(text: &str) -> Vec<u8> {
     };
     let digits: Vec<u32> = text.bytes().filter_map(digit).map(u32::from).collect();
     let mut bytes = Vec::new();
-    for four in digits.chunks(4) {
-        let n = four.iter().enumerate().fold(0, |n, (i, d)| n | d << (18 - 6 * i));
-        bytes.extend(&n.to_be_bytes()[1..four.len()]);
+    for chunk in digits.chunks(4) {
+        let n = chunk.iter().enumerate().fold(0, |n, (i, d)| n | d << (18 - 6 * i));
+        bytes.extend(&n.to_be_bytes()[1..chunk.len()]);
     }
     bytes
 }

@@ -7,9 +7,9 @@ use std::fmt::Write;
 use std::ops::RangeInclusive;
 
 /// Number of agents inserted per statement.
-const PART: usize = 500;
+const AGENTS_PER_INSERT: usize = 500;
 
-const NAMES: [(&str, &str); 20] = [
+const MODULE_NAMES_AND_UNITS: [(&str, &str); 20] = [
     ("CPU load", "%"),
     ("Memory used", "%"),
     ("Swap used", "%"),
@@ -35,16 +35,16 @@ const NAMES: [(&str, &str); 20] = [
 /// Fills the database of `world` with agents that have 20 modules each. The first module of the first agent
 /// gets a day of samples.
 pub(crate) async fn fill(world: &World, agents: u32) {
-    for first in (1..=agents).step_by(PART) {
-        fill_agents(world, first..=agents.min(first + PART as u32 - 1)).await;
+    for first in (1..=agents).step_by(AGENTS_PER_INSERT) {
+        fill_agents(world, first..=agents.min(first + AGENTS_PER_INSERT as u32 - 1)).await;
     }
     fill_values(world).await;
 }
 
 /// Stores a custom console certificate for `node` in the database and returns its PEM, including the key.
-pub(crate) async fn certificate(world: &World, node: &str) -> String {
-    let made = rcgen::generate_simple_self_signed(["elpis.example.org".to_owned()]).unwrap();
-    let pem = format!("{}{}", made.cert.pem(), made.signing_key.serialize_pem());
+pub(crate) async fn add_certificate(world: &World, node: &str) -> String {
+    let generated = rcgen::generate_simple_self_signed(["elpis.example.org".to_owned()]).unwrap();
+    let pem = format!("{}{}", generated.cert.pem(), generated.signing_key.serialize_pem());
     let row = format!("INSERT INTO tdelivery (token, value) VALUES ('certificate:{node}', '{pem}')");
     world.db.execute(&row).await.unwrap();
     pem
@@ -52,34 +52,34 @@ pub(crate) async fn certificate(world: &World, node: &str) -> String {
 
 /// Adds channels, rules, an acknowledgement of the first problem, a downtime, and notifications in several
 /// delivery states.
-pub(crate) async fn alerts(world: &World) {
+pub(crate) async fn add_alerts(world: &World) {
     let (store, now) = (world.db.store().await.unwrap(), world.now());
     let writer = Writer { name: "test/console".into(), session: 1, incarnation: 1 };
     store.register(&writer).await.unwrap();
     let delivery = [("relay".to_owned(), "smtp://mail.site.example:587".to_owned())].into();
-    let (mail, web) = ("kim@site.example".to_owned(), "https://hooks.slack.com/services/x".to_owned());
-    store.ordered(&writer, &SetUpAlerts { mail, web, delivery }, now).await.unwrap();
-    let owned = Acknowledge {
+    let (email, webhook) = ("kim@site.example".to_owned(), "https://hooks.slack.com/services/x".to_owned());
+    store.run_command(&writer, &SetUpAlerts { email, webhook_url: webhook, delivery }, now).await.unwrap();
+    let acknowledge = Acknowledge {
         modules: vec![ModuleId(20)],
         user: "kim".into(),
         note: "more memory is ordered".into(),
         until: 0,
     };
-    store.ordered(&writer, &owned, now).await.unwrap();
+    store.run_command(&writer, &acknowledge, now).await.unwrap();
     let agent = store.agent("id:1", 0).await.unwrap().unwrap().agent.name;
     let when = "CPU load and Memory used or not \"SSH answers\"";
-    let wanted = [("agent".to_owned(), agent), ("when".to_owned(), when.to_owned())].into();
-    let compound = PutCompound { name: "Everybody is slow".into(), wanted };
-    store.ordered(&writer, &compound, now).await.unwrap();
-    let down = AddDowntime {
+    let settings = [("agent".to_owned(), agent), ("when".to_owned(), when.to_owned())].into();
+    let compound = PutCompound { name: "Everybody is slow".into(), values: settings };
+    store.run_command(&writer, &compound, now).await.unwrap();
+    let downtime = AddDowntime {
         agents: "edge-*".into(),
-        length_s: 7200,
+        duration_s: 7200,
         reason: "new switch".into(),
         user: "kim".into(),
         ..AddDowntime::default()
     };
-    store.ordered(&writer, &down, now).await.unwrap();
-    let news = r#"{"agent": "web-010", "module": "CPU load", "status": "critical", "value": "97.3 %"}"#;
+    store.run_command(&writer, &downtime, now).await.unwrap();
+    let payload = r#"{"agent": "web-010", "module": "CPU load", "status": "critical", "value": "97.3 %"}"#;
     let rows = [
         ("fired", "sent", 2, "250 taken"),
         ("fired", "queued", 3, "connection refused"),
@@ -88,14 +88,14 @@ pub(crate) async fn alerts(world: &World) {
     for (number, (kind, state, tries, result)) in rows.into_iter().enumerate() {
         let sql = format!(
             "INSERT INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, reference, state, queued_ms, \
-             due_ms, sent_ms, tries, result, news) VALUES (20, 1, 1, 1, '{kind}', {number}, '{state}', {0}, {0}, {0}, {tries}, '{result}', '{news}')",
+             due_ms, sent_ms, tries, result, news) VALUES (20, 1, 1, 1, '{kind}', {number}, '{state}', {0}, {0}, {0}, {tries}, '{result}', '{payload}')",
             (now - 600) * 1000
         );
         world.db.execute(&sql).await.unwrap();
     }
-    let lasts = "INSERT INTO talert_template_modules (id_agent_module, id_alert_template, id_agent, internal_counter, times_fired) \
+    let alert_state = "INSERT INTO talert_template_modules (id_agent_module, id_alert_template, id_agent, internal_counter, times_fired) \
                  VALUES (20, 1, 1, 2, 1)";
-    world.db.execute(lasts).await.unwrap();
+    world.db.execute(alert_state).await.unwrap();
     world.db.execute("UPDATE tmessage SET letter=id").await.unwrap();
 }
 
@@ -116,7 +116,7 @@ async fn fill_agents(world: &World, agents: RangeInclusive<u32>) {
             agent % 4096
         );
         let mut n = [0; 4];
-        for (i, (module, unit)) in NAMES.iter().enumerate() {
+        for (i, (module, unit)) in MODULE_NAMES_AND_UNITS.iter().enumerate() {
             let id = agent * 20 + u32::try_from(i).unwrap();
             let status = match id {
                 20 => 2,
@@ -186,16 +186,16 @@ async fn fill_values(world: &World) {
     }
     let mut events = String::new();
     for i in 0..130 {
-        let (kind, severity, word) = [
+        let (kind, severity, status_name) = [
             ("going_up_critical", 4, "CRITICAL"),
             ("going_down_normal", 2, "NORMAL"),
             ("going_up_warning", 3, "WARNING"),
             ("going_unknown", 5, "UNKNOWN"),
         ][i % 4];
-        let (agent, module) = (1 + i % 9, NAMES[i % 20].0);
+        let (agent, module) = (1 + i % 9, MODULE_NAMES_AND_UNITS[i % 20].0);
         let _ = write!(
             events,
-            "{}({agent},{},{},'{kind}',{severity},'Module \\'{module}\\' is going to {word} (97.3)')",
+            "{}({agent},{},{},'{kind}',{severity},'Module \\'{module}\\' is going to {status_name} (97.3)')",
             if i == 0 { "" } else { "," },
             agent * 20 + i % 20,
             now - 90_000 + i64::try_from(i).unwrap() * 690

@@ -10,12 +10,12 @@ const PORTS: Range<u16> = 12_000..20_000;
 /// Returns a loopback address that is not in use, and that no outgoing connection can take before the server
 /// binds it.
 pub(crate) fn free_address() -> SocketAddr {
-    static ASKED: AtomicU32 = AtomicU32::new(0);
+    static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
     // Test processes that run concurrently start at different offsets.
     let first = std::process::id().wrapping_mul(61);
     for _ in PORTS {
-        let asked = first.wrapping_add(ASKED.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
-        let address = SocketAddr::from(([127, 0, 0, 1], PORTS.start + asked as u16));
+        let offset = first.wrapping_add(NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
+        let address = SocketAddr::from(([127, 0, 0, 1], PORTS.start + offset as u16));
         if TcpListener::bind(address).is_ok() {
             return address;
         }

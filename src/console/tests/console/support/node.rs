@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use elpis_console::ConsoleConfig;
-use elpis_node_api::{Database, Frame, Lease, Map, VERSION, Welcome, boottime_ms};
+use elpis_node_api::{ClusterMap, Database, Frame, Lease, VERSION, Welcome, boottime_ms};
 use elpis_store::testdb::TestDb;
 use futures_util::stream;
 use serde_json::{Value, json};
@@ -23,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 const OFFSET_MS: i64 = 1_767_225_600_000;
 
 #[derive(Clone)]
-struct Agent {
-    map: Arc<Mutex<Map>>,
+struct MockDaemon {
+    map: Arc<Mutex<ClusterMap>>,
     status: Arc<Mutex<Value>>,
     lease: Arc<Mutex<bool>>,
     level: Arc<Mutex<u16>>,
@@ -38,7 +38,7 @@ pub(crate) struct World {
     pub(crate) listen: std::net::SocketAddr,
     /// Cluster status that the mock node daemon returns.
     pub(crate) status: Arc<Mutex<Value>>,
-    pub(crate) map: Arc<Mutex<Map>>,
+    pub(crate) map: Arc<Mutex<ClusterMap>>,
     /// Whether the node holds a lease.
     pub(crate) lease: Arc<Mutex<bool>>,
     /// Lowest compatibility level among the cluster's nodes.
@@ -56,15 +56,15 @@ impl World {
     /// Starts the node daemon, database and console, and waits until they are ready. The administrator's
     /// password does not need to be changed.
     pub(crate) async fn start() -> World {
-        World::started(true).await
+        World::start_with(true).await
     }
 
     /// Starts as on a machine's first boot: the administrator's password is generated and must be changed.
-    pub(crate) async fn start_anew() -> World {
-        World::started(false).await
+    pub(crate) async fn start_first_boot() -> World {
+        World::start_with(false).await
     }
 
-    async fn started(admin_password_stands: bool) -> World {
+    async fn start_with(admin_password_stands: bool) -> World {
         let db = TestDb::fresh().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let endpoint = db.endpoint();
@@ -77,46 +77,50 @@ impl World {
             ready: true,
             primary: 0,
         };
-        let map = Map { revision: 1, database: Some(database), ..Map::default() };
+        let map = ClusterMap { revision: 1, database: Some(database), ..ClusterMap::default() };
         let map = Arc::new(Mutex::new(map));
-        let status = Arc::new(Mutex::new(healthy()));
+        let status = Arc::new(Mutex::new(healthy_status()));
         let lease = Arc::new(Mutex::new(true));
-        let level = Arc::new(Mutex::new(elpis_node_api::LEVEL));
-        let agent =
-            Agent { map: map.clone(), status: status.clone(), lease: lease.clone(), level: level.clone() };
+        let level = Arc::new(Mutex::new(elpis_node_api::COMPATIBILITY_LEVEL));
+        let daemon = MockDaemon {
+            map: map.clone(),
+            status: status.clone(),
+            lease: lease.clone(),
+            level: level.clone(),
+        };
         let socket = dir.path().join("node.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let stop = CancellationToken::new();
-        let end = stop.clone();
+        let shutdown = stop.clone();
         tokio::spawn(async move {
-            let served = axum::serve(listener, routes(agent));
-            end.run_until_cancelled(async { served.await.unwrap() }).await;
+            let server = axum::serve(listener, routes(daemon));
+            shutdown.run_until_cancelled(async { server.await.unwrap() }).await;
         });
         let listen = free_address();
         let config = ConsoleConfig {
             listen,
-            admin_password_stands,
+            admin_password_is_chosen: admin_password_stands,
             // Nothing listens on this port.
-            updates: Some("http://127.0.0.1:1/elpis.iso".into()),
+            update_url: Some("http://127.0.0.1:1/elpis.iso".into()),
             has_screen: true,
-            readers: Some(dir.path().join("read/api.sock")),
+            viewer_socket: Some(dir.path().join("read/api.sock")),
             ..ConsoleConfig::new(socket, dir.path().to_path_buf())
         };
-        let end = stop.clone();
-        tokio::spawn(async move { elpis_console::run(config, end).await.unwrap() });
+        let shutdown = stop.clone();
+        tokio::spawn(async move { elpis_console::run(config, shutdown).await.unwrap() });
         let world = World { db, dir, listen, status, map, lease, level, stop };
-        world.ready().await;
+        world.wait_until_ready().await;
         world
     }
 
     /// Simulates a database failover by raising the epoch. The endpoint stays the same.
-    pub(crate) fn move_database(&self) {
+    pub(crate) fn simulate_database_failover(&self) {
         let mut map = self.map.lock().unwrap();
         map.revision += 1;
         map.database.as_mut().unwrap().epoch += 1;
     }
 
-    pub(crate) fn api(&self) -> PathBuf {
+    pub(crate) fn api_socket(&self) -> PathBuf {
         self.dir.path().join("run/api.sock")
     }
 
@@ -139,11 +143,11 @@ impl World {
     }
 
     /// Waits until the console accepts changes.
-    async fn ready(&self) {
+    async fn wait_until_ready(&self) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         loop {
-            if self.api().exists()
-                && let (200, text) = ask(&self.api(), "GET", "/metrics", "").await
+            if self.api_socket().exists()
+                && let (200, text) = socket_request(&self.api_socket(), "GET", "/metrics", "").await
                 && text.contains("elpis_console_writable 1")
             {
                 return;
@@ -159,21 +163,26 @@ impl World {
 
 /// Sends one request to a Unix socket and returns the status and body. The status is 0 if the connection
 /// fails.
-pub(crate) async fn ask(socket: &std::path::Path, method: &str, path: &str, body: &str) -> (u16, String) {
+pub(crate) async fn socket_request(
+    socket: &std::path::Path,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> (u16, String) {
     use http_body_util::{BodyExt, Full};
     let Ok(stream) = tokio::net::UnixStream::connect(socket).await else { return (0, String::new()) };
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(hyper_util::rt::TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let request = hyper::Request::builder().method(method).uri(path).header("host", "x");
-    let answer =
+    let response =
         sender.send_request(request.body(Full::new(Bytes::from(body.to_owned()))).unwrap()).await.unwrap();
-    let status = answer.status().as_u16();
-    let body = answer.into_body().collect().await.unwrap().to_bytes();
+    let status = response.status().as_u16();
+    let body = response.into_body().collect().await.unwrap().to_bytes();
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
-fn routes(agent: Agent) -> Router {
+fn routes(daemon: MockDaemon) -> Router {
     Router::new()
         .route("/v1/hello", post(hello))
         .route("/v1/watch", get(watch))
@@ -181,7 +190,7 @@ fn routes(agent: Agent) -> Router {
         .route("/v1/event", post(async || Json(json!({}))))
         .route(
             "/v1/status",
-            get(async |State(agent): State<Agent>| Json(agent.status.lock().unwrap().clone())),
+            get(async |State(daemon): State<MockDaemon>| Json(daemon.status.lock().unwrap().clone())),
         )
         .route("/metrics", get(async || "elpis_node_disk_short 0\n"))
         .route(
@@ -189,76 +198,77 @@ fn routes(agent: Agent) -> Router {
             post(async || Json(json!({ "address": "n1:7946", "words": "six words" }))),
         )
         .route("/v1/cluster/accept", post(accept))
-        .route("/v1/backup", post(look))
+        .route("/v1/backup", post(test_backup_destination))
         .route("/v1/node/drain", post(drain))
-        .route("/v1/cluster/roles", post(roles))
-        .route("/v1/update/image", put(image).layer(DefaultBodyLimit::disable()))
+        .route("/v1/cluster/roles", post(set_roles))
+        .route("/v1/update/image", put(upload_image).layer(DefaultBodyLimit::disable()))
         .route("/v1/update/start", post(start))
-        .route("/v1/update/stop", post(async || no("no update goes on")))
-        .with_state(agent)
+        .route("/v1/update/stop", post(async || error_response("no update goes on")))
+        .with_state(daemon)
 }
 
 /// Mocks the backup destination test, which succeeds for only one destination.
-async fn look(body: Bytes) -> Json<Value> {
-    let asked: Value = serde_json::from_slice(&body).unwrap();
+async fn test_backup_destination(body: Bytes) -> Json<Value> {
+    let request: Value = serde_json::from_slice(&body).unwrap();
     assert!(
-        asked["look"] == true,
-        "the console must only test the destination, not create a backup: {asked}"
+        request["look"] == true,
+        "the console must only test the destination, not create a backup: {request}"
     );
-    Json(match asked["folder"].as_str() {
+    Json(match request["folder"].as_str() {
         Some("s3://site/elpis") => json!({ "done": "s3://site/elpis can be used" }),
         _ => json!({ "failed": "its <drive> is gone" }),
     })
 }
 
 async fn drain(body: Bytes) -> (StatusCode, Json<Value>) {
-    let asked: Value = serde_json::from_slice(&body).unwrap();
-    match asked["node"].as_str() {
+    let request: Value = serde_json::from_slice(&body).unwrap();
+    match request["node"].as_str() {
         Some("n2") => (StatusCode::OK, Json(json!({ "node": "n2" }))),
         _ => (StatusCode::NOT_FOUND, Json(json!({ "version": VERSION, "error": "no such node" }))),
     }
 }
 
 /// Mocks a role change. Accepts only the request that leaves n2 with just the console role.
-async fn roles(body: Bytes) -> (StatusCode, Json<Value>) {
+async fn set_roles(body: Bytes) -> (StatusCode, Json<Value>) {
     match serde_json::from_slice::<Value>(&body).unwrap() {
-        asked if asked == json!({ "node": "n2", "roles": "console" }) => (StatusCode::OK, Json(json!({}))),
-        _ => no("nobody would run checks"),
+        request if request == json!({ "node": "n2", "roles": "console" }) => {
+            (StatusCode::OK, Json(json!({})))
+        }
+        _ => error_response("nobody would run checks"),
     }
 }
 
 /// Mocks adding a node. Accepts join codes that start with "right".
-async fn accept(State(agent): State<Agent>, body: Bytes) -> (StatusCode, Json<Value>) {
-    let asked: Value = serde_json::from_slice(&body).unwrap();
-    if !asked["words"].as_str().unwrap().starts_with("right") {
-        return no("a join code has six words, this one has 1");
+async fn accept(State(daemon): State<MockDaemon>, body: Bytes) -> (StatusCode, Json<Value>) {
+    let request: Value = serde_json::from_slice(&body).unwrap();
+    if !request["words"].as_str().unwrap().starts_with("right") {
+        return error_response("a join code has six words, this one has 1");
     }
-    let line = json!({ "address": asked["address"], "name": "", "step": "prove", "seconds": 0.1, "done": false, "error": "" });
-    agent.status.lock().unwrap()["accept"] = line;
+    let progress = json!({ "address": request["address"], "name": "", "step": "prove", "seconds": 0.1, "done": false, "error": "" });
+    daemon.status.lock().unwrap()["accept"] = progress;
     (StatusCode::OK, Json(json!({})))
 }
 
-fn no(why: &str) -> (StatusCode, Json<Value>) {
-    (StatusCode::UNPROCESSABLE_ENTITY, Json(json!({ "version": VERSION, "error": why })))
+fn error_response(message: &str) -> (StatusCode, Json<Value>) {
+    (StatusCode::UNPROCESSABLE_ENTITY, Json(json!({ "version": VERSION, "error": message })))
 }
 
 /// Mocks an image upload. Accepts any body that starts with `I`.
-async fn image(body: Bytes) -> (StatusCode, Json<Value>) {
+async fn upload_image(body: Bytes) -> (StatusCode, Json<Value>) {
     match body.first() {
         Some(b'I') => (StatusCode::OK, Json(json!({ "version": "2", "sha256": "ab", "bytes": body.len() }))),
-        _ => no("the image is not taken: it is no image of Elpis"),
+        _ => error_response("the image is not taken: it is no image of Elpis"),
     }
 }
 
 async fn start(body: Bytes) -> (StatusCode, Json<Value>) {
-    let asked: Value = serde_json::from_slice(&body).unwrap();
-    let (dry, pause) = (asked["dry"] == true, asked["with_pause"] == true);
-    if !dry && !pause {
-        return no("the cluster cannot lose a node now; `--with-pause` allows that");
+    let request: Value = serde_json::from_slice(&body).unwrap();
+    let (dry_run, pause) = (request["dry"] == true, request["with_pause"] == true);
+    if !dry_run && !pause {
+        return error_response("the cluster cannot lose a node now; `--with-pause` allows that");
     }
-    let against = json!(["the cluster cannot lose a node now; `--with-pause` allows that"]);
-    let plan =
-        json!({ "version": "2", "nodes": ["n1", "n2"], "seconds": 360, "against": against, "begun": !dry });
+    let blockers = json!(["the cluster cannot lose a node now; `--with-pause` allows that"]);
+    let plan = json!({ "version": "2", "nodes": ["n1", "n2"], "seconds": 360, "against": blockers, "begun": !dry_run });
     (StatusCode::OK, Json(plan))
 }
 
@@ -273,21 +283,21 @@ async fn hello() -> Json<Welcome> {
     })
 }
 
-async fn watch(State(agent): State<Agent>) -> Body {
-    let frames = stream::unfold((0u64, agent), |(sent, agent)| async move {
+async fn watch(State(daemon): State<MockDaemon>) -> Body {
+    let frames = stream::unfold((0u64, daemon), |(sent, daemon)| async move {
         if sent > 0 {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        let held = *agent.lease.lock().unwrap();
+        let has_lease = *daemon.lease.lock().unwrap();
         let lease = Lease {
             session: 7,
-            until_boot_ms: if held { boottime_ms() + 1_000 } else { 0 },
+            until_boot_ms: if has_lease { boottime_ms() + 1_000 } else { 0 },
             cluster_offset_ms: OFFSET_MS,
             term: 3,
             master: Some(1),
-            level: *agent.level.lock().unwrap(),
+            level: *daemon.level.lock().unwrap(),
         };
-        let map = agent.map.lock().unwrap().clone();
+        let map = daemon.map.lock().unwrap().clone();
         let revision = map.revision;
         let frame = Frame {
             version: VERSION,
@@ -297,14 +307,14 @@ async fn watch(State(agent): State<Agent>) -> Body {
             traffic: None,
             history_traffic: None,
         };
-        let line = format!("{}\n", serde_json::to_string(&frame).unwrap());
-        Some((Ok::<_, std::convert::Infallible>(line), (revision, agent)))
+        let json_line = format!("{}\n", serde_json::to_string(&frame).unwrap());
+        Some((Ok::<_, std::convert::Infallible>(json_line), (revision, daemon)))
     });
     Body::from_stream(frames)
 }
 
 /// Returns the status of a cluster with three healthy nodes and one earlier failover.
-pub(crate) fn healthy() -> Value {
+pub(crate) fn healthy_status() -> Value {
     let services =
         json!({"tentacle-server": "up", "data-server": "up", "network-server": "up", "console": "up"});
     let node = |id: u64, name: &str, shards: u64| {

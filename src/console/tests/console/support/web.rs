@@ -12,70 +12,70 @@ use rustls::pki_types::ServerName;
 use std::time::{Duration, Instant};
 use tokio_rustls::TlsConnector;
 
-const SOON: Duration = Duration::from_secs(10);
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) struct Web {
+pub(crate) struct WebClient {
     sender: SendRequest<Full<Bytes>>,
     connector: TlsConnector,
-    to: std::net::SocketAddr,
+    address: std::net::SocketAddr,
     pub(crate) cookie: String,
 }
 
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) text: String,
 }
 
-impl Answer {
+impl Response {
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
 }
 
-async fn connect(connector: &TlsConnector, to: std::net::SocketAddr) -> SendRequest<Full<Bytes>> {
-    let stream = tokio::net::TcpStream::connect(to).await.unwrap();
+async fn connect(connector: &TlsConnector, address: std::net::SocketAddr) -> SendRequest<Full<Bytes>> {
+    let stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let stream = connector.connect(ServerName::try_from("localhost").unwrap(), stream).await.unwrap();
     let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     sender
 }
 
-impl Web {
-    pub(crate) async fn open(world: &World) -> Web {
+impl WebClient {
+    pub(crate) async fn open(world: &World) -> WebClient {
         let connector = trust::connector(&world.dir.path().join("console.crt"));
         let sender = connect(&connector, world.listen).await;
-        Web { sender, connector, to: world.listen, cookie: String::new() }
+        WebClient { sender, connector, address: world.listen, cookie: String::new() }
     }
 
     /// Opens a connection and signs in as the first user.
-    pub(crate) async fn signed_in(world: &World) -> Web {
-        let mut web = Web::open(world).await;
+    pub(crate) async fn signed_in(world: &World) -> WebClient {
+        let mut web = WebClient::open(world).await;
         let form = format!("name=admin&password={}&next=%2F", world.password().await);
-        let answer = web.post("/sign-in", &form).await;
-        assert_eq!((answer.status, answer.header("location")), (303, "/"), "{}", answer.text);
+        let response = web.post("/sign-in", &form).await;
+        assert_eq!((response.status, response.header("location")), (303, "/"), "{}", response.text);
         web
     }
 
-    pub(crate) async fn get(&mut self, path: &str) -> Answer {
+    pub(crate) async fn get(&mut self, path: &str) -> Response {
         self.send("GET", path, "", &[]).await
     }
 
     /// Polls `path` until the response contains `expected`. Polling is needed because the console refreshes
     /// the node daemon's status only periodically.
-    pub(crate) async fn until(&mut self, path: &str, part: &str) -> String {
-        let begin = Instant::now();
+    pub(crate) async fn wait_for(&mut self, path: &str, expected: &str) -> String {
+        let start = Instant::now();
         loop {
             let text = self.get(path).await.text;
-            if text.contains(part) {
+            if text.contains(expected) {
                 return text;
             }
-            assert!(begin.elapsed() < SOON, "timed out waiting for {part:?} on {path}: {text}");
+            assert!(start.elapsed() < POLL_TIMEOUT, "timed out waiting for {expected:?} on {path}: {text}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    pub(crate) async fn post(&mut self, path: &str, form: &str) -> Answer {
+    pub(crate) async fn post(&mut self, path: &str, form: &str) -> Response {
         self.send("POST", path, form, &[("content-type", "application/x-www-form-urlencoded")]).await
     }
 
@@ -85,7 +85,7 @@ impl Web {
         path: &str,
         body: &str,
         headers: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Response {
         let mut request = hyper::Request::builder().method(method).uri(path).header("host", "localhost");
         if !self.cookie.is_empty() {
             request = request.header("cookie", &self.cookie);
@@ -95,19 +95,19 @@ impl Web {
         }
         // The server closes the connection after it rejects a request body.
         if self.sender.ready().await.is_err() {
-            self.sender = connect(&self.connector, self.to).await;
+            self.sender = connect(&self.connector, self.address).await;
         }
-        let answer =
+        let response =
             self.sender.send_request(request.body(Full::new(Bytes::from(body.to_owned()))).unwrap()).await;
-        let (parts, body) = answer.unwrap().into_parts();
-        for set in parts.headers.get_all(SET_COOKIE) {
-            let pair = set.to_str().unwrap().split(';').next().unwrap();
+        let (parts, body) = response.unwrap().into_parts();
+        for set_cookie in parts.headers.get_all(SET_COOKIE) {
+            let pair = set_cookie.to_str().unwrap().split(';').next().unwrap();
             if pair.starts_with("__Host-elpis=") {
                 pair.clone_into(&mut self.cookie);
             }
         }
         let text = body.collect().await.unwrap().to_bytes();
-        Answer {
+        Response {
             status: parts.status.as_u16(),
             headers: parts.headers,
             text: String::from_utf8_lossy(&text).into_owned(),

@@ -2,9 +2,9 @@
 
 use super::AggregateResult;
 use crate::data::lane::Lane;
-use crate::data::subscriptions::checks_of;
-use elpis_monitor::alert::Alerting;
-use elpis_monitor::{Context, Settings};
+use crate::data::subscriptions::agent_checks;
+use elpis_monitor::alert::AlertingConfig;
+use elpis_monitor::{Context, GlobalSettings};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -12,54 +12,65 @@ use tokio::time::Instant;
 const TIME_SLICE: Duration = Duration::from_millis(20);
 
 impl Lane {
-    pub(in crate::data) fn take_settings(&mut self, settings: Settings) {
+    pub(in crate::data) fn apply_settings(&mut self, settings: GlobalSettings) {
         // These settings determine when the value of an asynchronous module expires.
-        let expiry = |settings: &Settings| (settings.unknown_interval, settings.async_recovery);
+        let expiry = |settings: &GlobalSettings| (settings.unknown_interval, settings.async_recovery);
         if expiry(&settings) != expiry(&self.settings) {
-            self.alerts.recheck_all(&self.roster);
+            self.alerts.recheck_all(&self.cache);
         }
         self.settings = settings;
     }
 
-    pub(in crate::data) fn take_alerting(&mut self, alerting: Alerting) {
-        let now = self.base.link.cluster_now_ms().div_euclid(1000);
+    pub(in crate::data) fn apply_alerting(&mut self, alerting: AlertingConfig) {
+        let now = self.server.link.cluster_now_ms().div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
-        self.alerts.configure(alerting, &self.roster, &ctx);
+        self.alerts.configure(alerting, &self.cache, &ctx);
     }
 
-    pub(in crate::data) fn take_aggregates(&mut self, results: Vec<AggregateResult>) {
-        let (shards, now_ms) = (&self.shards, self.base.link.cluster_now_ms());
+    pub(in crate::data) fn apply_aggregates(&mut self, results: Vec<AggregateResult>) {
+        let (shards, now_ms) = (&self.shards, self.server.link.cluster_now_ms());
         let now = now_ms.div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
-        let is_held = |shard| shards.is_held(shard);
-        self.alerts.take_aggregates(&mut self.roster, results, is_held, (&ctx, now_ms), &mut self.open.pack);
+        let is_active = |shard| shards.is_active(shard);
+        self.alerts.apply_aggregates(
+            &mut self.cache,
+            results,
+            is_active,
+            (&ctx, now_ms),
+            &mut self.open_batch.builder,
+        );
     }
 
     /// Returns whether [`Lane::evaluate_alerts`] would evaluate a module now.
     pub(in crate::data) fn has_alerts_to_evaluate(&self) -> bool {
-        let now = self.base.link.cluster_now_ms().div_euclid(1000);
-        self.open.has_room() && !self.is_isolating() && !self.is_stopping() && self.alerts.has_work(now)
+        let now = self.server.link.cluster_now_ms().div_euclid(1000);
+        self.open_batch.has_room() && !self.is_isolating() && !self.is_stopping() && self.alerts.has_work(now)
     }
 
     /// Evaluates modules whose timers are due or whose rules or settings have changed, and requests aggregates.
     pub(in crate::data) fn evaluate_alerts(&mut self) {
-        let now_ms = self.base.link.cluster_now_ms();
+        let now_ms = self.server.link.cluster_now_ms();
         if self.has_alerts_to_evaluate() {
             let now = now_ms.div_euclid(1000);
             let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
             let (shards, deadline) = (&self.shards, Instant::now() + TIME_SLICE);
-            while self.alerts.has_work(now) && self.open.has_room() && Instant::now() < deadline {
-                let is_held = |shard| shards.is_held(shard);
-                self.alerts.evaluate_next(&mut self.roster, is_held, (&ctx, now_ms), &mut self.open.pack);
+            while self.alerts.has_work(now) && self.open_batch.has_room() && Instant::now() < deadline {
+                let is_active = |shard| shards.is_active(shard);
+                self.alerts.evaluate_next(
+                    &mut self.cache,
+                    is_active,
+                    (&ctx, now_ms),
+                    &mut self.open_batch.builder,
+                );
             }
         }
-        let batches = (self.batches_so_far(), self.done);
+        let batches = (self.batches_so_far(), self.committed_batches);
         if let Some(requests) = self.alerts.aggregates.next_read(batches, now_ms) {
-            self.reader.aggregates(requests, now_ms.div_euclid(1000), elpis_store::zone(&self.settings));
+            self.loader.load_aggregates(requests, now_ms.div_euclid(1000), elpis_store::zone(&self.settings));
         }
         while let Some(agent) = self.alerts.changed_checks.pop_first() {
-            if let Some(held) = self.roster.get(agent) {
-                self.attendants.feed_agent(&checks_of(held));
+            if let Some(cached) = self.cache.get(agent) {
+                self.subscriptions.send_agent_checks(&agent_checks(cached));
             }
         }
     }

@@ -6,7 +6,7 @@ mod invariants;
 mod scenarios;
 mod world;
 
-use elpis_monitor::alert::{Acknowledged, Condition, Downtime, Scope, Tell};
+use elpis_monitor::alert::{Acknowledgement, Condition, Downtime, RuleChannel, Scope};
 use elpis_monitor::{Status, Threshold};
 use invariants::Invariants;
 use world::{AGENTS, MODULES, World};
@@ -40,11 +40,14 @@ fn change_alerting(world: &mut World, random: &mut Random) {
         0 => rule.disabled = random.one_in(3),
         1 => {
             let text = random.pick(&["critical", "not normal", "unknown", "above 50", "at most 10"]);
-            rule.template.condition = Condition::typed(text).unwrap();
+            rule.template.condition = Condition::parse(text).unwrap();
         }
         2 => {
             let channels = random.pick(&[&[1][..], &[2], &[1, 3], &[3, 2, 1]]);
-            rule.tells = channels.iter().map(|way| Tell { way: *way, ..Tell::default() }).collect();
+            rule.channels = channels
+                .iter()
+                .map(|channel| RuleChannel { channel: *channel, ..RuleChannel::default() })
+                .collect();
         }
         3 => rule.scope.agents = random.pick(&["", "", "a1", "a2"]).to_owned(),
         4 => {
@@ -59,7 +62,7 @@ fn change_alerting(world: &mut World, random: &mut Random) {
             (window.from, window.to) =
                 if random.one_in(2) { (second + random.pick(&[10, 40]), second) } else { (0, 0) };
         }
-        6 => alerting.muted = Vec::from_iter(random.one_in(3).then_some(elpis_monitor::GroupId(1))),
+        6 => alerting.muted_groups = Vec::from_iter(random.one_in(3).then_some(elpis_monitor::GroupId(1))),
         7 => {
             let from = now + random.pick(&[0, 5]);
             let scope = Scope { agents: random.pick(&["", "a1", "a2"]).to_owned(), ..Scope::default() };
@@ -91,10 +94,13 @@ fn change_module(world: &mut World, invariants: &mut Invariants, random: &mut Ra
             (state.disabled, state.standby) = (random.one_in(4), random.one_in(4));
         }
         5..=7 => {
-            let has_alert = db.alerts.iter().any(|((of, _), alert)| *of == id && alert.counters.matches > 0);
+            let has_alert = db
+                .alerts
+                .iter()
+                .any(|((module_id, _), alert)| *module_id == id && alert.counters.matches > 0);
             if state.status != Status::Normal || has_alert {
                 let until = random.pick(&[0, now + 6, now + 20]);
-                db.acknowledged.insert(id, Acknowledged { status: state.status, at: now, until });
+                db.acknowledged.insert(id, Acknowledgement { status: state.status, at: now, until });
             }
         }
         _ => {
@@ -111,12 +117,12 @@ fn run(seed: u64) -> usize {
     let mut values = [5; MODULES];
     for second in 0..400 {
         // All modules recover at the end, so every trigger must have been resolved.
-        let is_calm = second >= 380;
-        if !is_calm && random.one_in(7) {
+        let is_recovering = second >= 380;
+        if !is_recovering && random.one_in(7) {
             change_alerting(&mut world, &mut random);
             invariants.changed_at = world.now;
         }
-        if !is_calm && random.one_in(5) {
+        if !is_recovering && random.one_in(5) {
             change_module(&mut world, &mut invariants, &mut random);
             invariants.changed_at = world.now;
         }
@@ -125,11 +131,11 @@ fn run(seed: u64) -> usize {
         }
         for (index, value) in values.iter_mut().enumerate() {
             // Sometimes several samples arrive within one second.
-            while (is_reporting[index % AGENTS] && random.one_in(6)) && !is_calm {
+            while (is_reporting[index % AGENTS] && random.one_in(6)) && !is_recovering {
                 *value = if random.one_in(3) { random.pick(&[5, 30, 70, 95]) } else { *value };
                 world.sample(index, *value);
             }
-            if is_calm {
+            if is_recovering {
                 world.sample(index, 30);
             }
         }
@@ -151,7 +157,7 @@ fn run(seed: u64) -> usize {
 }
 
 #[test]
-fn holding_conditions_are_notified_and_each_trigger_gets_one_resolve() {
+fn notifies_met_conditions_and_resolves_each_trigger_once() {
     let seeds: u64 = std::env::var("ELPIS_ALERT_SEEDS").map_or(150, |text| text.parse().unwrap());
     let notifications: usize = (0..seeds).map(run).sum();
     assert!(notifications as u64 > 20 * seeds, "the sequences must raise alerts: {notifications}");

@@ -2,8 +2,8 @@
 
 use super::super::layout::Layout;
 use super::super::{control, process};
-use crate::commands::status::when;
-use crate::locate::Cluster;
+use crate::commands::status::timestamp_ms;
+use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail, ensure};
 use elpis_node_api::Method;
@@ -13,15 +13,15 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// Interval at which a surviving node's status is polled.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The round fails if the failover takes longer than this.
-const LIMIT: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the first result from the new owners, and for the restarted node to recover.
-const AFTER: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Special roles that a node had when it was killed.
 #[derive(Clone, Copy, Debug)]
-struct Part {
+struct NodeRoles {
     master: bool,
     /// Whether the node ran the primary database.
     primary: bool,
@@ -34,17 +34,17 @@ pub(super) struct Round {
     /// Name of the killed node.
     pub(super) node: String,
     /// Roles of the killed node.
-    part: Part,
+    roles: NodeRoles,
     /// Time from the kill until a surviving node reported the node as down.
     pub(super) detected: Duration,
     /// Time from the kill until every shard again had an owner with a valid lease.
     pub(super) reassigned: Duration,
     /// The cluster's own record of the failover.
-    own: Value,
+    cluster_record: Value,
 }
 
 /// Returns the header of the results table.
-pub(super) fn head() -> String {
+pub(super) fn table_header() -> String {
     format!(
         "\n{:<19} {:>23}  {:>43}\n{:<6} {:<13} {:>11} {:>11}  {:>10} {:>11} {:>12} {:>7}",
         "",
@@ -64,44 +64,51 @@ pub(super) fn head() -> String {
 impl Round {
     /// Runs one round. Odd rounds kill the master. Even rounds kill the node with the primary database, or
     /// the busiest other node if that is the master or there is none.
-    pub(super) async fn run(layout: &Layout, cluster: &Cluster, number: u32) -> Result<Round> {
-        let (node, part) = victim(cluster, number % 2 == 1).await?;
+    pub(super) async fn run(layout: &Layout, cluster: &ClusterClient, number: u32) -> Result<Round> {
+        let (node, roles) = choose_victim(cluster, number % 2 == 1).await?;
         let killed_ms = Timestamp::now().as_millisecond();
-        let begin = Instant::now();
-        control::kill_now(layout, &node)?;
+        let started = Instant::now();
+        control::kill_node(layout, &node)?;
         let survivor = survivor(layout, &node)?;
         let mut detected = None;
         let reassigned = loop {
             ensure!(
-                begin.elapsed() < LIMIT,
+                started.elapsed() < FAILOVER_TIMEOUT,
                 "the shards of {node} still have no owner after {} s",
-                LIMIT.as_secs()
+                FAILOVER_TIMEOUT.as_secs()
             );
-            if let Ok(status) = survivor.node(Method::GET, "/v1/status", None).await {
-                let since = begin.elapsed();
-                let is_down = line(&status, &node).is_some_and(|line| line["state"] == "down");
+            if let Ok(status) = survivor.call_node(Method::GET, "/v1/status", None).await {
+                let elapsed = started.elapsed();
+                let is_down = node_status(&status, &node).is_some_and(|entry| entry["state"] == "down");
                 if is_down {
-                    detected.get_or_insert(since);
+                    detected.get_or_insert(elapsed);
                 }
                 if is_down && all_owned(&status) {
-                    break since;
+                    break elapsed;
                 }
-                live(number, &node, since, &status);
+                print_progress(number, &node, elapsed, &status);
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         };
-        let own = own_record(&survivor, &node, killed_ms).await;
-        Ok(Round { number, node, part, detected: detected.unwrap_or(reassigned), reassigned, own })
+        let cluster_record = wait_for_failover_record(&survivor, &node, killed_ms).await;
+        Ok(Round {
+            number,
+            node,
+            roles,
+            detected: detected.unwrap_or(reassigned),
+            reassigned,
+            cluster_record,
+        })
     }
 
     /// Formats this round as a row of the results table.
-    pub(super) fn line(&self) -> String {
+    pub(super) fn format_row(&self) -> String {
         let seconds = |d: Duration| format!("{:.2} s", d.as_secs_f32());
-        let own = |field: &str| match self.own[field].as_f64() {
+        let cluster_record = |field: &str| match self.cluster_record[field].as_f64() {
             Some(ms) => format!("{:.2} s", ms / 1e3),
             None => "-".to_owned(),
         };
-        let node = match (self.part.master, self.part.primary) {
+        let node = match (self.roles.master, self.roles.primary) {
             (true, true) => format!("{} (both)", self.node),
             (true, false) => format!("{} (master)", self.node),
             (false, true) => format!("{} (primary)", self.node),
@@ -112,45 +119,45 @@ impl Round {
             self.number,
             seconds(self.detected),
             seconds(self.reassigned),
-            own("detected_ms"),
-            own("reassigned_ms"),
-            own("first_result_ms"),
-            output::cell(&self.own, "moved"),
+            cluster_record("detected_ms"),
+            cluster_record("reassigned_ms"),
+            cluster_record("first_result_ms"),
+            output::cell(&self.cluster_record, "moved"),
         )
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         json!({
             "round": self.number,
             "node": self.node,
-            "was_master": self.part.master,
-            "was_primary": self.part.primary,
+            "was_master": self.roles.master,
+            "was_primary": self.roles.primary,
             "seen_down_ms": millis(self.detected),
             "seen_owned_ms": millis(self.reassigned),
-            "cluster": self.own,
+            "cluster": self.cluster_record,
         })
     }
 
     /// Restarts the killed node and waits until it holds a lease. Shards are rebalanced to it later.
-    pub(super) async fn bring_back(&self, layout: &Layout, cluster: &Cluster) -> Result<()> {
-        control::start_now(layout, &self.node)?;
-        let begin = Instant::now();
+    pub(super) async fn restart_node(&self, layout: &Layout, cluster: &ClusterClient) -> Result<()> {
+        control::start_node(layout, &self.node)?;
+        let started = Instant::now();
         loop {
-            if let Ok(status) = cluster.node(Method::GET, "/v1/status", None).await {
-                let back = line(&status, &self.node);
-                let leased = back.is_some_and(|line| line["lease_ms_left"].as_i64().unwrap_or(0) > 0);
-                if leased && all_owned(&status) && database_is_well(&status) {
+            if let Ok(status) = cluster.call_node(Method::GET, "/v1/status", None).await {
+                let restarted = node_status(&status, &self.node);
+                let leased = restarted.is_some_and(|entry| entry["lease_ms_left"].as_i64().unwrap_or(0) > 0);
+                if leased && all_owned(&status) && is_database_redundant(&status) {
                     return Ok(());
                 }
             }
-            if begin.elapsed() > AFTER {
+            if started.elapsed() > RECOVERY_TIMEOUT {
                 bail!(
                     "{} has no lease or the database is still degraded {} s after the restart",
                     self.node,
-                    AFTER.as_secs()
+                    RECOVERY_TIMEOUT.as_secs()
                 );
             }
-            sleep(LOOK * 4).await;
+            sleep(POLL_INTERVAL * 4).await;
         }
     }
 }
@@ -160,41 +167,40 @@ fn millis(duration: Duration) -> u64 {
 }
 
 /// Returns whether the database can tolerate the next node failure. An external database always can.
-fn database_is_well(status: &Value) -> bool {
+fn is_database_redundant(status: &Value) -> bool {
     status["database"]["primary"].is_null() || status["can_lose"] != 0
 }
 
-async fn victim(cluster: &Cluster, master: bool) -> Result<(String, Part)> {
-    let status = cluster.node(Method::GET, "/v1/status", None).await?;
-    let now = status["master"].as_str().context("the cluster has no master")?.to_owned();
+async fn choose_victim(cluster: &ClusterClient, master: bool) -> Result<(String, NodeRoles)> {
+    let status = cluster.call_node(Method::GET, "/v1/status", None).await?;
+    let current_master = status["master"].as_str().context("the cluster has no master")?.to_owned();
     let primary = status["database"]["primary"].as_str();
-    let part = |node: &str| Part { master: node == now, primary: primary == Some(node) };
+    let roles = |node: &str| NodeRoles { master: node == current_master, primary: primary == Some(node) };
     if master {
-        return Ok((now.clone(), part(&now)));
+        return Ok((current_master.clone(), roles(&current_master)));
     }
-    if let Some(primary) = primary.filter(|primary| *primary != now) {
-        return Ok((primary.to_owned(), part(primary)));
+    if let Some(primary) = primary.filter(|primary| *primary != current_master) {
+        return Ok((primary.to_owned(), roles(primary)));
     }
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
-    let others = nodes.iter().filter(|n| n["name"] != now.as_str() && n["state"] == "up");
+    let others = nodes.iter().filter(|n| n["name"] != current_master.as_str() && n["state"] == "up");
     let busiest = others.max_by_key(|n| n["shards"].as_u64());
     let other = busiest.context("there is no other node to kill; the demo needs at least two nodes")?;
     let other = other["name"].as_str().unwrap_or_default();
-    Ok((other.to_owned(), part(other)))
+    Ok((other.to_owned(), roles(other)))
 }
 
 /// Returns a client for a node, other than `dead`, whose node daemon is running.
-fn survivor(layout: &Layout, dead: &str) -> Result<Cluster> {
+fn survivor(layout: &Layout, dead: &str) -> Result<ClusterClient> {
     let nodes = layout.ports()?.nodes;
-    let alive = nodes
-        .into_iter()
-        .filter(|node| node.name != dead)
-        .find(|node| process::find(&layout.pid_file(&node.name, "node"), &layout.node(&node.name)).is_some());
-    Ok(Cluster::of(layout.clone(), Some(alive.context("no other node is running")?.name)))
+    let alive = nodes.into_iter().filter(|node| node.name != dead).find(|node| {
+        process::find(&layout.pid_file(&node.name, "node"), &layout.node_dir(&node.name)).is_some()
+    });
+    Ok(ClusterClient::for_dev_cluster(layout.clone(), Some(alive.context("no other node is running")?.name)))
 }
 
-fn line<'a>(status: &'a Value, node: &str) -> Option<&'a Value> {
-    status["nodes"].as_array()?.iter().find(|line| line["name"] == node)
+fn node_status<'a>(status: &'a Value, node: &str) -> Option<&'a Value> {
+    status["nodes"].as_array()?.iter().find(|entry| entry["name"] == node)
 }
 
 fn all_owned(status: &Value) -> bool {
@@ -203,14 +209,14 @@ fn all_owned(status: &Value) -> bool {
 }
 
 /// Overwrites the current terminal line with the progress of the round.
-fn live(number: u32, node: &str, since: Duration, status: &Value) {
+fn print_progress(number: u32, node: &str, elapsed: Duration, status: &Value) {
     if output::is_terminal() {
         let master = status["master"].as_str().unwrap_or("none");
-        output::control(output::CLEAR_LINE);
+        output::print_control(output::CLEAR_LINE);
         output::print(&format!(
             "{number:<6} {node:<13} {:.2} s  master {}, {} of {} shards owned",
-            since.as_secs_f32(),
-            output::safe(master),
+            elapsed.as_secs_f32(),
+            output::sanitize(master),
             output::cell(&status["shards"], "owned"),
             output::cell(&status["shards"], "total"),
         ));
@@ -218,18 +224,18 @@ fn live(number: u32, node: &str, since: Duration, status: &Value) {
 }
 
 /// Returns the cluster's record of this failover, waiting until it includes the first result.
-async fn own_record(survivor: &Cluster, node: &str, killed_ms: i64) -> Value {
-    let begin = Instant::now();
-    let mut seen = Value::Null;
-    while begin.elapsed() < AFTER && seen["first_result_ms"].is_null() {
-        if let Ok(status) = survivor.node(Method::GET, "/v1/status", None).await {
+async fn wait_for_failover_record(survivor: &ClusterClient, node: &str, killed_ms: i64) -> Value {
+    let started = Instant::now();
+    let mut record = Value::Null;
+    while started.elapsed() < RECOVERY_TIMEOUT && record["first_result_ms"].is_null() {
+        if let Ok(status) = survivor.call_node(Method::GET, "/v1/status", None).await {
             let all = status["failovers"].as_array().cloned().unwrap_or_default();
-            let mine = |f: &&Value| f["node"] == node && when(f) > killed_ms - 2_000;
-            if let Some(newest) = all.iter().filter(mine).max_by_key(|f| when(f)) {
-                seen = newest.clone();
+            let is_this_failover = |f: &&Value| f["node"] == node && timestamp_ms(f) > killed_ms - 2_000;
+            if let Some(newest) = all.iter().filter(is_this_failover).max_by_key(|f| timestamp_ms(f)) {
+                record = newest.clone();
             }
         }
-        sleep(LOOK * 2).await;
+        sleep(POLL_INTERVAL * 2).await;
     }
-    seen
+    record
 }

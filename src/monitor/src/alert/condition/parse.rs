@@ -1,7 +1,7 @@
 //! Parses and formats alert conditions such as `above 90`.
 
 use super::{Comparison, Condition};
-use crate::alert::{Aggregate, Since};
+use crate::alert::{Aggregate, PeriodStart};
 use crate::time::{Unit, format_duration, parse_duration_in};
 use crate::{Pattern, parse_number};
 
@@ -46,20 +46,23 @@ const AGGREGATES: [(&str, Aggregate); 8] = [
     ("average of ", Aggregate::Avg),
     ("mean of ", Aggregate::Avg),
 ];
-const PERIODS: [(&str, Since); 3] =
-    [("today", Since::Today), ("this week", Since::ThisWeek), ("this month", Since::ThisMonth)];
+const PERIODS: [(&str, PeriodStart); 3] = [
+    ("today", PeriodStart::Today),
+    ("this week", PeriodStart::ThisWeek),
+    ("this month", PeriodStart::ThisMonth),
+];
 /// Maximum period of an aggregate, in seconds. It is limited because the samples are read again for each
 /// evaluation.
 const MAX_PERIOD_S: u32 = 31 * 86_400;
 
 /// Strips a case-insensitive prefix. Returns `None` if the prefix is absent or nothing follows it.
-fn after<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+fn strip_keyword<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (head, rest) = text.split_at_checked(prefix.len())?;
     Some(rest.trim()).filter(|rest| head.eq_ignore_ascii_case(prefix) && !rest.is_empty())
 }
 
 fn split_prefix<'a, T: Copy>(text: &'a str, table: &[(&str, T)]) -> Option<(T, &'a str)> {
-    table.iter().find_map(|(prefix, value)| Some((*value, after(text, prefix)?)))
+    table.iter().find_map(|(prefix, value)| Some((*value, strip_keyword(text, prefix)?)))
 }
 
 fn spelling<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static str {
@@ -67,7 +70,7 @@ fn spelling<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static st
 }
 
 /// Parses a number, ignoring a trailing percent sign.
-fn number(text: &str) -> Result<f64, String> {
+fn parse_operand(text: &str) -> Result<f64, String> {
     let digits = text.trim().trim_end_matches('%').trim_end();
     // A comma is a decimal separator, but 10,000 almost certainly does not mean 10.
     if digits.ends_with(",000") {
@@ -77,10 +80,10 @@ fn number(text: &str) -> Result<f64, String> {
         .ok_or_else(|| format!("{text:?} is not a number; write it in the module's unit, such as 90"))
 }
 
-fn range(text: &str, inside: bool) -> Result<Condition, String> {
+fn parse_range(text: &str, inside: bool) -> Result<Condition, String> {
     let (low, high) =
         text.split_once("..").ok_or_else(|| format!("{text:?} is not a range such as 10..20"))?;
-    let (min, max) = (number(low)?, number(high)?);
+    let (min, max) = (parse_operand(low)?, parse_operand(high)?);
     if min >= max {
         return Err(format!("the range {text:?} is empty; put the lower number first"));
     }
@@ -88,28 +91,28 @@ fn range(text: &str, inside: bool) -> Result<Condition, String> {
 }
 
 fn pattern(text: &str, matches: bool) -> Result<Condition, String> {
-    let pattern = Pattern::in_any_case(text.to_owned());
-    match pattern.problem() {
+    let pattern = Pattern::case_insensitive(text.to_owned());
+    match pattern.compile_error() {
         Some(reason) => Err(reason.to_owned()),
         None => Ok(Condition::Regex { pattern: pattern.clone(), matches }),
     }
 }
 
-fn period(text: &str) -> Result<Since, String> {
-    let text = after(text, "the ").unwrap_or(text).trim();
+fn parse_period(text: &str) -> Result<PeriodStart, String> {
+    let text = strip_keyword(text, "the ").unwrap_or(text).trim();
     if let Some((_, since)) = PERIODS.iter().find(|(name, _)| text.eq_ignore_ascii_case(name)) {
         return Ok(*since);
     }
-    let duration = after(text, "last ").ok_or_else(|| {
+    let duration = strip_keyword(text, "last ").ok_or_else(|| {
         format!("{text:?} is not a period; write last 15 min, today, this week or this month")
     })?;
     // As in "the last hour".
     let count = if duration.starts_with(|c: char| c.is_ascii_alphabetic()) { "1 " } else { "" };
-    parse_duration_in(&format!("{count}{duration}"), Unit::Seconds, 1..=MAX_PERIOD_S).map(Since::Last)
+    parse_duration_in(&format!("{count}{duration}"), Unit::Seconds, 1..=MAX_PERIOD_S).map(PeriodStart::Last)
 }
 
 /// Parses the text after a function such as `avg of`: a period, a comparison and a number.
-fn aggregate(of: Aggregate, text: &str) -> Result<Condition, String> {
+fn parse_aggregate(of: Aggregate, text: &str) -> Result<Condition, String> {
     let split = |(at, _): (usize, char)| {
         let (period, rest) = text.split_at_checked(at)?;
         // Not within a word, such as the "is" of "this week".
@@ -119,18 +122,18 @@ fn aggregate(of: Aggregate, text: &str) -> Result<Condition, String> {
     let (since, (is, limit)) = text.char_indices().find_map(split).ok_or_else(|| {
         format!("the comparison is missing after {text:?}; write, for example, avg of last 15 min above 90")
     })?;
-    Ok(Condition::Complex { of, since: period(since)?, is, value: Some(number(limit)?) })
+    Ok(Condition::Complex { of, since: parse_period(since)?, is, value: Some(parse_operand(limit)?) })
 }
 
-fn comparison(is: Comparison, text: &str) -> Result<Condition, String> {
-    if let Some((of, since)) = split_prefix(after(text, "the ").unwrap_or(text), &AGGREGATES) {
-        return Ok(Condition::Complex { of, since: period(since)?, is, value: None });
+fn parse_comparison(is: Comparison, text: &str) -> Result<Condition, String> {
+    if let Some((of, since)) = split_prefix(strip_keyword(text, "the ").unwrap_or(text), &AGGREGATES) {
+        return Ok(Condition::Complex { of, since: parse_period(since)?, is, value: None });
     }
     Ok(match is {
-        Comparison::Greater => Condition::Max { limit: number(text)? },
-        Comparison::Lower => Condition::Min { limit: number(text)? },
-        Comparison::GreaterOrEqual => Condition::GreaterOrEqual { limit: number(text)? },
-        Comparison::LessOrEqual => Condition::LessOrEqual { limit: number(text)? },
+        Comparison::Greater => Condition::Max { limit: parse_operand(text)? },
+        Comparison::Lower => Condition::Min { limit: parse_operand(text)? },
+        Comparison::GreaterOrEqual => Condition::GreaterOrEqual { limit: parse_operand(text)? },
+        Comparison::LessOrEqual => Condition::LessOrEqual { limit: parse_operand(text)? },
         Comparison::Equal => Condition::Equal { value: text.to_owned() },
     })
 }
@@ -140,28 +143,29 @@ impl Condition {
     ///
     /// # Errors
     /// If the input is not a valid condition. The message lists the accepted forms.
-    pub fn typed(input: &str) -> Result<Condition, String> {
+    pub fn parse(input: &str) -> Result<Condition, String> {
         let text = input.trim();
         if let Some((_, condition)) = KEYWORDS.iter().find(|(word, _)| text.eq_ignore_ascii_case(word)) {
             return Ok(condition.clone());
         }
-        if let Some(value) = ["is not ", "!=", "≠"].into_iter().find_map(|prefix| after(text, prefix)) {
+        if let Some(value) = ["is not ", "!=", "≠"].into_iter().find_map(|prefix| strip_keyword(text, prefix))
+        {
             return Ok(Condition::NotEqual { value: value.to_owned() });
         }
-        if let Some(value) = after(text, "is ") {
+        if let Some(value) = strip_keyword(text, "is ") {
             return Ok(Condition::Equal { value: value.to_owned() });
         }
         if let Some((inside, rest)) = split_prefix(text, &[("within ", true), ("outside ", false)]) {
-            return range(rest, inside);
+            return parse_range(rest, inside);
         }
         if let Some((matches, rest)) = split_prefix(text, &[("matches not ", false), ("matches ", true)]) {
             return pattern(rest, matches);
         }
         if let Some((of, rest)) = split_prefix(text, &AGGREGATES) {
-            return aggregate(of, rest);
+            return parse_aggregate(of, rest);
         }
         if let Some((is, rest)) = split_prefix(text, &COMPARISONS) {
-            return comparison(is, rest);
+            return parse_comparison(is, rest);
         }
         Err(format!(
             "{input:?} is not a valid condition; use one of critical, warning, unknown, not normal, \
@@ -174,11 +178,11 @@ impl Condition {
     /// Parses a stored condition. One that this version cannot parse becomes [`Condition::Invalid`], so that its rule can still
     /// be listed, corrected and deleted.
     pub fn from_stored(text: &str) -> Condition {
-        Condition::typed(text).unwrap_or_else(|reason| Condition::Invalid { text: text.to_owned(), reason })
+        Condition::parse(text).unwrap_or_else(|reason| Condition::Invalid { text: text.to_owned(), reason })
     }
 
     /// Formats the condition in the syntax that [`Condition::parse`] accepts.
-    pub fn shown(&self) -> String {
+    pub fn format(&self) -> String {
         match self {
             Condition::Max { limit } => format!("above {limit}"),
             Condition::Min { limit } => format!("below {limit}"),
@@ -193,7 +197,7 @@ impl Condition {
             Condition::Complex { of, since, is, value } => {
                 let (function, is) = (spelling(&AGGREGATES, of), spelling(&COMPARISONS, is));
                 let period = match since {
-                    Since::Last(seconds) => format!("last {}", format_duration(*seconds)),
+                    PeriodStart::Last(seconds) => format!("last {}", format_duration(*seconds)),
                     calendar => spelling(&PERIODS, calendar).to_owned(),
                 };
                 match value {
@@ -212,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_formatted_condition_parses_to_itself() {
+    fn formatting_round_trips() {
         for text in [
             "critical",
             "not normal",
@@ -234,13 +238,13 @@ mod tests {
             "above avg of last 7 d",
             "equals max of this week",
         ] {
-            assert_eq!(Condition::typed(text).unwrap().shown(), text);
+            assert_eq!(Condition::parse(text).unwrap().format(), text);
         }
     }
 
     #[test]
-    fn ordinary_variations_are_accepted() {
-        for (input, shown) in [
+    fn accepts_common_spellings() {
+        for (input, expected) in [
             (" > 90 ", "above 90"),
             ("above 90%", "above 90"),
             ("Above 90 %", "above 90"),
@@ -256,12 +260,12 @@ mod tests {
             ("max of this week>5", "max of this week above 5"),
             ("above the average of today", "above avg of today"),
         ] {
-            assert_eq!(Condition::typed(input).unwrap().shown(), shown, "{input}");
+            assert_eq!(Condition::parse(input).unwrap().format(), expected, "{input}");
         }
     }
 
     #[test]
-    fn errors_say_what_to_write() {
+    fn errors_suggest_valid_syntax() {
         for (input, reason) in [
             ("", "use one of critical, warning"),
             ("é", "use one of critical"),
@@ -274,9 +278,9 @@ mod tests {
             ("avg of yesterday above 1", "not a period"),
             ("avg of last 90 d above 1", "31 d"),
         ] {
-            let error = Condition::typed(input).unwrap_err();
+            let error = Condition::parse(input).unwrap_err();
             assert!(error.contains(reason), "{input}: {error}");
         }
-        assert_eq!(Condition::from_stored("soon").shown(), "soon");
+        assert_eq!(Condition::from_stored("soon").format(), "soon");
     }
 }

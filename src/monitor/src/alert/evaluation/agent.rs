@@ -1,6 +1,6 @@
 //! The alert states and acknowledgements of one agent.
 
-use super::{Acknowledged, AlertState, SilenceRole};
+use super::{Acknowledgement, AlertState, NoDataRole};
 use crate::ModuleId;
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ pub struct StoredAlerts {
     /// Alert states by module and rule.
     pub states: Vec<(AlertKey, AlertState)>,
     /// Acknowledgements by module.
-    pub acknowledged: Vec<(ModuleId, Acknowledged)>,
+    pub acknowledged: Vec<(ModuleId, Acknowledgement)>,
 }
 
 /// An agent's alerts in memory. A module that matches no rule takes no space.
 #[derive(Clone, Debug, Default)]
 pub struct AgentAlerts {
     pub(super) states: BTreeMap<AlertKey, AlertState>,
-    pub(super) acknowledged: BTreeMap<ModuleId, Acknowledged>,
+    pub(super) acknowledged: BTreeMap<ModuleId, Acknowledgement>,
     /// Creation times of acknowledgements that have ended. The database may briefly still contain them.
     pub(super) ended: BTreeMap<ModuleId, i64>,
 }
@@ -80,11 +80,13 @@ impl AgentAlerts {
     }
 
     /// Returns the role of a new alert of this rule for an agent that has not reported since `last_contact`.
-    pub(super) fn silence_role(&self, rule: u32, last_contact: i64) -> SilenceRole {
-        let represents = |((_, of), state): (&AlertKey, &AlertState)| {
-            let detail = state.detail.as_ref().filter(|detail| *of == rule && detail.streak > 0);
-            detail.is_some_and(|one| one.silence == SilenceRole::Representative && one.began >= last_contact)
+    pub(super) fn no_data_role(&self, rule: u32, last_contact: i64) -> NoDataRole {
+        let represents = |((_, state_rule), state): (&AlertKey, &AlertState)| {
+            let detail = state.detail.as_ref().filter(|detail| *state_rule == rule && detail.streak > 0);
+            detail.is_some_and(|one| {
+                one.no_data_role == NoDataRole::Representative && one.began >= last_contact
+            })
         };
-        if self.states.iter().any(represents) { SilenceRole::Member } else { SilenceRole::Representative }
+        if self.states.iter().any(represents) { NoDataRole::Member } else { NoDataRole::Representative }
     }
 }

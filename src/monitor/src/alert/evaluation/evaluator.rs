@@ -4,8 +4,8 @@ use super::notification::{event, notifications};
 use super::observation::Verdict;
 use super::suppression::Suppressions;
 use super::transition::{Inputs, transition};
-use super::{AgentAlerts, AlertKey, AlertState, Cause, Notification, SilenceRole, Subject};
-use crate::alert::{Above, Aggregate, Condition, Downtime, Rule, Since};
+use super::{AgentAlerts, AlertKey, AlertState, Cause, NoDataRole, Notification, Subject};
+use crate::alert::{Aggregate, CascadeNode, Condition, Downtime, PeriodStart, Rule};
 use crate::self_monitoring::is_built_in;
 use crate::{Agent, AgentId, Context, Event, GroupId, ModuleId, Status};
 use jiff::tz::TimeZone;
@@ -16,7 +16,7 @@ const AGGREGATE_REFRESH_S: i64 = 60;
 
 /// The alerting configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Alerting {
+pub struct AlertingConfig {
     /// Incremented on each change.
     pub revision: u64,
     /// All rules, sorted by name.
@@ -24,7 +24,7 @@ pub struct Alerting {
     /// All downtimes, including those that have ended.
     pub downtimes: Vec<Downtime>,
     /// Groups whose agents raise no alerts.
-    pub muted: Vec<GroupId>,
+    pub muted_groups: Vec<GroupId>,
     /// Minimum seconds between two triggers of the same alert, for each channel that has such a limit.
     pub min_intervals: BTreeMap<u32, u32>,
 }
@@ -40,7 +40,7 @@ pub struct AggregateRequest {
     /// The aggregate function to compute.
     pub function: Aggregate,
     /// The start of the period.
-    pub since: Since,
+    pub since: PeriodStart,
     /// Whether a sample caused the request.
     pub has_new_sample: bool,
 }
@@ -77,7 +77,7 @@ impl Output {
 /// end.
 #[derive(Debug, Default)]
 pub struct Evaluator {
-    alerting: Alerting,
+    alerting: AlertingConfig,
     /// The index of each rule, by its id.
     indexes: HashMap<u32, usize>,
     /// The highest rule id seen so far. A higher id belongs to a rule that has not been loaded yet.
@@ -110,10 +110,10 @@ impl Evaluator {
     /// Replaces the configuration. Returns `true` if any module may be affected: the caller must then call
     /// [`Evaluator::rules_for`] again and evaluate all modules. A changed downtime affects only waiting
     /// modules.
-    pub fn configure(&mut self, alerting: Alerting, ctx: &Context<'_>, zone: &TimeZone) -> bool {
-        let Alerting { rules, muted, min_intervals, .. } = &self.alerting;
-        let affects_all =
-            (rules, muted, min_intervals) != (&alerting.rules, &alerting.muted, &alerting.min_intervals);
+    pub fn configure(&mut self, alerting: AlertingConfig, ctx: &Context<'_>, zone: &TimeZone) -> bool {
+        let AlertingConfig { rules, muted_groups: muted, min_intervals, .. } = &self.alerting;
+        let affects_all = (rules, muted, min_intervals)
+            != (&alerting.rules, &alerting.muted_groups, &alerting.min_intervals);
         self.indexes = alerting.rules.iter().enumerate().map(|(index, rule)| (rule.id, index)).collect();
         self.max_rule_id = self.indexes.keys().copied().fold(self.max_rule_id, u32::max);
         self.alerting = alerting;
@@ -123,7 +123,7 @@ impl Evaluator {
     }
 
     /// Replaces the failed agents and their protected children.
-    pub fn set_cascade(&mut self, cascade: HashMap<AgentId, Above>, now: i64) {
+    pub fn set_cascade(&mut self, cascade: HashMap<AgentId, CascadeNode>, now: i64) {
         if self.suppressions.set_cascade(cascade, now) {
             self.wake_waiting(now);
         }
@@ -237,7 +237,7 @@ impl Evaluator {
         }
 
         let before = before.cloned().unwrap_or_default();
-        let begins_silence = !was_met && verdict == Verdict::Met && subject.is_of_silent_agent(ctx.now);
+        let begins_no_data = !was_met && verdict == Verdict::Met && subject.is_agent_not_reporting(ctx.now);
         let suppression = self.suppressions.find(&self.alerting, index, subject, ctx.now);
         let inputs = Inputs {
             rule,
@@ -247,9 +247,9 @@ impl Evaluator {
             exclusion,
             suppression: suppression.as_ref(),
             is_acknowledged: alerts.acknowledged.contains_key(&subject.id),
-            silence: match begins_silence {
-                true => alerts.silence_role(rule.id, subject.agent.last_contact),
-                false => SilenceRole::None,
+            no_data_role: match begins_no_data {
+                true => alerts.no_data_role(rule.id, subject.agent.last_contact),
+                false => NoDataRole::None,
             },
             min_intervals: &self.alerting.min_intervals,
         };
@@ -287,7 +287,7 @@ impl Evaluator {
             let rule = self.indexes.get(rule).and_then(|index| self.alerting.rules.get(*index));
             let has_begun =
                 state.is_open() && state.detail.as_ref().is_some_and(|one| one.began > acknowledged.at);
-            has_begun && rule.is_some_and(|rule| !rule.template.condition.is_about_each_sample())
+            has_begun && rule.is_some_and(|rule| !rule.template.condition.is_per_sample())
         };
         let is_worse = acknowledged.status == Status::Normal && alerts.states_of(subject.id).any(is_later);
         let has_alert = alerts.states_of(subject.id).any(is_counting);
@@ -318,7 +318,7 @@ impl Evaluator {
             (module.disabled, "the module was disabled"),
             (agent.quiet, "the agent was muted"),
             (module.quiet, "the module was muted"),
-            (self.alerting.muted.contains(&agent.group), "the agent's group was muted"),
+            (self.alerting.muted_groups.contains(&agent.group), "the agent's group was muted"),
             (
                 subject.state.status == Status::NotInit && is_built_in(&agent.name),
                 "the module is no longer measured",

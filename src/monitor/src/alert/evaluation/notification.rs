@@ -1,8 +1,8 @@
 //! Builds the notifications and events for a transition.
 
 use super::transition::{Change, Inputs, Transition};
-use super::{Cause, SilenceRole, Subject};
-use crate::alert::{News, Rule, Tell};
+use super::{Cause, NoDataRole, Subject};
+use crate::alert::{AlertPayload, Rule, RuleChannel};
 use crate::{AgentId, Event, EventType, ModuleId, ModuleState, Severity};
 
 /// A trigger or a resolve for one channel.
@@ -27,21 +27,26 @@ pub struct Notification {
     /// For an escalation: seconds after which it is sent if the problem is still open and unacknowledged. Otherwise 0.
     pub delay_s: u32,
     /// The notification's content.
-    pub news: News,
+    pub payload: AlertPayload,
 }
 
-fn notification(rule: &Rule, subject: &Subject<'_>, tell: Tell, news: News) -> Notification {
+fn notification(
+    rule: &Rule,
+    subject: &Subject<'_>,
+    rule_channel: RuleChannel,
+    payload: AlertPayload,
+) -> Notification {
     Notification {
         agent: subject.agent.id,
         module: subject.id,
         rule: rule.id,
-        channel: tell.way,
+        channel: rule_channel.channel,
         is_resolve: false,
         begin: 0,
         firings: 0,
-        group_wait_s: rule.gather_s,
-        delay_s: tell.after_s,
-        news,
+        group_wait_s: rule.group_wait_s,
+        delay_s: rule_channel.after_s,
+        payload,
     }
 }
 
@@ -53,32 +58,33 @@ pub(super) fn notifications(next: &Transition, inputs: &Inputs<'_>) -> Vec<Notif
     let Inputs { rule, subject, cause, .. } = *inputs;
     let previous = if let Cause::Sample { previous } = cause { previous } else { None };
     let is_resolve = next.triggers.is_empty();
-    let news = News {
+    let payload = AlertPayload {
         began: next.detail.began,
         resolution: next.resolution.unwrap_or_default().to_owned(),
-        agent_silent: next.detail.silence != SilenceRole::None,
-        ..News::of(rule, subject, previous, next.times_fired, is_resolve)
+        agent_silent: next.detail.no_data_role != NoDataRole::None,
+        ..AlertPayload::new(rule, subject, previous, next.times_fired, is_resolve)
     };
-    let resolves = next.resolves.iter().map(|channel| Tell { way: *channel, ..Tell::default() });
-    let one = |tell| Notification {
+    let resolves =
+        next.resolves.iter().map(|channel| RuleChannel { channel: *channel, ..RuleChannel::default() });
+    let build = |rule_channel| Notification {
         is_resolve,
         begin: next.state.begin,
         firings: next.state.firings,
-        ..notification(rule, subject, tell, news.clone())
+        ..notification(rule, subject, rule_channel, payload.clone())
     };
-    next.triggers.iter().copied().chain(resolves).map(one).collect()
+    next.triggers.iter().copied().chain(resolves).map(build).collect()
 }
 
 /// Returns the event for a transition, if it has one.
 pub(super) fn event(next: &Transition, inputs: &Inputs<'_>, now: i64) -> Option<Event> {
     let Inputs { rule, subject, .. } = *inputs;
-    let change = next.change.filter(|_| next.detail.silence != SilenceRole::Member)?;
+    let change = next.change.filter(|_| next.detail.no_data_role != NoDataRole::Member)?;
     let name = &rule.template.name;
-    let (module, about) = match next.detail.silence {
-        SilenceRole::Representative => (ModuleId(0), format!("all modules of {}", subject.agent.alias)),
+    let (module, subject_name) = match next.detail.no_data_role {
+        NoDataRole::Representative => (ModuleId(0), format!("all modules of {}", subject.agent.alias)),
         _ => (subject.id, subject.module.name.clone()),
     };
-    let text = |verb: &str| format!("Alert {verb} ({name}) assigned to ({about})");
+    let text = |verb: &str| format!("Alert {verb} ({name}) assigned to ({subject_name})");
     let (event_type, severity, text) = match (change, next.resolution) {
         (Change::Fired, _) => (EventType::AlertFired, rule.template.priority, text("fired")),
         (Change::Ceased, _) => (EventType::AlertCeased, rule.template.priority, text("ceased")),
@@ -87,8 +93,8 @@ pub(super) fn event(next: &Transition, inputs: &Inputs<'_>, now: i64) -> Option<
             (EventType::AlertCeased, Severity::Informational, format!("{}: {reason}", text("ceased")))
         }
         (Change::Suppressed, _) => {
-            let text = format!("Alert ({name}) of ({about}) was suppressed: {}", inputs.suppression?);
-            (EventType::AlertHeld, Severity::Informational, text)
+            let text = format!("Alert ({name}) of ({subject_name}) was suppressed: {}", inputs.suppression?);
+            (EventType::AlertSuppressed, Severity::Informational, text)
         }
     };
     Some(Event { module, ..alert_event(rule, subject, (event_type, severity, text), now)? })
@@ -130,12 +136,15 @@ pub fn force(
     let now = now_ms.div_euclid(1000);
     let state = ModuleState { data: "N/A".to_owned(), ..subject.state.clone() };
     let subject = &Subject { state: &state, ..*subject };
-    let one = |tell: &Tell, is_resolve| {
-        let mut news =
-            News { began: now, forced: true, ..News::of(rule, subject, None, times_fired, is_resolve) };
+    let build = |rule_channel: &RuleChannel, is_resolve| {
+        let mut payload = AlertPayload {
+            began: now,
+            forced: true,
+            ..AlertPayload::new(rule, subject, None, times_fired, is_resolve)
+        };
         if is_resolve && times_fired > 0 {
             "only the forced alert has ended; the real problem is still open"
-                .clone_into(&mut news.resolution);
+                .clone_into(&mut payload.resolution);
         }
         let (begin, firings, group_wait_s, delay_s) = (now_ms, 1, 0, 0);
         Notification {
@@ -144,11 +153,13 @@ pub fn force(
             firings,
             group_wait_s,
             delay_s,
-            ..notification(rule, subject, *tell, news)
+            ..notification(rule, subject, *rule_channel, payload)
         }
     };
-    let resolves = channels.iter().filter(|_| rule.tells_end).map(|tell| one(tell, true));
-    let notifications = channels.iter().map(|tell| one(tell, false)).chain(resolves).collect();
+    let resolves =
+        channels.iter().filter(|_| rule.notifies_recovery).map(|rule_channel| build(rule_channel, true));
+    let notifications =
+        channels.iter().map(|rule_channel| build(rule_channel, false)).chain(resolves).collect();
     let text = format!("Alert fired ({}) assigned to ({})", rule.template.name, subject.module.name);
     let event = alert_event(rule, subject, (EventType::AlertFired, rule.template.priority, text), now);
     (notifications, event.filter(|_| !channels.is_empty()))

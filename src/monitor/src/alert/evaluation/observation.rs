@@ -2,7 +2,7 @@
 
 use crate::alert::{Condition, Sample};
 use crate::safe_mode::is_paused;
-use crate::{Agent, Context, Module, ModuleId, ModuleState, ModuleType, Outcome, Status, interval_of};
+use crate::{Agent, Context, Module, ModuleId, ModuleState, ModuleType, Outcome, Status, effective_interval};
 
 /// The module being evaluated.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub enum Cause<'a> {
         previous: Option<&'a str>,
     },
     /// The status changed because samples are missing.
-    Silence,
+    NoData,
     /// The status changed because an operator changed a threshold. That needs no confirmation by further samples.
     ThresholdChange,
     /// The aggregate that a rule requested has been read.
@@ -57,11 +57,11 @@ pub(super) enum Verdict {
 impl<'a> Cause<'a> {
     /// Returns the cause for the outcome of a sample or check result, or `None` if the outcome does not
     /// affect alerts.
-    pub fn of_sample(outcome: &Outcome, previous: Option<&'a str>) -> Option<Cause<'a>> {
-        match (&outcome.refused, outcome.changed) {
+    pub fn from_outcome(outcome: &Outcome, previous: Option<&'a str>) -> Option<Cause<'a>> {
+        match (&outcome.rejection, outcome.status_change) {
             _ if outcome.duplicate || outcome.late => None,
             (None, _) => Some(Cause::Sample { previous }),
-            (Some(_), changed) => changed.map(|_| Cause::Silence),
+            (Some(_), changed) => changed.map(|_| Cause::NoData),
         }
     }
 
@@ -69,7 +69,7 @@ impl<'a> Cause<'a> {
     pub(super) fn is_sample_for(&self, rule: u32, condition: &Condition) -> bool {
         match self {
             Cause::Sample { .. } => !condition.is_aggregate(),
-            Cause::Silence => condition.tests_status(),
+            Cause::NoData => condition.tests_status(),
             Cause::Aggregate { rule: requested, has_new_sample, .. } => *requested == rule && *has_new_sample,
             Cause::ThresholdChange | Cause::Recheck => false,
         }
@@ -78,7 +78,7 @@ impl<'a> Cause<'a> {
 
 impl Subject<'_> {
     pub(super) fn interval_s(&self) -> i64 {
-        i64::from(interval_of(self.agent, self.module))
+        i64::from(effective_interval(self.agent, self.module))
     }
 
     /// Returns whether the module is unknown because it has no current value, rather than because evaluating
@@ -88,9 +88,9 @@ impl Subject<'_> {
     }
 
     /// Returns whether the module is unknown because its whole agent has stopped reporting.
-    pub(super) fn is_of_silent_agent(&self, now: i64) -> bool {
-        let is_silent = self.agent.last_contact + 2 * i64::from(self.agent.interval_s) < now;
-        is_silent && self.has_no_value() && !self.module.is_check()
+    pub(super) fn is_agent_not_reporting(&self, now: i64) -> bool {
+        let is_overdue = self.agent.last_contact + 2 * i64::from(self.agent.interval_s) < now;
+        is_overdue && self.has_no_value() && !self.module.is_check()
     }
 
     /// Returns when the value of an asynchronous module expires. Its status returns to normal at the same
@@ -117,14 +117,14 @@ impl Subject<'_> {
     /// Estimates how many consecutive samples met a condition while no rule was counting them.
     pub(super) fn estimate_streak(&self, condition: &Condition) -> u32 {
         let state = self.state;
-        let held_s = match condition {
+        let duration_s = match condition {
             _ if condition.tests_status() => state.utimestamp - state.last_status_change,
             // An unchanged value is not stored again.
             _ if self.module.history_data => state.timestamp - state.last_try,
             _ => 0,
         };
-        let further = if held_s > 0 { (held_s / self.interval_s()).max(1) } else { 0 };
-        u32::try_from(further + 1).unwrap_or(u32::MAX)
+        let additional = if duration_s > 0 { (duration_s / self.interval_s()).max(1) } else { 0 };
+        u32::try_from(additional + 1).unwrap_or(u32::MAX)
     }
 
     /// Tests a rule's condition. `was_met` is the last result, for conditions that only a sample can decide.
@@ -148,17 +148,17 @@ impl Subject<'_> {
                 return Verdict::Expired;
             }
         }
-        let mut sample = Sample { value: &state.data, before: None, status: state.status, aggregate: None };
+        let mut sample = Sample { value: &state.data, previous: None, status: state.status, aggregate: None };
         let is_met = match cause {
             Cause::Aggregate { rule: requested, value, .. } if requested == rule => {
                 sample.aggregate = value;
                 condition.is_met(&sample)
             }
             Cause::Sample { previous } if !condition.is_aggregate() => {
-                sample.before = previous;
+                sample.previous = previous;
                 condition.is_met(&sample)
             }
-            _ if condition.is_aggregate() || condition.is_about_each_sample() => was_met,
+            _ if condition.is_aggregate() || condition.is_per_sample() => was_met,
             _ => condition.is_met(&sample),
         };
         if is_met { Verdict::Met } else { Verdict::NotMet }

@@ -36,7 +36,8 @@ pub struct AlertDetail {
     /// Whether an event already records that this firing is suppressed.
     pub suppression_logged: bool,
     /// Whether the alert is one of many with the same cause: an agent that stopped reporting.
-    pub silence: SilenceRole,
+    #[serde(rename = "silence")]
+    pub no_data_role: NoDataRole,
 }
 
 /// A channel that was sent a trigger.
@@ -60,7 +61,7 @@ pub struct Recipient {
 /// one of these alerts records events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SilenceRole {
+pub enum NoDataRole {
     /// The alert concerns only its own module.
     #[default]
     None,
@@ -98,11 +99,12 @@ impl AlertState {
         let Counters { matches, last_fired, .. } = self.counters;
         let recipient =
             |channel| Recipient { channel, notified_at: last_fired, open: true, is_postponed: false };
-        let notified = rule.tells.iter().filter(|tell| self.is_open() && tell.from <= self.firings);
+        let notified =
+            rule.channels.iter().filter(|rule_channel| self.is_open() && rule_channel.from <= self.firings);
         AlertDetail {
             streak: matches.min(rule.required_samples()),
             began: self.begin,
-            recipients: notified.map(|tell| recipient(tell.way)).collect(),
+            recipients: notified.map(|rule_channel| recipient(rule_channel.channel)).collect(),
             ..AlertDetail::default()
         }
     }
@@ -110,7 +112,7 @@ impl AlertState {
 
 /// An operator's acknowledgement of a module's problem (`tproblem`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Acknowledged {
+pub struct Acknowledgement {
     /// The module's status when it was acknowledged. Normal if the problem is an alert on the module's value.
     pub status: Status,
     /// Time of the acknowledgement, in Unix seconds.
@@ -119,7 +121,7 @@ pub struct Acknowledged {
     pub until: i64,
 }
 
-impl Acknowledged {
+impl Acknowledgement {
     /// Returns whether the acknowledgement still applies to a module with this status: the problem has
     /// neither ended nor become worse.
     pub fn applies(&self, status: Status, has_alert: bool, now: i64) -> bool {
@@ -156,7 +158,7 @@ mod tests {
             (Normal, 0, Critical, true, 200, false),
             (Normal, 0, Unknown, true, 200, false),
         ] {
-            let one = Acknowledged { status: acknowledged, at: 100, until };
+            let one = Acknowledgement { status: acknowledged, at: 100, until };
             assert_eq!(one.applies(status, has_alert, now), applies, "{one:?} {status:?}");
         }
     }

@@ -1,7 +1,7 @@
 //! Reasons for suppressing a notification: a rule's active hours, downtimes and cascade protection.
 
-use super::{Alerting, Subject};
-use crate::alert::{Above, held_back_by};
+use super::{AlertingConfig, Subject};
+use crate::alert::{CascadeNode, find_suppressing_ancestor};
 use crate::{AgentId, Context};
 use jiff::tz::TimeZone;
 use std::collections::HashMap;
@@ -46,15 +46,15 @@ pub(super) struct Suppressions {
     within_hours: Vec<bool>,
     /// Indexes of the active downtimes.
     downtimes: Vec<usize>,
-    cascade: HashMap<AgentId, Above>,
+    cascade: HashMap<AgentId, CascadeNode>,
     /// Earlier states of the cascade, and when they ended. A child may report its recovery one interval after its parent.
-    history: Vec<(i64, HashMap<AgentId, Above>)>,
+    history: Vec<(i64, HashMap<AgentId, CascadeNode>)>,
 }
 
 impl Suppressions {
     /// Recomputes which rules are within their active hours and which downtimes are active. Returns whether
     /// either has changed.
-    pub(super) fn update(&mut self, alerting: &Alerting, ctx: &Context<'_>, zone: &TimeZone) -> bool {
+    pub(super) fn update(&mut self, alerting: &AlertingConfig, ctx: &Context<'_>, zone: &TimeZone) -> bool {
         let local_s = ctx.now + ctx.local_offset_s;
         let within_hours: Vec<bool> = alerting
             .rules
@@ -70,11 +70,11 @@ impl Suppressions {
     }
 
     /// Replaces the failed agents and their children. Returns whether they have changed.
-    pub(super) fn set_cascade(&mut self, cascade: HashMap<AgentId, Above>, now: i64) -> bool {
+    pub(super) fn set_cascade(&mut self, cascade: HashMap<AgentId, CascadeNode>, now: i64) -> bool {
         if cascade == self.cascade {
             return false;
         }
-        let has_failed = |above: Option<&Above>| above.is_some_and(|above| !above.fired.is_empty());
+        let has_failed = |node: Option<&CascadeNode>| node.is_some_and(|node| !node.fired.is_empty());
         let before = std::mem::replace(&mut self.cascade, cascade);
         self.history.retain(|(ended, _)| ended + HISTORY_S > now);
         if before.iter().any(|(agent, old)| has_failed(Some(old)) && !has_failed(self.cascade.get(agent))) {
@@ -87,7 +87,7 @@ impl Suppressions {
     /// Returns the suppression, if any, that applies to a module and the rule with this index.
     pub(super) fn find(
         &self,
-        alerting: &Alerting,
+        alerting: &AlertingConfig,
         rule: usize,
         subject: &Subject<'_>,
         now: i64,
@@ -103,7 +103,7 @@ impl Suppressions {
             self.history.iter().map(|(ended, cascade)| (Some(ended + subject.interval_s() + 1), cascade));
         let earlier = earlier.filter(|(until, _)| Some(now) < *until);
         std::iter::once((None, &self.cascade)).chain(earlier).find_map(|(until, cascade)| {
-            let parent = held_back_by(subject.agent.id, cascade)?;
+            let parent = find_suppressing_ancestor(subject.agent.id, cascade)?;
             Some(Suppression::Parent { name: cascade.get(&parent)?.name.clone(), until })
         })
     }

@@ -1,10 +1,10 @@
 //! Computes the next state of one rule on one module, and the resulting notifications.
 
 use super::observation::Verdict;
-use super::{AlertDetail, AlertState, Cause, Recipient, SilenceRole, Subject, Suppression};
+use super::{AlertDetail, AlertState, Cause, NoDataRole, Recipient, Subject, Suppression};
 use crate::Context;
-use crate::alert::counters::Step;
-use crate::alert::{Counters, Rule, Tell};
+use crate::alert::counters::RecoveryStep;
+use crate::alert::{Counters, Rule, RuleChannel};
 use std::collections::BTreeMap;
 
 /// Everything that a transition depends on, besides the alert's state.
@@ -19,7 +19,7 @@ pub(super) struct Inputs<'a> {
     pub(super) suppression: Option<&'a Suppression>,
     pub(super) is_acknowledged: bool,
     /// The role that the alert takes if its condition is first met now.
-    pub(super) silence: SilenceRole,
+    pub(super) no_data_role: NoDataRole,
     /// Minimum seconds between two triggers of the same alert, by channel.
     pub(super) min_intervals: &'a BTreeMap<u32, u32>,
 }
@@ -39,7 +39,7 @@ pub(super) enum Change {
 pub(super) struct Transition {
     pub(super) state: AlertState,
     pub(super) detail: AlertDetail,
-    pub(super) triggers: Vec<Tell>,
+    pub(super) triggers: Vec<RuleChannel>,
     /// Ids of the channels that are sent a resolve.
     pub(super) resolves: Vec<u32>,
     /// Why the problem ended, unless the module recovered.
@@ -61,7 +61,7 @@ pub(super) fn transition(mut state: AlertState, inputs: &Inputs<'_>, ctx: &Conte
         (Some(reason), _) => next.close(inputs, reason),
         (None, Verdict::Expired) => next.close(inputs, "the asynchronous module sent no further data"),
         (None, Verdict::NotMet) => next.recover(inputs, ctx),
-        (None, Verdict::Met) => next.hold(inputs, ctx),
+        (None, Verdict::Met) => next.handle_met(inputs, ctx),
         (None, Verdict::Indeterminate) => {}
     }
     next.detail.recipients.retain(|one| one.open || ctx.now < inputs.next_trigger_at(one));
@@ -111,7 +111,7 @@ impl Transition {
     fn recover(&mut self, inputs: &Inputs<'_>, ctx: &Context<'_>) {
         (self.detail.streak, self.detail.suppression_logged) = (0, false);
         let limits = &inputs.rule.template.limits;
-        if inputs.freezes_counters() && !limits.starts_over {
+        if inputs.freezes_counters() && !limits.resets_on_mismatch {
             return;
         }
         // An alert whose acknowledgement has ended is open with no firing counted.
@@ -119,12 +119,12 @@ impl Transition {
         let (counters, step) = Counters { fired, ..self.state.counters }.recover(limits, inputs.time(ctx));
         self.state.counters = counters;
         match step {
-            Step::Nothing => {}
-            Step::Ceased => {
+            RecoveryStep::Unchanged => {}
+            RecoveryStep::Ceased => {
                 self.detail.recipients.iter_mut().for_each(|one| one.open = false);
                 self.change = Some(Change::Ceased);
             }
-            Step::Recovered { times_fired } => {
+            RecoveryStep::Recovered { times_fired } => {
                 self.times_fired = times_fired;
                 self.resolve(inputs);
             }
@@ -135,7 +135,7 @@ impl Transition {
         let mut was_notified = false;
         for recipient in self.detail.recipients.iter_mut().filter(|one| one.open) {
             (recipient.open, was_notified) = (false, true);
-            if inputs.rule.tells_end {
+            if inputs.rule.notifies_recovery {
                 self.resolves.push(recipient.channel);
             }
         }
@@ -144,7 +144,7 @@ impl Transition {
     }
 
     /// Handles a condition that is met.
-    fn hold(&mut self, inputs: &Inputs<'_>, ctx: &Context<'_>) {
+    fn handle_met(&mut self, inputs: &Inputs<'_>, ctx: &Context<'_>) {
         let Inputs { rule, subject, .. } = *inputs;
         let (limits, condition) = (&rule.template.limits, &rule.template.condition);
         self.count_streak(inputs, ctx);
@@ -156,7 +156,7 @@ impl Transition {
             self.wake(*until);
         }
         if inputs.freezes_counters() {
-            return self.wait(inputs);
+            return self.handle_met_while_frozen(inputs);
         }
 
         let since = self.count_match(inputs, ctx);
@@ -176,7 +176,7 @@ impl Transition {
             return;
         }
         self.notify(inputs, is_due, ctx);
-        if !condition.is_about_each_sample() {
+        if !condition.is_per_sample() {
             self.wake(self.state.counters.since + limits.period_s + 1);
         }
     }
@@ -188,7 +188,7 @@ impl Transition {
         if streak == 0 && !self.state.is_open() {
             let changed_at = subject.state.last_status_change;
             self.detail.began = if condition.tests_status() && changed_at > 0 { changed_at } else { ctx.now };
-            self.detail.silence = inputs.silence;
+            self.detail.no_data_role = inputs.no_data_role;
         }
         if inputs.is_sample() {
             streak = streak.saturating_add(1);
@@ -200,7 +200,7 @@ impl Transition {
         if self.state.is_open() || (is_confirmed && condition.tests_status()) {
             streak = required;
         }
-        let needs_samples = condition.is_about_each_sample() || condition.is_aggregate();
+        let needs_samples = condition.is_per_sample() || condition.is_aggregate();
         if let Some(from) = subject.missing_samples_count_from().filter(|_| !needs_samples) {
             let missed = (ctx.now - from).max(0) / subject.interval_s();
             streak = streak.max(u32::try_from(missed + 1).unwrap_or(u32::MAX));
@@ -212,7 +212,7 @@ impl Transition {
     }
 
     /// Handles a condition that is met while the counters are frozen.
-    fn wait(&mut self, inputs: &Inputs<'_>) {
+    fn handle_met_while_frozen(&mut self, inputs: &Inputs<'_>) {
         if self.state.is_open() {
             return;
         }
@@ -220,7 +220,7 @@ impl Transition {
             if self.detail.streak == inputs.rule.required_samples() {
                 self.log_suppression();
             }
-        } else if inputs.rule.template.limits.starts_over {
+        } else if inputs.rule.template.limits.resets_on_mismatch {
             self.state.counters.matches = 0;
         }
     }
@@ -242,9 +242,9 @@ impl Transition {
             (*begin, *firings) = (ctx.now.max(*begin + 1), 0);
             self.detail.recipients.iter_mut().for_each(|one| one.open = false);
         }
-        let is_over = inputs.time(ctx) > counters.since + limits.period_s;
-        let may_repeat = is_sample || !template.condition.is_about_each_sample();
-        if counters.fired > 0 && is_over && may_repeat {
+        let has_interval_ended = inputs.time(ctx) > counters.since + limits.period_s;
+        let may_repeat = is_sample || !template.condition.is_per_sample();
+        if counters.fired > 0 && has_interval_ended && may_repeat {
             (counters.matches, counters.fired) = (0, 0);
         }
         if counters.matches == 0 {
@@ -253,12 +253,12 @@ impl Transition {
         if is_sample || counters.matches == 0 {
             counters.matches = counters.matches.saturating_add(1);
         }
-        if !limits.starts_over {
+        if !limits.resets_on_mismatch {
             return counters.since;
         }
         counters.matches = counters.matches.max(self.detail.streak);
         // Time spent suppressed or acknowledged does not shorten the repeat interval.
-        if is_over || !is_sample { ctx.now } else { counters.since }
+        if has_interval_ended || !is_sample { ctx.now } else { counters.since }
     }
 
     fn fire(&mut self, inputs: &Inputs<'_>, since: i64, ctx: &Context<'_>) {
@@ -269,8 +269,8 @@ impl Transition {
         (counters.fired, counters.last_fired) = (counters.fired + 1, ctx.now);
         self.state.firings = self.state.firings.saturating_add(1);
         self.detail.suppression_logged = false;
-        let is_silent = self.state.standby || inputs.is_acknowledged;
-        if !is_silent && !inputs.rule.channels_for(self.state.firings).is_empty() {
+        let is_muted = self.state.standby || inputs.is_acknowledged;
+        if !is_muted && !inputs.rule.channels_for(self.state.firings).is_empty() {
             self.change = Some(Change::Fired);
         }
     }
@@ -282,8 +282,8 @@ impl Transition {
             return;
         }
         self.times_fired = self.state.counters.fired;
-        for tell in inputs.rule.channels_for(self.state.firings) {
-            let index = self.detail.recipients.iter().position(|one| one.channel == tell.way);
+        for rule_channel in inputs.rule.channels_for(self.state.firings) {
+            let index = self.detail.recipients.iter().position(|one| one.channel == rule_channel.channel);
             let earlier = index.and_then(|index| self.detail.recipients.get_mut(index));
             let allowed_at = earlier.as_deref().map_or(ctx.now, |one| inputs.next_trigger_at(one));
             if let Some(earlier) = earlier.filter(|one| one.open) {
@@ -300,13 +300,17 @@ impl Transition {
                 self.wake(allowed_at);
                 continue;
             }
-            let recipient =
-                Recipient { channel: tell.way, notified_at: ctx.now, open: true, is_postponed: false };
+            let recipient = Recipient {
+                channel: rule_channel.channel,
+                notified_at: ctx.now,
+                open: true,
+                is_postponed: false,
+            };
             match index.and_then(|index| self.detail.recipients.get_mut(index)) {
                 Some(earlier) => *earlier = recipient,
                 None => self.detail.recipients.push(recipient),
             }
-            self.triggers.push(tell);
+            self.triggers.push(rule_channel);
         }
     }
 }

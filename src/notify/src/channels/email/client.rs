@@ -3,7 +3,7 @@
 use super::oauth::TokenSource;
 use super::session::{Envelope, Session, SessionError, Transaction};
 use crate::SmtpSettings;
-use elpis_monitor::alert::Relay;
+use elpis_monitor::alert::SmtpRelay;
 use elpis_monitor::channel::{Mailbox, ascii_host};
 use elpis_tls::outbound::Outbound;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
@@ -34,7 +34,7 @@ pub(crate) struct SmtpClient {
 
 #[derive(Debug)]
 struct Server {
-    address: Relay,
+    address: SmtpRelay,
     state: Arc<Mutex<ServerState>>,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Slot<'a> {
 
 impl SmtpClient {
     pub(crate) fn new(settings: &SmtpSettings, outbound: Outbound) -> Result<SmtpClient, String> {
-        let servers = Relay::list(&settings.servers)?;
+        let servers = SmtpRelay::parse_list(&settings.servers)?;
         if servers.is_empty() {
             return Err(
                 "no SMTP server is set; run `elpis alert delivery --relay smtp://HOST:PORT`".to_owned()

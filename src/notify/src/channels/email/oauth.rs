@@ -2,7 +2,7 @@
 
 use crate::{SmtpSettings, http};
 use elpis_monitor::channel::parse_url;
-use elpis_monitor::format::short;
+use elpis_monitor::format::ellipsize;
 use elpis_tls::outbound::Outbound;
 use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
@@ -78,7 +78,7 @@ impl TokenSource {
                 .into_iter()
                 .filter(|secret| !secret.is_empty());
             let error = secrets.fold(error, |error, secret| error.replace(secret, "…"));
-            let error = short(error.lines().next().unwrap_or_default().trim(), 250);
+            let error = ellipsize(error.lines().next().unwrap_or_default().trim(), 250);
             return Err(format!("no OAuth token: {} responded {} {error}", response.host, response.status));
         };
         let lifetime = json["expires_in"].as_u64().or_else(|| json["expires_in"].as_str()?.parse().ok());

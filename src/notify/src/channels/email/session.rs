@@ -1,7 +1,7 @@
 //! One SMTP connection. It uses the library's connection type directly, because its transport type has no read timeout
 //! and aborts a message when one recipient is rejected.
 
-use elpis_monitor::alert::{Encryption, Relay};
+use elpis_monitor::alert::{Encryption, SmtpRelay};
 use elpis_tls::outbound::{Outbound, describe};
 use lettre::Address;
 use lettre::transport::smtp::Error;
@@ -97,7 +97,7 @@ async fn step<T>(
 
 /// Connects to the first address of the server that accepts, reads the greeting and sends EHLO.
 async fn connect(
-    server: &Relay,
+    server: &SmtpRelay,
     ehlo_name: &ClientId,
     implicit_tls: Option<TlsParameters>,
 ) -> Result<AsyncSmtpConnection, String> {
@@ -127,7 +127,7 @@ async fn connect(
 impl Session {
     /// Connects, starts TLS and authenticates.
     pub(super) async fn open(
-        server: &Relay,
+        server: &SmtpRelay,
         ehlo_name: &ClientId,
         login: Option<(&[Mechanism], Credentials)>,
         outbound: &Outbound,
@@ -139,9 +139,9 @@ impl Session {
             let tls = TlsParameters::builder(server.host.clone()).certificate_store(CertificateStore::None);
             let tls = tls.dangerous_accept_invalid_certs(true).dangerous_accept_invalid_hostnames(true);
             let tls = tls.build_rustls().map_err(failed)?;
-            let implicit_tls = (server.encryption == Encryption::Whole).then(|| tls.clone());
+            let implicit_tls = (server.encryption == Encryption::ImplicitTls).then(|| tls.clone());
             // Opportunistic TLS is not verified, because the alternative would be plain text. Credentials require verified TLS.
-            let requires_tls = server.encryption != Encryption::Offered || login.is_some();
+            let requires_tls = server.encryption != Encryption::Opportunistic || login.is_some();
             let mut connection = connect(server, ehlo_name, implicit_tls).await?;
             if connection.can_starttls()
                 && let Err(error) = connection.starttls(tls, ehlo_name).await

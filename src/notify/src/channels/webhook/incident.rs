@@ -51,7 +51,7 @@ fn details(notification: &Notification) -> Map<String, Value> {
         ("agent", &news.agent),
         ("module", &news.module),
         ("value", &news.value),
-        ("threshold", &news.limit),
+        ("threshold", &news.threshold),
         ("condition", &news.condition),
         ("reason", &news.reason),
         ("began", &began),

@@ -8,9 +8,9 @@ pub(crate) fn payload(notification: &Notification) -> Value {
     let problem = |item: &Item| {
         let news = &item.news;
         json!({
-            "problem": item.problem, "is_over": item.cause == Cause::Recovered, "state": news.status.word(),
+            "problem": item.problem, "is_over": item.cause == Cause::Recovered, "state": news.status.as_str(),
             "agent": news.agent, "module": news.module, "id": item.module,
-            "value": news.data, "shown": news.value, "limit": news.limit, "since": news.since, "rule": news.rule,
+            "value": news.data, "shown": news.value, "limit": news.threshold, "since": news.since, "rule": news.rule,
             "began": item.began(), "reason": news.reason, "condition": news.condition, "priority": news.priority,
             "description": news.description, "resolution": news.resolution, "forced": news.forced,
         })

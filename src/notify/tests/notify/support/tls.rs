@@ -41,8 +41,8 @@ impl Identity {
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         let chain = vec![CertificateDer::from_pem_slice(self.certificate.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).unwrap();
-        let config =
-            ServerConfig::builder_with_provider(elpis_tls::crypto()).with_safe_default_protocol_versions();
+        let config = ServerConfig::builder_with_provider(elpis_tls::crypto_provider())
+            .with_safe_default_protocol_versions();
         Arc::new(config.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap()).into()
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Validations {
     /// The validation time of each event in the batch, if it is validated.
-    pub(super) of_events: Vec<Option<i64>>,
+    pub(super) by_event: Vec<Option<i64>>,
     /// The validation time for each module's stored events that are still new.
     pub(super) modules: BTreeMap<ModuleId, i64>,
     /// The validation time for each agent's stored "no data" events.
@@ -16,23 +16,23 @@ pub(super) struct Validations {
 }
 
 pub(super) fn validations(events: &[Event]) -> Validations {
-    let mut found = Validations { of_events: vec![None; events.len()], ..Validations::default() };
+    let mut result = Validations { by_event: vec![None; events.len()], ..Validations::default() };
     // Iterate backwards, so that the maps always hold the next validating event.
-    for (event, validated_at) in events.iter().zip(&mut found.of_events).rev() {
+    for (event, validated_at) in events.iter().zip(&mut result.by_event).rev() {
         let next = match event.module {
             ModuleId(0) => {
-                found.agents.get(&event.agent).filter(|_| event.event_type == EventType::GoingUnknown)
+                result.agents.get(&event.agent).filter(|_| event.event_type == EventType::GoingUnknown)
             }
-            module => found.modules.get(&module),
+            module => result.modules.get(&module),
         };
         *validated_at = if event.validated { Some(event.utimestamp) } else { next.copied() };
         match (event.validates_earlier, event.module) {
             (false, _) => None,
-            (true, ModuleId(0)) => found.agents.insert(event.agent, event.utimestamp),
-            (true, module) => found.modules.insert(module, event.utimestamp),
+            (true, ModuleId(0)) => result.agents.insert(event.agent, event.utimestamp),
+            (true, module) => result.modules.insert(module, event.utimestamp),
         };
     }
-    found
+    result
 }
 
 #[cfg(test)]
@@ -41,7 +41,7 @@ mod tests {
     use elpis_monitor::{GroupId, Severity, Status};
 
     #[test]
-    fn an_event_is_validated_by_the_next_one_of_its_module_or_agent() {
+    fn event_is_validated_by_next_event_of_same_module_or_agent() {
         let event = |(utimestamp, module, event_type, validates_earlier)| Event {
             agent: AgentId(1),
             module: ModuleId(module),
@@ -65,7 +65,7 @@ mod tests {
             (16, 0, EventType::Error, true),
         ];
         let expected = Validations {
-            of_events: vec![Some(15), Some(16), None, Some(15), None, None, None],
+            by_event: vec![Some(15), Some(16), None, Some(15), None, None, None],
             modules: [(ModuleId(7), 10)].into(),
             agents: [(AgentId(1), 16)].into(),
         };

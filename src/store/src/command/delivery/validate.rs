@@ -1,16 +1,16 @@
 //! Validation of the delivery settings. Pure.
 
-use super::Delivery;
+use super::DeliverySettings;
 use elpis_monitor::channel::{ascii_host, validate_url};
-use elpis_monitor::setting::{Changed, line};
+use elpis_monitor::setting::{SettingChange, parse_line};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::net::IpAddr;
 
 /// Checks the settings that changed, and those that depend on them. An error begins with the setting's name.
-pub(super) fn changes(delivery: &Delivery, changed: &[Changed]) -> Result<(), String> {
-    for Changed { name, values: (_, value) } in changed {
+pub(super) fn changes(delivery: &DeliverySettings, changed: &[SettingChange]) -> Result<(), String> {
+    for SettingChange { name, values: (_, value) } in changed {
         let checked = match *name {
             _ if value.is_empty() => Ok(()),
             "heartbeat" => validate_url(value).map(drop),
@@ -23,7 +23,7 @@ pub(super) fn changes(delivery: &Delivery, changed: &[Changed]) -> Result<(), St
     oauth(delivery)
 }
 
-fn oauth(delivery: &Delivery) -> Result<(), String> {
+fn oauth(delivery: &DeliverySettings) -> Result<(), String> {
     let has_refresh_token = !delivery.oauth_refresh_token.expose().is_empty();
     let missing = match delivery.oauth_token_url.as_str() {
         "" => return Ok(()),
@@ -79,8 +79,8 @@ pub(super) fn describe_certificates(pem: &str) -> String {
     }
 }
 
-pub(super) fn token_url(typed: &str) -> Result<String, String> {
-    let text = line(typed, 500)?;
+pub(super) fn token_url(input: &str) -> Result<String, String> {
+    let text = parse_line(input, 500)?;
     if text.is_empty() {
         return Ok(text);
     }
@@ -94,8 +94,8 @@ pub(super) fn token_url(typed: &str) -> Result<String, String> {
     Ok(text)
 }
 
-pub(super) fn proxy(typed: &str) -> Result<String, String> {
-    let text = line(typed, 500)?;
+pub(super) fn proxy(input: &str) -> Result<String, String> {
+    let text = parse_line(input, 500)?;
     if text.is_empty() {
         return Ok(text);
     }
@@ -111,7 +111,7 @@ pub(super) fn proxy(typed: &str) -> Result<String, String> {
     Ok(url.origin().ascii_serialization())
 }
 
-pub(super) fn no_proxy(typed: &str) -> Result<String, String> {
+pub(super) fn no_proxy(input: &str) -> Result<String, String> {
     let normalize = |entry: &str| {
         let (address, prefix) =
             entry.split_once('/').map_or((entry, None), |(address, prefix)| (address, Some(prefix)));
@@ -129,21 +129,21 @@ pub(super) fn no_proxy(typed: &str) -> Result<String, String> {
         normalized
             .ok_or("enter host names, domains, IP addresses or networks such as 10.0.0.0/8, without ports")
     };
-    let text = line(typed, 2000)?;
+    let text = parse_line(input, 2000)?;
     let entries = text.split([',', ';', ' ']).filter(|entry| !entry.is_empty());
     Ok(entries.map(normalize).collect::<Result<Vec<_>, _>>()?.join(", "))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::DELIVERY;
+    use super::super::DELIVERY_SETTINGS;
     use super::*;
-    use elpis_monitor::setting::change;
+    use elpis_monitor::setting::apply_changes;
 
-    fn save(settings: &[(&str, &str)]) -> Result<Delivery, String> {
-        let wanted = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let mut delivery = Delivery::default();
-        let changed = change(DELIVERY, &mut delivery, &wanted)?;
+    fn save(settings: &[(&str, &str)]) -> Result<DeliverySettings, String> {
+        let values = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let mut delivery = DeliverySettings::default();
+        let changed = apply_changes(DELIVERY_SETTINGS, &mut delivery, &values)?;
         changes(&delivery, &changed).map(|()| delivery)
     }
 

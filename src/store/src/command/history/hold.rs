@@ -1,13 +1,13 @@
 //! The retention hold: data that was waiting to be archived when archiving stopped is exempt from the main database's
 //! retention, until archiving resumes or an operator releases the hold.
 
-use super::{History, SetHistory, read};
-use crate::batch::Stop;
+use super::{HistorySettings, SetHistory, read};
+use crate::batch::TxAbort;
 use crate::command::{Applied, Command};
 use jiff::Timestamp;
 use sqlx::mysql::MySqlConnection;
 
-const PAUSED: &str = "Archiving is paused because the database was restored from a backup. Data that is waiting to be \
+const PAUSED_NOTICE: &str = "Archiving is paused because the database was restored from a backup. Data that is waiting to be \
  archived is not deleted, so the main database keeps growing. Resume with `elpis history set \
  --take-over` (with `--here --start-fresh` instead if the history database ran on lost nodes), or stop \
  archiving with `elpis history off`.";
@@ -23,7 +23,7 @@ pub struct RetentionHold {
     pub before: [i64; 3],
 }
 
-impl History {
+impl HistorySettings {
     /// Returns whether numeric samples, text samples and events are being archived, or will be when the pause
     /// ends.
     fn archived_kinds(&self) -> [bool; 3] {
@@ -43,9 +43,9 @@ impl History {
     }
 
     /// Returns the hold that applies once these settings are replaced by `next` at the Unix time `now`.
-    pub(super) fn hold_after(&self, next: &History, now: i64) -> RetentionHold {
+    pub(super) fn hold_after(&self, next: &HistorySettings, now: i64) -> RetentionHold {
         // Any change by an operator ends the pause.
-        let next = History { hold: RetentionHold::default(), ..next.clone() };
+        let next = HistorySettings { hold: RetentionHold::default(), ..next.clone() };
         let (was_archived, is_archived) = (self.archived_kinds(), next.archived_kinds());
         let before = [0, 1, 2].map(|kind| match (was_archived[kind], is_archived[kind]) {
             (_, true) => 0,
@@ -58,7 +58,7 @@ impl History {
     /// Returns a notice that explains what is held and how to end the hold; `None` = nothing is held.
     pub fn hold_notice(&self) -> Option<String> {
         if self.hold.paused {
-            return Some(PAUSED.to_owned());
+            return Some(PAUSED_NOTICE.to_owned());
         }
         let held = KINDS.into_iter().zip(self.hold.before).filter(|(_, before)| *before > 0);
         let held: Vec<String> = held
@@ -82,12 +82,12 @@ impl History {
 pub struct ReleaseRetentionHold;
 
 impl Command for ReleaseRetentionHold {
-    type Done = ();
-    const DOING: &'static str = "releasing the retention hold";
+    type Output = ();
+    const DESCRIPTION: &'static str = "releasing the retention hold";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let before = read(c).await?;
-        let after = History { hold: RetentionHold::default(), ..before.clone() };
+        let after = HistorySettings { hold: RetentionHold::default(), ..before.clone() };
         SetHistory::write(c, &before, &after, &[]).await
     }
 }
@@ -98,19 +98,20 @@ mod tests {
 
     const ALL: Option<i64> = Some(i64::MIN);
 
-    fn changed(from: &History, to: History, now: i64) -> History {
-        History { hold: from.hold_after(&to, now), ..to }
+    fn changed(from: &HistorySettings, to: HistorySettings, now: i64) -> HistorySettings {
+        HistorySettings { hold: from.hold_after(&to, now), ..to }
     }
 
     #[test]
-    fn every_way_of_stopping_holds_what_was_waiting() {
-        let on = History { enabled: true, text_days: 10, event_days: 20, ..History::default() };
+    fn stopping_archiving_always_holds_pending_data() {
+        let on =
+            HistorySettings { enabled: true, text_days: 10, event_days: 20, ..HistorySettings::default() };
         assert_eq!((on.retention_starts(), on.hold_notice()), ([None; 3], None));
-        let off = changed(&on, History { enabled: false, ..on.clone() }, 500);
+        let off = changed(&on, HistorySettings { enabled: false, ..on.clone() }, 500);
         assert_eq!(off.retention_starts(), [Some(500); 3]);
-        let forgotten = changed(&off, History::default(), 900);
+        let forgotten = changed(&off, HistorySettings::default(), 900);
         assert_eq!(forgotten.retention_starts(), [Some(500); 3]);
-        let no_texts = changed(&on, History { text_days: 0, ..on.clone() }, 600);
+        let no_texts = changed(&on, HistorySettings { text_days: 0, ..on.clone() }, 600);
         assert_eq!(no_texts.retention_starts(), [None, Some(600), None]);
         let notice = no_texts.hold_notice().unwrap();
         assert!(notice.contains(": text samples before 1970-01-01 00:10 UTC. "), "{notice}");
@@ -120,7 +121,7 @@ mod tests {
     #[test]
     fn a_restore_holds_new_data_too_until_an_operator_decides() {
         let hold = RetentionHold { paused: true, ..RetentionHold::default() };
-        let restored = History { text_days: 10, hold, ..History::default() };
+        let restored = HistorySettings { text_days: 10, hold, ..HistorySettings::default() };
         assert_eq!(restored.retention_starts(), [None, None, ALL]);
         assert!(restored.hold_notice().unwrap().contains("`elpis history set --take-over`"));
         assert_eq!(changed(&restored, restored.clone(), 700).retention_starts(), [Some(700), Some(700), ALL]);

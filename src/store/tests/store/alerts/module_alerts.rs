@@ -17,9 +17,9 @@ impl World {
 }
 
 #[tokio::test]
-async fn the_detail_of_a_state_is_ignored_once_an_earlier_release_has_changed_the_state() {
+async fn alert_detail_is_ignored_after_an_earlier_release_changed_the_state() {
     let mut world = World::new().await;
-    let module = world.broken("ping").await;
+    let module = world.add_critical_module("ping").await;
     let recipients = vec![Recipient { channel: 4, notified_at: NOW, open: true, is_postponed: true }];
     let state = AlertState {
         counters: Counters { matches: 1, fired: 1, last_fired: NOW, since: NOW },
@@ -28,8 +28,8 @@ async fn the_detail_of_a_state_is_ignored_once_an_earlier_release_has_changed_th
         detail: Some(AlertDetail { streak: 1, began: NOW - 5, recipients, ..AlertDetail::default() }),
         ..AlertState::default()
     };
-    let mut batch = world.batch();
-    batch.alerts.watches.insert((module.id, 1), (module.agent, state.clone()));
+    let mut batch = world.next_batch();
+    batch.alerts.states.insert((module.id, 1), (module.agent, state.clone()));
     world.store.commit(&batch).await.unwrap();
     assert_eq!(world.stored_state(&module).await, state);
     world.db.execute("UPDATE talert_template_modules SET firings=2").await.unwrap();
@@ -37,7 +37,7 @@ async fn the_detail_of_a_state_is_ignored_once_an_earlier_release_has_changed_th
 
     // During a rolling update, the table may not exist yet.
     world.db.execute("DROP TABLE talert_state").await.unwrap();
-    let batch = Batch { alerts: batch.alerts, ..world.batch() };
+    let batch = Batch { alerts: batch.alerts, ..world.next_batch() };
     world.store.commit(&batch).await.unwrap();
     assert_eq!(world.stored_state(&module).await, AlertState { detail: None, ..state });
 }
@@ -45,33 +45,36 @@ async fn the_detail_of_a_state_is_ignored_once_an_earlier_release_has_changed_th
 #[tokio::test]
 async fn an_alert_on_a_normal_module_is_a_problem_that_can_be_acknowledged_and_put_on_standby() {
     let mut world = World::new().await;
-    let module = world.broken("load").await;
-    world.rule().await;
+    let module = world.add_critical_module("load").await;
+    world.add_rule().await;
     let (store, operator) = (world.store.clone(), world.operator.clone());
-    let rule =
-        PutRule { name: "All".into(), wanted: wanted(&[("when", "above 90%"), ("priority", "warning")]) };
-    store.ordered(&operator, &rule, NOW).await.unwrap();
+    let rule = PutRule {
+        name: "All".into(),
+        values: setting_values(&[("when", "above 90%"), ("priority", "warning")]),
+    };
+    store.run_command(&operator, &rule, NOW).await.unwrap();
     world.db.execute("UPDATE tmodule_state SET status=0").await.unwrap();
     let acknowledge = Acknowledge { modules: vec![module.id], user: "kim".into(), ..Acknowledge::default() };
     assert!(
-        store.ordered(&operator, &acknowledge, NOW).await.is_err() && world.problems(NOW).await.is_empty()
+        store.run_command(&operator, &acknowledge, NOW).await.is_err()
+            && world.problems(NOW).await.is_empty()
     );
 
-    world.fires(&module, 1, 0, 0).await;
+    world.fire_alert(&module, 1, 0, 0).await;
     let problem = world.problems(NOW).await.remove(0);
     assert_eq!(
-        (problem.status_name(), problem.limit.as_str(), problem.since),
+        (problem.status_name(), problem.threshold.as_str(), problem.since),
         ("alert_fired", "above 90", NOW)
     );
-    assert_eq!((problem.alerts[0].priority, problem.told.len()), ("warning", 1));
-    store.ordered(&operator, &acknowledge, NOW).await.unwrap();
+    assert_eq!((problem.alerts[0].priority, problem.notifications.len()), ("warning", 1));
+    store.run_command(&operator, &acknowledge, NOW).await.unwrap();
     assert_eq!(world.problems(NOW).await[0].attention(), Attention::Acknowledged);
 
     let set_mode = |mode| SetAlertMode { module: module.id, rule: "all".into(), mode };
-    store.ordered(&operator, &set_mode(AlertMode::Standby), NOW).await.unwrap();
-    assert_eq!(world.problems(NOW).await[0].held, "standby");
+    store.run_command(&operator, &set_mode(AlertMode::Standby), NOW).await.unwrap();
+    assert_eq!(world.problems(NOW).await[0].suppressed_by, "standby");
     assert!(world.stored_state(&module).await.standby);
-    store.ordered(&operator, &set_mode(AlertMode::Disabled), NOW).await.unwrap();
+    store.run_command(&operator, &set_mode(AlertMode::Disabled), NOW).await.unwrap();
     assert!(world.problems(NOW).await.is_empty());
     let alerts = store.module_alerts(&store.module(module.id).await.unwrap().unwrap()).await.unwrap();
     assert_eq!((alerts.len(), alerts[0].mode), (1, AlertMode::Disabled));
@@ -80,38 +83,39 @@ async fn an_alert_on_a_normal_module_is_a_problem_that_can_be_acknowledged_and_p
 #[tokio::test]
 async fn a_forced_alert_notifies_every_channel_and_leaves_no_incident_open() {
     let mut world = World::new().await;
-    let module = world.broken("ping").await;
-    world.rule().await;
+    let module = world.add_critical_module("ping").await;
+    world.add_rule().await;
     let (store, operator) = (&world.store, &world.operator);
-    let change = |list: &[(&str, &str)]| PutRule { name: "All".into(), wanted: wanted(list) };
-    store.ordered(operator, &change(&[("tell", "Kim after 1 h")]), NOW).await.unwrap();
+    let change = |list: &[(&str, &str)]| PutRule { name: "All".into(), values: setting_values(list) };
+    store.run_command(operator, &change(&[("tell", "Kim after 1 h")]), NOW).await.unwrap();
     let force = ForceAlert { module: module.id, rule: "All".into(), now_ms: NOW_MS };
-    assert_eq!(store.ordered(operator, &force, NOW).await.unwrap(), 1);
-    let due = store.due_messages(&world.worker, NOW_MS + 5_000, &[]).await.unwrap();
-    let due: Vec<_> = due.iter().map(|one| (one.kind, one.news.forced, one.news.data.as_str())).collect();
-    assert_eq!(due, [(MessageKind::Fired, true, "N/A"), (MessageKind::Recovered, true, "N/A")]);
+    assert_eq!(store.run_command(operator, &force, NOW).await.unwrap(), 1);
+    let due = store.due_notifications(&world.worker, NOW_MS + 5_000, &[]).await.unwrap();
+    let due: Vec<_> =
+        due.iter().map(|one| (one.kind, one.payload.forced, one.payload.data.as_str())).collect();
+    assert_eq!(due, [(NotificationKind::Fired, true, "N/A"), (NotificationKind::Recovered, true, "N/A")]);
 
-    store.ordered(operator, &change(&[("modules", "other")]), NOW).await.unwrap();
-    let error = store.ordered(operator, &force, NOW).await.unwrap_err().to_string();
+    store.run_command(operator, &change(&[("modules", "other")]), NOW).await.unwrap();
+    let error = store.run_command(operator, &force, NOW).await.unwrap_err().to_string();
     assert!(error.contains("does not apply to ping"), "{error}");
 }
 
 #[tokio::test]
-async fn a_rule_whose_stored_condition_is_invalid_is_reported_and_can_be_corrected() {
+async fn invalid_stored_condition_is_reported_and_can_be_corrected() {
     let world = World::new().await;
-    world.rule().await;
+    world.add_rule().await;
     world.db.execute("UPDATE talert_templates SET type='soon'").await.unwrap();
     let invalid = async || world.store.problems(NOW, ProblemQuery::default()).await.unwrap().invalid_rules;
     assert_eq!(invalid().await[0].0, "All");
-    let rule = PutRule { name: "All".into(), wanted: wanted(&[("when", "critical")]) };
-    world.store.ordered(&world.operator, &rule, NOW).await.unwrap();
+    let rule = PutRule { name: "All".into(), values: setting_values(&[("when", "critical")]) };
+    world.store.run_command(&world.operator, &rule, NOW).await.unwrap();
     assert_eq!(invalid().await, []);
 }
 
 #[tokio::test]
 async fn problems_are_counted_exactly_and_paged() {
     let mut world = World::new().await;
-    let first = world.broken("first").await;
+    let first = world.add_critical_module("first").await;
     let sql = format!(
         "INSERT INTO tagent_module (id_agent, name, id_type_module, position) SELECT {}, CONCAT('m', seq), 1, seq FROM seq_1_to_1573",
         first.agent
@@ -131,33 +135,40 @@ async fn problems_are_counted_exactly_and_paged() {
 }
 
 #[tokio::test]
-async fn a_silent_agent_is_one_problem_and_one_row_of_the_notification_log() {
+async fn non_reporting_agent_is_one_problem_and_one_notification_log_row() {
     let mut world = World::new().await;
     let mut modules = Vec::new();
     for name in ["a", "b", "c"] {
-        modules.push(world.broken(name).await);
+        modules.push(world.add_critical_module(name).await);
     }
     world.db.execute("UPDATE tmodule_state SET status=3").await.unwrap();
     world.db.execute(&format!("UPDATE tagent SET last_contact={}", NOW - 5_000)).await.unwrap();
-    let mut batch = world.batch();
-    let silent =
-        |module: &Module| Message { news: News { agent_silent: true, ..News::default() }, ..message(module) };
-    batch.alerts.messages.push(Message { reference: 1, ..message(&modules[0]) });
-    batch.alerts.messages.extend(modules.iter().map(silent));
+    let mut batch = world.next_batch();
+    let no_data_notification = |module: &Module| NewNotification {
+        payload: AlertPayload { agent_silent: true, ..AlertPayload::default() },
+        ..trigger_notification(module)
+    };
+    batch.alerts.notifications.push(NewNotification { reference: 1, ..trigger_notification(&modules[0]) });
+    batch.alerts.notifications.extend(modules.iter().map(no_data_notification));
     world.store.commit(&batch).await.unwrap();
 
     let ids: Vec<ModuleId> = modules.iter().map(|module| module.id).collect();
     assert_eq!(world.problems(NOW).await.iter().map(|one| &one.modules).collect::<Vec<_>>(), [&ids]);
     assert_eq!(world.store.modules_of_problems(&ids[1..2], NOW).await.unwrap(), ids);
-    let log = world.store.messages(&MessageFilter { limit: 2, ..MessageFilter::default() }).await.unwrap();
-    assert_eq!(log.iter().map(|row| (row.id, row.modules)).collect::<Vec<_>>(), [(2, 3), (1, 1)]);
+    let log = world
+        .store
+        .notifications(&NotificationFilter { limit: 2, ..NotificationFilter::default() })
+        .await
+        .unwrap();
+    assert_eq!(log.iter().map(|row| (row.id, row.module_count)).collect::<Vec<_>>(), [(2, 3), (1, 1)]);
 }
 
 #[tokio::test]
-async fn aggregates_weigh_each_value_by_how_long_it_lasted() {
+async fn aggregates_are_time_weighted() {
     let mut world = World::new().await;
-    let (load, idle) = (world.broken("load").await.id, world.broken("idle").await.id);
-    let mut batch = world.batch();
+    let (load, idle) =
+        (world.add_critical_module("load").await.id, world.add_critical_module("idle").await.id);
+    let mut batch = world.next_batch();
     let row = |(ago, value)| Row { module: load, utimestamp: NOW - ago, n: 0, value: Value::Number(value) };
     batch.rows.extend([(500, 10.0), (40, 100.0), (20, 50.0)].map(row));
     world.store.commit(&batch).await.unwrap();

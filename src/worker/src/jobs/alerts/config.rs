@@ -1,20 +1,20 @@
 //! Converts stored channels and delivery settings to the form that the transports take.
 
 use elpis_notify::{Channel, OutboundSettings, Settings, SmtpSettings};
-use elpis_store::{Delivery, Way};
+use elpis_store::{DeliverySettings, NotificationChannel};
 
-pub(crate) fn channel_config(channel: &Way) -> Channel {
+pub(crate) fn channel_config(channel: &NotificationChannel) -> Channel {
     Channel {
-        to: channel.to.clone(),
+        to: channel.target.clone(),
         service: channel.service.clone(),
         secret: channel.secret.expose().to_owned(),
         expect: channel.expect.clone(),
     }
 }
 
-pub(crate) fn sender_settings(delivery: &Delivery) -> Settings {
+pub(crate) fn sender_settings(delivery: &DeliverySettings) -> Settings {
     let smtp = SmtpSettings {
-        servers: delivery.relays.clone(),
+        servers: delivery.smtp_servers.clone(),
         user: delivery.user.clone(),
         password: delivery.password.expose().to_owned(),
         sender: delivery.sender.clone(),

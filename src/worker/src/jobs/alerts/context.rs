@@ -3,12 +3,14 @@
 
 use super::config::{channel_config, sender_settings};
 use super::retry::is_repeat;
-use crate::Run;
-use crate::job::Trouble;
+use crate::RunContext;
+use crate::job::JobError;
 use elpis_command_runner::Runner;
-use elpis_monitor::Settings;
-use elpis_notify::{BootCounter, Cause, Engine, Item, Notification, Sender, Transport};
-use elpis_store::{Delivery, MessageKind, NotificationOrigins, Outgoing, Way};
+use elpis_monitor::GlobalSettings;
+use elpis_notify::{BootCounter, Cause, Item, Notification, Sender, SnmpEngine, Transport};
+use elpis_store::{
+    DeliverySettings, NotificationChannel, NotificationKind, NotificationOrigins, QueuedNotification,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,11 +18,11 @@ use std::sync::Arc;
 /// An immutable snapshot of the configuration. A delivery in progress keeps the snapshot that it started
 /// with.
 pub(super) struct Context {
-    pub(super) run: Run,
-    pub(super) channels: Vec<Way>,
+    pub(super) run: RunContext,
+    pub(super) channels: Vec<NotificationChannel>,
     /// The cluster-wide settings, for the time zone.
-    pub(super) settings: Settings,
-    delivery: Delivery,
+    pub(super) settings: GlobalSettings,
+    delivery: DeliverySettings,
     origins: NotificationOrigins,
     sender: Arc<Sender>,
     transports: HashMap<u32, Result<Arc<dyn Transport>, String>>,
@@ -29,7 +31,7 @@ pub(super) struct Context {
 /// State that the job passes on to its next run, on any node.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
-struct Memory {
+struct PersistedState {
     /// The SNMP engine's boot count.
     boots: u32,
 }
@@ -38,12 +40,12 @@ impl Context {
     /// Reads the configuration. Transports whose settings are unchanged since `previous` are reused, because they hold
     /// open connections and rate limits.
     pub(super) async fn load(
-        run: &Run,
+        run: &RunContext,
         runner: Option<&Runner>,
         previous: Option<&Context>,
-    ) -> Result<Context, Trouble> {
-        let (delivery, channels) = (run.store.delivery().await?, run.store.ways().await?);
-        let settings = run.store.general().await?.rules;
+    ) -> Result<Context, JobError> {
+        let (delivery, channels) = (run.store.delivery_settings().await?, run.store.channels().await?);
+        let settings = run.store.general_settings().await?.monitoring;
         // Origins change only with a restore, which restarts the job.
         let origins = match previous {
             Some(previous) => previous.origins.clone(),
@@ -55,9 +57,9 @@ impl Context {
             Arc::new(sender.with_boot_counter(boot_counter(run.clone())))
         };
         let sender = previous.map_or_else(new_sender, |previous| previous.sender.clone());
-        let unchanged: HashMap<u32, &Way> =
+        let unchanged: HashMap<u32, &NotificationChannel> =
             previous.iter().flat_map(|old| &old.channels).map(|old| (old.id, old)).collect();
-        let transport = |channel: &Way| {
+        let transport = |channel: &NotificationChannel| {
             let config = channel_config(channel);
             let is_unchanged = unchanged.get(&channel.id).is_some_and(|old| channel_config(old) == config);
             let reused =
@@ -77,28 +79,28 @@ impl Context {
     }
 
     /// Builds the notification for a group of outbox rows.
-    pub(super) fn notification(&self, group: &[Outgoing]) -> Notification {
-        let item = |message: &Outgoing| Item {
+    pub(super) fn notification(&self, group: &[QueuedNotification]) -> Notification {
+        let item = |message: &QueuedNotification| Item {
             cause: match message.kind {
-                MessageKind::Fired => Cause::Fired,
-                MessageKind::Recovered => Cause::Recovered,
-                MessageKind::Test => Cause::Test,
+                NotificationKind::Fired => Cause::Fired,
+                NotificationKind::Recovered => Cause::Recovered,
+                NotificationKind::Test => Cause::Test,
             },
             module: message.module.0,
             problem: format!("{}-{}-{}", message.module, message.rule, message.reference),
-            news: message.news.clone(),
+            news: message.payload.clone(),
         };
         let items: Vec<Item> = group.iter().map(item).collect();
         // The idempotency key starts with the cluster's UUID rather than its name, because a node with an
         // earlier release must compute the same key. So must a cluster that resends a notification from
         // another cluster's backup.
-        let origin = group.first().and_then(|first| self.origins.of(first.id));
+        let origin = group.first().and_then(|first| self.origins.origin_of(first.id));
         let uuid: String =
             origin.unwrap_or(self.run.cluster()).chars().filter(char::is_ascii_alphanumeric).collect();
         let id = group
             .first()
             .map_or_else(String::new, |first| format!("{uuid}-{}-{}", first.queued_ms, first.id));
-        let console = match self.delivery.console.as_str() {
+        let console = match self.delivery.console_url.as_str() {
             "" => self.run.console_url().unwrap_or_default(),
             configured => configured.to_owned(),
         };
@@ -120,11 +122,11 @@ impl Context {
 
 /// Returns a counter that commits each SNMP boot count before it is used, so that no count is used twice on
 /// any node.
-fn boot_counter(run: Run) -> BootCounter {
-    async fn next(run: &Run) -> Result<u32, Trouble> {
-        let last: Memory = run.store.remembered(&run.writer).await?;
-        let boots = Engine::boots(last.boots, run.now_ms().div_euclid(1000));
-        run.store.record_events(&run.writer, &[], &serde_json::to_string(&Memory { boots })?).await?;
+fn boot_counter(run: RunContext) -> BootCounter {
+    async fn next(run: &RunContext) -> Result<u32, JobError> {
+        let last: PersistedState = run.store.saved_state(&run.writer).await?;
+        let boots = SnmpEngine::next_boot_count(last.boots, run.now_ms().div_euclid(1000));
+        run.store.record_events(&run.writer, &[], &serde_json::to_string(&PersistedState { boots })?).await?;
         Ok(boots)
     }
     Arc::new(move || {

@@ -4,9 +4,9 @@
 use super::context::Context;
 use super::graphs::add_graphs;
 use super::retry;
-use crate::job::Trouble;
+use crate::job::JobError;
 use elpis_notify::{Notification, Outcome, Properties, Transport};
-use elpis_store::{CommitError, Fate, Handed, Outgoing};
+use elpis_store::{CommitError, DeliveryResult, DeliveryState, QueuedNotification};
 use futures_util::FutureExt;
 use futures_util::stream::{self, StreamExt};
 use std::fmt;
@@ -50,13 +50,13 @@ impl fmt::Display for Totals {
 
 /// Results that are not in the database yet.
 #[derive(Debug, Default)]
-pub(super) struct Unrecorded {
-    results: Vec<Handed>,
+pub(super) struct UnrecordedResults {
+    results: Vec<DeliveryResult>,
     /// Notification IDs, each with the fallback channel that gets a copy.
     fallbacks: Vec<(u64, u32)>,
 }
 
-impl Unrecorded {
+impl UnrecordedResults {
     pub(super) fn is_empty(&self) -> bool {
         self.results.is_empty()
     }
@@ -66,10 +66,10 @@ impl Unrecorded {
         let (store, writer) = (&context.run.store, &context.run.writer);
         // Fallbacks are written first, because a notification is never revisited once it is marked as failed.
         if !self.fallbacks.is_empty() {
-            with_retries(|| store.redirect_messages(writer, &self.fallbacks, context.run.now_ms())).await?;
+            with_retries(|| store.queue_for_fallback(writer, &self.fallbacks, context.run.now_ms())).await?;
         }
         if !self.results.is_empty() {
-            with_retries(|| store.settle_messages(writer, &self.results)).await?;
+            with_retries(|| store.record_delivery_results(writer, &self.results)).await?;
         }
         Ok(())
     }
@@ -96,9 +96,9 @@ async fn with_retries<F: Future<Output = Result<(), CommitError>>>(
 pub(super) struct Progress {
     pub(super) totals: Totals,
     /// The previous batch, if all of it was sent. It is recorded while the next batch starts.
-    pub(super) sent: Unrecorded,
+    pub(super) sent: UnrecordedResults,
     /// Results to record for the current batch if the delivery ends now.
-    current: Unrecorded,
+    current: UnrecordedResults,
     /// End of the latest `Retry-After` pause.
     pub(super) paused_until: Option<Instant>,
 }
@@ -110,7 +110,7 @@ pub(super) struct Progress {
 pub(super) async fn deliver(
     context: &Context,
     channel: u32,
-    groups: &[Vec<Outgoing>],
+    groups: &[Vec<QueuedNotification>],
 ) -> Result<Progress, CommitError> {
     let mut progress = Progress::default();
     let batches = Box::pin(send_batches(context, channel, groups, &mut progress));
@@ -129,9 +129,9 @@ pub(super) async fn deliver(
 async fn send_batches(
     context: &Context,
     channel: u32,
-    groups: &[Vec<Outgoing>],
+    groups: &[Vec<QueuedNotification>],
     progress: &mut Progress,
-) -> Result<(), Trouble> {
+) -> Result<(), JobError> {
     let run = &context.run;
     let transport = context.transport(channel);
     let Properties { concurrency, at_most_once, shows_graphs } =
@@ -142,7 +142,7 @@ async fn send_batches(
     while Instant::now() < deadline
         && let Some(batch) = batches.next()
     {
-        progress.current = interrupted(batch, false);
+        progress.current = interrupted_results(batch, false);
         let mut notifications: Vec<Notification> =
             batch.iter().map(|group| context.notification(group)).collect();
         let claim = async {
@@ -152,7 +152,7 @@ async fn send_batches(
             };
             let ids: Vec<Vec<u64>> = batch.iter().map(|group| retry::ids(group)).collect();
             run.store
-                .take_messages(&run.writer, channel, &ids, ready.is_ok(), run.now_ms())
+                .claim_notifications(&run.writer, channel, &ids, ready.is_ok(), run.now_ms())
                 .await
                 .map(|()| ready)
         };
@@ -163,12 +163,14 @@ async fn send_batches(
         };
         let (ready, recorded, ()) = tokio::join!(claim, progress.sent.record(context), graphs);
         recorded?;
-        progress.sent = Unrecorded::default();
+        progress.sent = UnrecordedResults::default();
         let outcomes = match ready? {
             Ok(transport) => {
-                progress.current = interrupted(batch, true);
-                let sends =
-                    batch.iter().zip(&notifications).map(|(group, one)| send(transport.as_ref(), group, one));
+                progress.current = interrupted_results(batch, true);
+                let sends = batch
+                    .iter()
+                    .zip(&notifications)
+                    .map(|(group, notification)| send(transport.as_ref(), group, notification));
                 stream::iter(sends.collect::<Vec<_>>()).buffered(concurrency).collect().await
             }
             Err(outcome) => vec![outcome; batch.len()],
@@ -176,13 +178,14 @@ async fn send_batches(
         progress.finish(context, batch, outcomes, at_most_once);
         // Retries keep later notifications waiting, and a rotation looks up who received the trigger. Both
         // read the database, so only direct, successful deliveries may be recorded late.
-        let is_direct = batch.iter().flatten().all(|message| message.by == message.way);
-        let is_sent = progress.current.results.iter().all(|result| matches!(result.fate, Fate::Sent(_)));
+        let is_direct = batch.iter().flatten().all(|message| message.delivery_channel == message.channel);
+        let is_sent =
+            progress.current.results.iter().all(|result| matches!(result.state, DeliveryState::Sent(_)));
         if is_direct && is_sent {
             progress.sent = std::mem::take(&mut progress.current);
         } else {
             progress.current.record(context).await?;
-            progress.current = Unrecorded::default();
+            progress.current = UnrecordedResults::default();
         }
     }
     // While a receiver times out, retries of the first batches can use up the time of every delivery, so send
@@ -190,14 +193,18 @@ async fn send_batches(
     let now_ms = run.now_ms();
     let overdue = batches.flatten().filter(|group| retry::is_overdue(group, now_ms));
     let fallbacks = overdue.flat_map(|group| retry::fallback_channels(group, &context.channels)).collect();
-    Unrecorded { results: Vec::new(), fallbacks }.record(context).await?;
+    UnrecordedResults { results: Vec::new(), fallbacks }.record(context).await?;
     Ok(())
 }
 
-async fn send(transport: &dyn Transport, group: &[Outgoing], notification: &Notification) -> Outcome {
+async fn send(
+    transport: &dyn Transport,
+    group: &[QueuedNotification],
+    notification: &Notification,
+) -> Outcome {
     // A manual resend resets the number of attempts.
     if transport.properties().at_most_once
-        && group.iter().any(|message| message.repeated && message.tries > 0)
+        && group.iter().any(|message| message.repeated && message.attempts > 0)
     {
         return Outcome::Unknown {
             reason: "an earlier attempt ended without a response".to_owned(),
@@ -209,14 +216,17 @@ async fn send(transport: &dyn Transport, group: &[Outgoing], notification: &Noti
 
 /// Returns results that put a batch back in the queue. The batch keeps its due time, so a persistent error
 /// shows as undelivered.
-fn interrupted(batch: &[Vec<Outgoing>], maybe_delivered: bool) -> Unrecorded {
-    let result = |group: &Vec<Outgoing>| Handed {
+fn interrupted_results(batch: &[Vec<QueuedNotification>], maybe_delivered: bool) -> UnrecordedResults {
+    let result = |group: &Vec<QueuedNotification>| DeliveryResult {
         ids: retry::ids(group),
-        fate: Fate::Again(group.iter().map(|message| message.due_ms).min().unwrap_or(0), maybe_delivered),
+        state: DeliveryState::Retry(
+            group.iter().map(|message| message.due_ms).min().unwrap_or(0),
+            maybe_delivered,
+        ),
         result: "the attempt was interrupted; see the worker's log".to_owned(),
-        rest: retry::pending(group).join(","),
+        pending_recipients: retry::pending(group).join(","),
     };
-    Unrecorded { results: batch.iter().map(result).collect(), fallbacks: Vec::new() }
+    UnrecordedResults { results: batch.iter().map(result).collect(), fallbacks: Vec::new() }
 }
 
 impl Progress {
@@ -224,29 +234,32 @@ impl Progress {
     fn finish(
         &mut self,
         context: &Context,
-        batch: &[Vec<Outgoing>],
+        batch: &[Vec<QueuedNotification>],
         outcomes: Vec<Outcome>,
         at_most_once: bool,
     ) {
-        let (now_ms, mut finished) = (context.run.now_ms(), Unrecorded::default());
+        let (now_ms, mut finished) = (context.run.now_ms(), UnrecordedResults::default());
         for (group, outcome) in batch.iter().zip(outcomes) {
             if let Outcome::Retry(retry) = &outcome {
                 self.paused_until = self.paused_until.max(retry.after.map(|after| Instant::now() + after));
             }
             let mut result = retry::result(group, outcome, at_most_once, now_ms);
-            match result.fate {
-                Fate::Sent(_) => self.totals.sent += group.len(),
-                Fate::Failed | Fate::Held => self.totals.failed += group.len(),
-                Fate::Again(..) => self.totals.retried += 1,
+            match result.state {
+                DeliveryState::Sent(_) => self.totals.sent += group.len(),
+                DeliveryState::Failed | DeliveryState::NeedsReview => self.totals.failed += group.len(),
+                DeliveryState::Retry(..) => self.totals.retried += 1,
             }
-            if !matches!(result.fate, Fate::Sent(_)) {
+            if !matches!(result.state, DeliveryState::Sent(_)) {
                 tracing::warn!(notifications = group.len(), why = %result.result, "notifications were not delivered");
             }
-            let on_call = group.first().filter(|first| first.by != first.way).map(|first| first.by);
+            let on_call = group
+                .first()
+                .filter(|first| first.delivery_channel != first.channel)
+                .map(|first| first.delivery_channel);
             if let Some(member) = context.channels.iter().find(|channel| Some(channel.id) == on_call) {
                 result.result = format!("{}: {}", member.name, result.result);
             }
-            finished.fallbacks.extend(retry::fallbacks(group, result.fate, &context.channels, now_ms));
+            finished.fallbacks.extend(retry::fallbacks(group, result.state, &context.channels, now_ms));
             finished.results.push(result);
         }
         self.current = finished;

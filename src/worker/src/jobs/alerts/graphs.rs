@@ -1,8 +1,8 @@
 //! Adds graphs to emails. A short timeout keeps them from delaying the email.
 
-use crate::Run;
+use crate::RunContext;
 use elpis_monitor::ModuleId;
-use elpis_notify::{Curve, Notification};
+use elpis_notify::{Notification, Sparkline};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -12,14 +12,14 @@ const READ_TIMEOUT: Duration = Duration::from_millis(800);
 static READERS: Semaphore = Semaphore::const_new(2);
 
 /// Adds graphs for the most severe problems of each notification.
-pub(super) async fn add_graphs(run: &Run, notifications: &mut [Notification]) {
+pub(super) async fn add_graphs(run: &RunContext, notifications: &mut [Notification]) {
     let now = run.now_ms().div_euclid(1000);
     let modules: Vec<ModuleId> =
         notifications.iter().flat_map(Notification::modules_to_graph).map(ModuleId).collect();
-    let Some(window) = Curve::window(now).filter(|_| !modules.is_empty()) else { return };
+    let Some(window) = Sparkline::window(now).filter(|_| !modules.is_empty()) else { return };
     let read = async {
         let _permit = READERS.acquire().await;
-        run.store.curves(&modules, window).await.map_err(|error| error.to_string())
+        run.store.sparklines(&modules, window).await.map_err(|error| error.to_string())
     };
     let timed_out = |_| Err(format!("query timed out after {} ms", READ_TIMEOUT.as_millis()));
     let graphs = match timeout(READ_TIMEOUT, read).await.unwrap_or_else(timed_out) {
@@ -29,7 +29,7 @@ pub(super) async fn add_graphs(run: &Run, notifications: &mut [Notification]) {
     for notification in notifications {
         let curve = |module: u32| {
             let item = notification.items.iter().rfind(|item| item.module == module)?;
-            Some((module, Curve::of(graphs.get(&ModuleId(module))?, &item.news, now)?))
+            Some((module, Sparkline::from_graph(graphs.get(&ModuleId(module))?, &item.news, now)?))
         };
         notification.curves = notification.modules_to_graph().into_iter().filter_map(curve).collect();
     }

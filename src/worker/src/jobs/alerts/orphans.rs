@@ -1,6 +1,6 @@
 //! Queues the resolves of alerts whose module, agent or rule was deleted.
 
-use crate::Run;
+use crate::RunContext;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -9,7 +9,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs concurrently with the dispatcher, so that a failure does not stop deliveries. `last_error` holds the
 /// latest attempt's error.
-pub(super) async fn resolve_continuously(run: &Run, last_error: &mut Option<String>) -> Infallible {
+pub(super) async fn resolve_continuously(run: &RunContext, last_error: &mut Option<String>) -> Infallible {
     loop {
         let error = run
             .store

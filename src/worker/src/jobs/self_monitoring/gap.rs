@@ -56,7 +56,7 @@ impl Gap {
         let (start, end) = (format_time(self.start, zone), format_time(self.end, zone));
         let text = format!(
             "Monitoring outage from {start} to {end} ({}): {cause}. Checks and notifications may have been missed",
-            format_length(self.end - self.start)
+            format_duration(self.end - self.start)
         );
         Event { validated: is_planned, ..event(severity, text, self.end) }
     }
@@ -69,7 +69,7 @@ pub(super) fn format_time(unix_s: i64, zone: &TimeZone) -> String {
     }
 }
 
-pub(super) fn format_length(seconds: i64) -> String {
+pub(super) fn format_duration(seconds: i64) -> String {
     match seconds {
         ..60 => format!("{seconds} s"),
         60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),

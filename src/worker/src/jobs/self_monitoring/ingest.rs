@@ -2,25 +2,25 @@
 
 use elpis_monitor::Shard;
 use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement};
-use elpis_node_api::{Link, Map, NodeId, Role};
-use elpis_source_api::{Heard, Judge, Way, relay_beside, socket_beside};
+use elpis_node_api::{ClusterMap, NodeClient, NodeId, Role};
+use elpis_source_api::{DataServerClient, Route, SourceEvent, data_server_socket_path, relay_socket_path};
 use std::time::Duration;
 
 /// A report that is not stored within this time is abandoned for a fresh one.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Ingest {
-    link: Link,
+    link: NodeClient,
     /// The shard's owner and the connection to its data server.
-    connection: Option<(NodeId, Judge)>,
+    connection: Option<(NodeId, DataServerClient)>,
 }
 
-fn owner(map: &Map) -> NodeId {
+fn owner(map: &ClusterMap) -> NodeId {
     map.shards.get(usize::from(Shard::of_agent(AGENT_NAME).number())).map_or(0, |shard| shard.node)
 }
 
 impl Ingest {
-    pub(super) fn new(link: Link) -> Ingest {
+    pub(super) fn new(link: NodeClient) -> Ingest {
         Ingest { link, connection: None }
     }
 
@@ -38,7 +38,7 @@ impl Ingest {
         let mut why = format!("the data server did not store the report within {} s", TIMEOUT.as_secs());
         let stored = async {
             while server.backlog() > 0 {
-                if let Heard::Lost(error) = server.hear().await {
+                if let SourceEvent::Disconnected(error) = server.next_event().await {
                     why = format!("the data server is unreachable: {error}");
                 }
             }
@@ -52,12 +52,12 @@ impl Ingest {
         Ok(())
     }
 
-    fn connect(&self, node: NodeId) -> Judge {
+    fn connect(&self, node: NodeId) -> DataServerClient {
         let (me, socket) = (self.link.welcome(), self.link.socket());
         let route = match node == me.node {
-            true => Way::Here(socket_beside(socket)),
-            false => Way::Through(relay_beside(socket), node),
+            true => Route::Local(data_server_socket_path(socket)),
+            false => Route::Relay(relay_socket_path(socket), node),
         };
-        Judge::open(route, Role::Worker.as_str(), &me.name)
+        DataServerClient::open(route, Role::Worker.as_str(), &me.name)
     }
 }

@@ -3,10 +3,10 @@
 //! Each failure makes exactly one module critical. Metrics that depend on a node or service that is down are
 //! omitted from the report, which makes their modules not applicable.
 
-use super::report::{Report, boolean, capped, numeric, tenths};
+use super::report::{Report, boolean, capped, numeric, round_to_tenths};
 use super::status::{ClusterStatus, Disk, Node};
 use elpis_monitor::Status;
-use elpis_monitor::format::size;
+use elpis_monitor::format::format_size;
 use elpis_monitor::self_monitoring::{Definition, Observation, node_module};
 use elpis_node_api::{Role, ServiceMetrics};
 use std::collections::{BTreeMap, VecDeque};
@@ -55,7 +55,8 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus, errors: &
             failed.push(node.name.as_str());
         }
         if in_maintenance
-            || (node.state == "joining" || node.database.as_ref().is_some_and(|copy| copy.main == "joining"))
+            || (node.state == "joining"
+                || node.database.as_ref().is_some_and(|replica| replica.role == "joining"))
         {
             planned.push(node.name.as_str());
         }
@@ -66,7 +67,7 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus, errors: &
 fn fault_tolerance(report: &mut Report<'_>, status: &ClusterStatus, failed: &[&str], planned: &[&str]) {
     let description = "Node failures that the cluster can tolerate now";
     let definition = numeric("Fault tolerance".to_owned(), description, "", ("", "..1"));
-    let (max_status, note) = if status.can_lose > 0 {
+    let (max_status, note) = if status.tolerated_failures > 0 {
         (None, String::new())
     } else if status.nodes.len() == 1 {
         (Some(Status::Normal), "A single node has no redundancy".to_owned())
@@ -81,7 +82,7 @@ fn fault_tolerance(report: &mut Report<'_>, status: &ClusterStatus, failed: &[&s
     } else {
         (None, status.reason.clone())
     };
-    report.add(definition, capped(f64::from(status.can_lose), max_status), &note);
+    report.add(definition, capped(f64::from(status.tolerated_failures), max_status), &note);
 }
 
 struct NodeModules<'a, 'r> {
@@ -113,8 +114,8 @@ impl NodeModules<'_, '_> {
         has_failed
     }
 
-    fn name(&self, figure: &str) -> String {
-        format!("{}: {figure}", node_module(&self.node.name))
+    fn name(&self, suffix: &str) -> String {
+        format!("{}: {suffix}", node_module(&self.node.name))
     }
 
     fn availability(&mut self) -> bool {
@@ -167,18 +168,20 @@ impl NodeModules<'_, '_> {
     }
 
     fn replication(&mut self) -> bool {
-        let Some(copy) = self.node.database.as_ref().filter(|copy| copy.main != "none") else { return false };
-        let (error, grace_s) = match copy.main.as_str() {
+        let Some(replica) = self.node.database.as_ref().filter(|replica| replica.role != "none") else {
+            return false;
+        };
+        let (error, grace_s) = match replica.role.as_str() {
             "joining" => (Some("The database has not been copied to this node yet"), JOIN_GRACE_S),
-            "primary" if !copy.works => {
+            "primary" if !replica.is_working => {
                 (Some("The primary database does not accept writes"), REPLICATION_GRACE_S)
             }
-            "replica" if copy.lag_ms.is_none() || (copy.in_s && !copy.works) => {
+            "replica" if replica.lag_ms.is_none() || (replica.is_semi_sync && !replica.is_working) => {
                 (Some("The replica is stopped or far behind the primary"), REPLICATION_GRACE_S)
             }
             _ => (None, 0),
         };
-        if let (Some(lag_ms), None) = (copy.lag_ms, error) {
+        if let (Some(lag_ms), None) = (replica.lag_ms, error) {
             let description = "How far this node's database replica is behind the primary";
             self.add_lag(numeric(self.name("replication lag"), description, "s", ("30..", "")), lag_ms);
         }
@@ -201,24 +204,28 @@ impl NodeModules<'_, '_> {
                 .collect(),
         };
         let free = |disk: &Disk| disk.free_bytes as f64 * 100.0 / disk.total_bytes as f64;
-        let level =
-            |disk: &Disk| ["full", "critical", "low"].iter().position(|room| *room == disk.room).unwrap_or(3);
+        let level = |disk: &Disk| {
+            ["full", "critical", "low"].iter().position(|candidate| *candidate == disk.level).unwrap_or(3)
+        };
         let disks = disks.iter().filter(|disk| disk.total_bytes > 0);
         let Some(worst) = disks.min_by(|a, b| level(a).cmp(&level(b)).then(free(a).total_cmp(&free(b))))
         else {
             return self.missing(Role::TentacleServer, definition);
         };
-        let status = match worst.room.as_str() {
+        let status = match worst.level.as_str() {
             "full" | "critical" => Status::Critical,
             "low" => Status::Warning,
             _ => Status::Normal,
         };
         let note = match status {
             Status::Normal => String::new(),
-            _ => format!("{} free on the {} disk", size(worst.free_bytes as f64), worst.what),
+            _ => format!("{} free on the {} disk", format_size(worst.free_bytes as f64), worst.label),
         };
-        let observation =
-            Observation::Value { value: tenths(free(worst)), default_status: Some(status), max_status: None };
+        let observation = Observation::Value {
+            value: round_to_tenths(free(worst)),
+            default_status: Some(status),
+            max_status: None,
+        };
         self.report.add(definition, observation, &note);
     }
 
@@ -290,10 +297,10 @@ impl NodeModules<'_, '_> {
 fn spool_disk((free_bytes, total_bytes): (u64, u64)) -> Disk {
     let is_below =
         |percent: u64, gib: u64| free_bytes < total_bytes / 100 * percent && free_bytes < gib << 30;
-    let room = match () {
+    let level = match () {
         () if is_below(5, 2) => "critical",
         () if is_below(20, 10) => "low",
         () => "enough",
     };
-    Disk { what: "spool".to_owned(), room: room.to_owned(), free_bytes, total_bytes, others: Vec::new() }
+    Disk { label: "spool".to_owned(), level: level.to_owned(), free_bytes, total_bytes, others: Vec::new() }
 }

@@ -1,6 +1,6 @@
 //! The modules for jobs, backups, archiving, alerting and the limits on reports. Pure.
 
-use super::report::{Report, boolean, capped, numeric, tenths};
+use super::report::{Report, boolean, capped, numeric, round_to_tenths};
 use super::status::ClusterStatus;
 use crate::Schedule;
 use crate::jobs::heartbeat;
@@ -29,7 +29,7 @@ pub(super) struct Operations {
     /// `None` if backups are not configured.
     pub(super) backup: Result<Option<BackupAge>, String>,
     /// Whether a history database is in use.
-    pub(super) archives: Result<bool, String>,
+    pub(super) is_archiving_enabled: Result<bool, String>,
     pub(super) undelivered: Result<Vec<UndeliveredCount>, String>,
     pub(super) limit_hits: Result<Vec<LimitHit>, String>,
     /// Names of the enabled rules whose condition cannot be parsed.
@@ -61,7 +61,7 @@ pub(super) fn measure(
     for (name, schedule) in schedules {
         let is_archiving = *name == ARCHIVING_JOB;
         let definition = match is_archiving {
-            true if operations.archives == Ok(false) => continue,
+            true if operations.is_archiving_enabled == Ok(false) => continue,
             true => {
                 boolean("Archiving".to_owned(), "Whether old samples and events reach the history database")
             }
@@ -83,7 +83,7 @@ pub(super) fn measure(
             let in_maintenance = status.nodes.iter().any(|node| node.drained || status.is_updating(node));
             report.add_check(definition, history_error(status).or(error), JOB_GRACE_S, in_maintenance);
         } else {
-            let is_retried_soon = schedule.again_s < JOB_GRACE_S;
+            let is_retried_soon = schedule.retry_delay_s < JOB_GRACE_S;
             report.add_check(definition, error, if is_retried_soon { JOB_GRACE_S } else { 0 }, false);
         }
     }
@@ -137,19 +137,20 @@ fn job_error(
     schedule: &Schedule,
     previous: Option<&String>,
 ) -> Option<String> {
-    let ended = row.started + i64::try_from(row.took_ms / 1000).unwrap_or(0);
+    let ended = row.started + i64::try_from(row.duration_ms / 1000).unwrap_or(0);
     let is_overdue =
         row.state != JobState::Running && row.next_run > 0 && report.now > row.next_run.max(ended);
     // Timed from the first observation, because every job is briefly overdue after an outage.
-    if is_overdue && report.duration_s(&format!("{} overdue", row.name)) >= OVERDUE_S + schedule.again_s {
+    if is_overdue && report.duration_s(&format!("{} overdue", row.name)) >= OVERDUE_S + schedule.retry_delay_s
+    {
         return Some(format!("The job is overdue, and the worker on {} has not started it", row.node));
     }
     match row.state {
         JobState::New | JobState::Done => None,
-        JobState::Running if schedule.every_s == 0 && report.now - row.started >= STABLE_RUN_S => None,
+        JobState::Running if schedule.interval_s == 0 && report.now - row.started >= STABLE_RUN_S => None,
         JobState::Running => previous.cloned(),
         // Other modules report why the heartbeat is withheld.
-        JobState::Failed if row.result.starts_with(heartbeat::WITHHELD) => None,
+        JobState::Failed if row.result.starts_with(heartbeat::WITHHELD_PREFIX) => None,
         JobState::Failed
             if row.result == INTERRUPTED || status.had_failover(ended - FAILOVER_S, ended + FAILOVER_S) =>
         {
@@ -161,8 +162,8 @@ fn job_error(
 
 fn history_error(status: &ClusterStatus) -> Option<String> {
     match status.history.as_ref()? {
-        history if history.short_of_room => Some("The disk of the history database is full".to_owned()),
-        history if !history.works => Some("The history database is unavailable".to_owned()),
+        history if history.is_disk_full => Some("The disk of the history database is full".to_owned()),
+        history if !history.is_working => Some("The history database is unavailable".to_owned()),
         _ => None,
     }
 }
@@ -182,7 +183,7 @@ fn backup_age(report: &mut Report<'_>, backup: &Result<Option<BackupAge>, String
         (None, None) => (report.duration_s(&definition.name), "There is no verified backup yet"),
     };
     let status = if age_s > backup.max_age_s { Status::Critical } else { Status::Normal };
-    let value = tenths(age_s.max(0) as f64 / 3600.0);
+    let value = round_to_tenths(age_s.max(0) as f64 / 3600.0);
     report.add(
         definition,
         Observation::Value { value, default_status: Some(status), max_status: None },

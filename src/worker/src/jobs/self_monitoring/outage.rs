@@ -9,14 +9,14 @@ mod incident;
 mod probe;
 mod recipients;
 
-use super::gap::{format_length, format_time};
+use super::gap::{format_duration, format_time};
 use super::status::ClusterStatus;
 use crate::job::NodeContext;
 use detector::{Cause, Detector, Verdict};
 use elpis_command_runner::Runner;
 use elpis_monitor::Status;
-use elpis_monitor::alert::News;
-use elpis_node_api::{Link, LinkError, Method, WorkerState, boottime_ms};
+use elpis_monitor::alert::AlertPayload;
+use elpis_node_api::{Method, NodeApiError, NodeClient, WorkerState, boottime_ms};
 use elpis_notify::{Item, Notification, Outcome, Sender, Transport};
 use incident::{Attempt, Delivery, Incident, Stage, prune};
 use jiff::Timestamp;
@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-const TICK: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 const STATE_PATH: &str = "/v1/worker-state";
 /// Timeout for loading or saving the state, which limits how long saving can delay a notification.
 const STATE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ struct State {
 type DeliveryKey = (i64, u32);
 
 struct Notifier {
-    link: Link,
+    link: NodeClient,
     runner: Option<Runner>,
     state: State,
     saved: State,
@@ -75,18 +75,18 @@ pub(super) async fn run(context: NodeContext, runner: Option<Runner>, without_qu
         let mut notifier = Notifier::load(link.clone(), runner).await;
         loop {
             let findings = findings.borrow().clone();
-            let has_lease = link.gate().session_if_valid().is_some();
+            let has_lease = link.lease_guard().session_if_valid().is_some();
             let verdict = detector.observe(boottime_ms() / 1000, has_lease, findings.stored);
             without_quorum_s.store(detector.longest_without_quorum_s(), Ordering::Relaxed);
             notifier.step(verdict, findings).await;
-            sleep(TICK).await;
+            sleep(TICK_INTERVAL).await;
         }
     };
     tokio::join!(probe::run(&link, &store, &findings), Box::pin(notify));
 }
 
 impl Notifier {
-    async fn load(link: Link, runner: Option<Runner>) -> Notifier {
+    async fn load(link: NodeClient, runner: Option<Runner>) -> Notifier {
         let mut saved = State::default();
         for attempt in 1..=LOAD_ATTEMPTS {
             match load_state(&link).await {
@@ -98,7 +98,7 @@ impl Notifier {
                     tracing::error!(%error, "cannot load the stored state; outage notifications are unavailable until the \
                      channels have been read from the database");
                 }
-                Err(_) => sleep(TICK).await,
+                Err(_) => sleep(TICK_INTERVAL).await,
             }
         }
         let mut state = saved.clone();
@@ -117,7 +117,7 @@ impl Notifier {
     /// Returns cluster time, or the machine's time if the node has had no contact with a master since it
     /// started.
     fn now(&self) -> i64 {
-        match self.link.gate().lease().cluster_offset_ms {
+        match self.link.lease_guard().lease().cluster_offset_ms {
             0 => Timestamp::now().as_second(),
             _ => self.link.cluster_now_ms().div_euclid(1000),
         }
@@ -238,19 +238,19 @@ impl Notifier {
                 if cause == Cause::Quorum { "has quorum again" } else { "can write to the database again" },
                 format!(
                     "The outage lasted {}, starting at {}",
-                    format_length(ended - incident.began),
+                    format_duration(ended - incident.began),
                     format_time(incident.began, &zone)
                 ),
             ),
         };
-        let news = News {
+        let payload = AlertPayload {
             text: format!("{} {text}", me.name),
             status: if ended.is_some() { Status::Normal } else { Status::Critical },
             since: ended.unwrap_or(incident.began),
             began: incident.began,
             priority: "critical".to_owned(),
             value: detail,
-            ..News::default()
+            ..AlertPayload::default()
         };
         let cluster: String = me.cluster.chars().filter(char::is_ascii_alphanumeric).collect();
         let map = self.link.map().borrow().clone();
@@ -268,7 +268,7 @@ impl Notifier {
                 .unwrap_or_default(),
             is_repeat: delivery.is_repeat,
             time_zone: Some(zone),
-            items: vec![Item { cause, module: 0, problem, news }],
+            items: vec![Item { cause, module: 0, problem, news: payload }],
             ..Notification::default()
         }
     }
@@ -302,13 +302,13 @@ fn to_attempt(channel: &str, outcome: Outcome) -> Attempt {
 }
 
 /// Describes the cause of the outage, as far as this node knows it.
-fn describe(cause: Cause, status: &Result<ClusterStatus, LinkError>, me: u64, read_error: &str) -> String {
+fn describe(cause: Cause, status: &Result<ClusterStatus, NodeApiError>, me: u64, read_error: &str) -> String {
     let status = match status {
         Ok(status) => status,
         Err(error) => return format!("Its node daemon does not respond: {error}"),
     };
     if cause == Cause::Quorum {
-        return match status.majority.as_ref().filter(|quorum| !quorum.missing.is_empty()) {
+        return match status.quorum_loss.as_ref().filter(|quorum| !quorum.missing.is_empty()) {
             Some(quorum) => format!(
                 "It cannot reach {}. Either they are down or it is isolated",
                 quorum.missing.join(", ")
@@ -326,7 +326,7 @@ fn describe(cause: Cause, status: &Result<ClusterStatus, LinkError>, me: u64, re
     )
 }
 
-async fn load_state(link: &Link) -> Result<State, crate::job::Trouble> {
+async fn load_state(link: &NodeClient) -> Result<State, crate::job::JobError> {
     let request = elpis_node_api::request(link.socket(), Method::GET, STATE_PATH, None::<&()>);
     let stored: WorkerState = timeout(STATE_TIMEOUT, request).await??;
     if stored.text.is_empty() {
@@ -336,7 +336,7 @@ async fn load_state(link: &Link) -> Result<State, crate::job::Trouble> {
     serde_json::from_str(&stored.text).map_err(|_| "the stored state has an unknown format".into())
 }
 
-async fn save_state(link: &Link, state: &State) -> Result<(), crate::job::Trouble> {
+async fn save_state(link: &NodeClient, state: &State) -> Result<(), crate::job::JobError> {
     let stored = WorkerState { text: serde_json::to_string(state)? };
     let request =
         elpis_node_api::request::<serde_json::Value>(link.socket(), Method::PUT, STATE_PATH, Some(&stored));

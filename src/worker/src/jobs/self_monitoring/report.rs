@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// Seconds that a metric may be missing, while its service starts, before its module becomes unknown.
 const UNREADABLE_AFTER_S: i64 = 30;
 /// Maximum length of a note, in characters.
-const MAX_NOTE: usize = 500;
+const MAX_NOTE_CHARS: usize = 500;
 
 /// When each current condition was first observed, in Unix seconds. The timers are persisted, so a failover
 /// does not restart them.
@@ -44,7 +44,7 @@ pub(super) fn capped(value: f64, max_status: Option<Status>) -> Observation {
 }
 
 /// Rounds to one decimal. Only changed values are stored, so this keeps the history small.
-pub(super) fn tenths(value: f64) -> f64 {
+pub(super) fn round_to_tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
@@ -64,7 +64,7 @@ impl<'a> Report<'a> {
         self.measurements.push(Measurement {
             definition,
             observation,
-            note: note.chars().take(MAX_NOTE).collect(),
+            note: note.chars().take(MAX_NOTE_CHARS).collect(),
         });
     }
 

@@ -33,7 +33,7 @@ fn row(status: &ClusterStatus, node: &Node, kind: ServerKind, now: i64) -> Serve
         },
         started: health(role).map_or(0, |health| now - health.uptime_s),
         keepalive: if is_up { now } else { 0 },
-        version: node.program.clone(),
+        version: node.version.clone(),
         threads: health(role).and_then(|health| health.metrics.threads).unwrap_or(0),
         queued: saturate(queue.queued.unwrap_or(0)),
         lag_s: saturate(queue.lag_ms.unwrap_or(0) / 1000),

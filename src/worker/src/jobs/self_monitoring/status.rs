@@ -1,6 +1,6 @@
 //! The parts of the node daemon's `GET /v1/status` that self-monitoring reads.
 
-use elpis_node_api::{Link, LinkError, Method, NodeId, Role, ServiceHealth};
+use elpis_node_api::{Method, NodeApiError, NodeClient, NodeId, Role, ServiceHealth};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +15,12 @@ pub(super) struct ClusterStatus {
     pub(super) master: Option<String>,
     /// Number of node failures that the cluster can currently tolerate. `reason` explains why it is not
     /// higher.
-    pub(super) can_lose: u32,
+    #[serde(rename = "can_lose")]
+    pub(super) tolerated_failures: u32,
     pub(super) reason: String,
     /// Present while there is no quorum.
-    pub(super) majority: Option<Quorum>,
+    #[serde(rename = "majority")]
+    pub(super) quorum_loss: Option<Quorum>,
     pub(super) nodes: Vec<Node>,
     pub(super) database: Option<Database>,
     pub(super) history: Option<HistoryDatabase>,
@@ -46,9 +48,11 @@ pub(super) struct Node {
     /// `up`, `starting`, `hung` or `down`, by role.
     pub(super) services: BTreeMap<String, String>,
     pub(super) service_health: BTreeMap<String, ServiceHealth>,
-    pub(super) roles_off: Vec<String>,
+    #[serde(rename = "roles_off")]
+    pub(super) disabled_roles: Vec<String>,
     /// The node's Elpis version.
-    pub(super) program: String,
+    #[serde(rename = "program")]
+    pub(super) version: String,
     pub(super) database: Option<Replica>,
     pub(super) disk: Option<Disk>,
 }
@@ -58,22 +62,27 @@ pub(super) struct Node {
 #[serde(default)]
 pub(super) struct Replica {
     /// `primary`, `replica`, `joining` or `none`.
-    pub(super) main: String,
+    #[serde(rename = "main")]
+    pub(super) role: String,
     /// `None` if it is further behind than the master can measure.
     pub(super) lag_ms: Option<u64>,
     /// Whether it is a semi-synchronous replica.
-    pub(super) in_s: bool,
+    #[serde(rename = "in_s")]
+    pub(super) is_semi_sync: bool,
     /// Whether the primary accepts writes, or the replica acknowledges them.
-    pub(super) works: bool,
+    #[serde(rename = "works")]
+    pub(super) is_working: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Disk {
     /// Name of the data that is stored on the disk.
-    pub(super) what: String,
+    #[serde(rename = "what")]
+    pub(super) label: String,
     /// `enough`, `low`, `critical` or `full`.
-    pub(super) room: String,
+    #[serde(rename = "room")]
+    pub(super) level: String,
     pub(super) free_bytes: u64,
     pub(super) total_bytes: u64,
     pub(super) others: Vec<Disk>,
@@ -83,14 +92,17 @@ pub(super) struct Disk {
 #[serde(default)]
 pub(super) struct Database {
     /// Changes of the primary.
-    pub(super) moved: Vec<Failover>,
+    #[serde(rename = "moved")]
+    pub(super) failovers: Vec<Failover>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct HistoryDatabase {
-    pub(super) works: bool,
-    pub(super) short_of_room: bool,
+    #[serde(rename = "works")]
+    pub(super) is_working: bool,
+    #[serde(rename = "short_of_room")]
+    pub(super) is_disk_full: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -116,9 +128,10 @@ pub(super) struct Failover {
 }
 
 impl ClusterStatus {
-    pub(super) async fn fetch(link: &Link) -> Result<ClusterStatus, LinkError> {
+    pub(super) async fn fetch(link: &NodeClient) -> Result<ClusterStatus, NodeApiError> {
         let request = elpis_node_api::request(link.socket(), Method::GET, "/v1/status", None::<&()>);
-        let timed_out = |_| LinkError::Timeout { what: "GET /v1/status".into(), seconds: TIMEOUT.as_secs() };
+        let timed_out =
+            |_| NodeApiError::Timeout { what: "GET /v1/status".into(), seconds: TIMEOUT.as_secs() };
         tokio::time::timeout(TIMEOUT, request).await.map_err(timed_out)?
     }
 
@@ -130,8 +143,9 @@ impl ClusterStatus {
 
     /// Returns whether a rolling update is currently updating this node.
     pub(super) fn is_updating(&self, node: &Node) -> bool {
-        let is_current =
-            |turn: &UpdateStep| turn.name == node.name && !matches!(&*turn.step, "waits" | "done");
+        let is_current = |update_step: &UpdateStep| {
+            update_step.name == node.name && !matches!(&*update_step.step, "waits" | "done")
+        };
         self.update
             .as_ref()
             .is_some_and(|update| update.state == "going" && update.nodes.iter().any(is_current))
@@ -140,8 +154,11 @@ impl ClusterStatus {
     /// Returns whether a node failed or the database changed its primary between these times, in Unix
     /// seconds.
     pub(super) fn had_failover(&self, from: i64, to: i64) -> bool {
-        let moves = self.database.iter().flat_map(|database| &database.moved);
-        self.failovers.iter().chain(moves).any(|failover| (from..=to).contains(&(failover.at / 1000)))
+        let database_failovers = self.database.iter().flat_map(|database| &database.failovers);
+        self.failovers
+            .iter()
+            .chain(database_failovers)
+            .any(|failover| (from..=to).contains(&(failover.at / 1000)))
     }
 }
 
@@ -152,7 +169,8 @@ impl Node {
 
     /// Returns whether the node was started with this service and its role is not disabled.
     pub(super) fn runs(&self, role: Role) -> bool {
-        self.services.contains_key(role.as_str()) && !self.roles_off.iter().any(|off| off == role.as_str())
+        self.services.contains_key(role.as_str())
+            && !self.disabled_roles.iter().any(|off| off == role.as_str())
     }
 
     pub(super) fn health(&self, role: Role) -> Option<&ServiceHealth> {

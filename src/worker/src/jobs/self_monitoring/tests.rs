@@ -8,7 +8,9 @@ use super::servers;
 use super::status::ClusterStatus;
 use crate::Schedule;
 use elpis_monitor::self_monitoring::Observation;
-use elpis_monitor::{Agent, AgentId, Context, Module, ModuleState, Settings, Severity, Status, Threshold};
+use elpis_monitor::{
+    Agent, AgentId, Context, GlobalSettings, Module, ModuleState, Severity, Status, Threshold,
+};
 use elpis_store::{INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
@@ -16,9 +18,9 @@ use std::collections::BTreeMap;
 
 const START: i64 = 1_800_000_000;
 const SCHEDULES: [(&str, Schedule); 3] = [
-    ("alerts", Schedule { every_s: 0, again_s: 1, settle_s: 0 }),
-    ("backup", Schedule { every_s: 600, again_s: 900, settle_s: 60 }),
-    ("history", Schedule { every_s: 600, again_s: 60, settle_s: 60 }),
+    ("alerts", Schedule { interval_s: 0, retry_delay_s: 1, takeover_delay_s: 0 }),
+    ("backup", Schedule { interval_s: 600, retry_delay_s: 900, takeover_delay_s: 60 }),
+    ("history", Schedule { interval_s: 600, retry_delay_s: 60, takeover_delay_s: 60 }),
 ];
 const NONE: [&str; 0] = [];
 
@@ -61,7 +63,7 @@ impl Cluster {
             operations: Operations {
                 jobs: Ok(SCHEDULES.map(job).into()),
                 backup: Ok(None),
-                archives: Ok(false),
+                is_archiving_enabled: Ok(false),
                 undelivered: Ok(Vec::new()),
                 invalid_rules: Ok(Vec::new()),
                 limit_hits: Ok(Vec::new()),
@@ -112,13 +114,14 @@ impl Cluster {
         for definition in measurements.iter().map(|measurement| &measurement.definition) {
             self.modules.entry(definition.name.clone()).or_insert_with(|| {
                 let mut module = Module::with_defaults(AgentId(1), &definition.name, definition.module_type);
-                module.warning = Threshold::typed(&definition.warning, "", false).unwrap();
-                module.critical = Threshold::typed(&definition.critical, "", false).unwrap();
+                module.warning = Threshold::parse(&definition.warning, "", false).unwrap();
+                module.critical = Threshold::parse(&definition.critical, "", false).unwrap();
                 let state = ModuleState::new(&module);
                 (module, state)
             });
         }
-        let ctx = Context { now: self.now, local_offset_s: 0, mute: false, settings: &Settings::default() };
+        let ctx =
+            Context { now: self.now, local_offset_s: 0, mute: false, settings: &GlobalSettings::default() };
         for (name, (module, state)) in &mut self.modules {
             let measured = measurements.iter().find(|measurement| measurement.definition.name == *name);
             let (observation, note) =
@@ -133,7 +136,7 @@ impl Cluster {
             .iter()
             .filter(|(_, (_, state))| !matches!(state.status, Status::Normal | Status::NotInit));
         let mut problems: Vec<String> =
-            problems.map(|(name, (_, state))| format!("{} {name}", state.status.word())).collect();
+            problems.map(|(name, (_, state))| format!("{} {name}", state.status.as_str())).collect();
         problems.sort();
         problems
     }
@@ -176,7 +179,7 @@ fn a_dead_node_is_one_critical_problem_and_its_other_modules_are_not_healthy() {
 }
 
 #[test]
-fn a_removed_node_is_no_problem() {
+fn removed_node_is_not_a_problem() {
     let mut cluster = Cluster::new(4);
     cluster.node(4)["state"] = json!("down");
     assert_eq!(cluster.run_for(60), ["critical Node n4"]);
@@ -185,7 +188,7 @@ fn a_removed_node_is_no_problem() {
 }
 
 #[test]
-fn maintenance_is_no_problem_until_it_lasts_two_hours() {
+fn maintenance_becomes_a_problem_after_two_hours() {
     let update = json!({ "state": "going", "nodes": [{ "name": "n2", "step": "restarts" }, { "name": "n3", "step": "waits" }] });
     for is_update in [false, true] {
         let mut cluster = Cluster::new(3);
@@ -242,7 +245,7 @@ fn each_fault_of_a_node_is_reported_by_its_own_module() {
 }
 
 #[test]
-fn a_service_that_is_down_hides_the_figures_that_it_measures() {
+fn metrics_of_a_down_service_are_omitted() {
     let mut cluster = Cluster::new(3);
     cluster.node(2)["services"]["data-server"] = json!("down");
     cluster.node(2)["service_health"].as_object_mut().unwrap().remove("data-server");
@@ -282,13 +285,13 @@ fn a_job_that_keeps_failing_is_critical_until_a_run_succeeds() {
     cluster.job("backup", JobState::Done, "");
     assert_eq!(cluster.run_for(5), NONE);
 
-    cluster.operations.archives = Ok(true);
+    cluster.operations.is_archiving_enabled = Ok(true);
     cluster.job("history", JobState::Failed, "the history database is unreachable");
     assert_eq!(cluster.run_for(100), ["critical Archiving"]);
 }
 
 #[test]
-fn a_failover_is_not_held_against_a_job_but_a_stall_is() {
+fn job_failure_during_failover_is_ignored_but_stall_is_critical() {
     let mut cluster = Cluster::new(3);
     cluster.job("backup", JobState::Failed, INTERRUPTED);
     assert_eq!(cluster.run_for(300), NONE);
@@ -300,7 +303,7 @@ fn a_failover_is_not_held_against_a_job_but_a_stall_is() {
 }
 
 #[test]
-fn overdue_backups_undelivered_notifications_and_unreadable_figures_are_problems() {
+fn overdue_backups_undelivered_notifications_and_unreadable_metrics_are_problems() {
     let mut cluster = Cluster::new(3);
     cluster.operations.backup =
         Ok(Some(BackupAge { verified: None, configured: Some(START), max_age_s: 1000 }));

@@ -1,6 +1,6 @@
 //! Builds the QEMU command line.
 
-use super::{Firmware, Guest, Place, built, free_port};
+use super::{Firmware, Guest, SwitchPort, build_path, free_port};
 use crate::boot::disk::Disk;
 use crate::boot::logs::LogServer;
 use crate::boot::secure_boot;
@@ -14,14 +14,14 @@ const CPU: &str = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+aes,+pclmulqdq";
 
 /// Configuration of an emulated machine.
 #[derive(Clone, Copy)]
-pub(super) struct Machine<'a> {
+pub(super) struct MachineConfig<'a> {
     pub(super) firmware: Firmware,
     pub(super) medium: Option<&'a Path>,
     pub(super) disk: Option<&'a Disk>,
-    pub(super) stick: Option<&'a Disk>,
+    pub(super) usb_drive: Option<&'a Disk>,
     /// The device that the firmware tries first.
-    pub(super) first: First,
-    pub(super) place: Option<&'a Place>,
+    pub(super) boot_device: BootDevice,
+    pub(super) switch_port: Option<&'a SwitchPort>,
     /// Last byte of the address that DHCP assigns.
     pub(super) lease: u8,
     pub(super) logs: Option<&'a LogServer>,
@@ -30,35 +30,35 @@ pub(super) struct Machine<'a> {
     pub(super) options: Option<&'a str>,
     /// Directory with the kernel and initrd of another operating system, which locate their own root file
     /// system.
-    pub(super) direct: Option<&'a Path>,
+    pub(super) kernel_dir: Option<&'a Path>,
     pub(super) memory_mib: u32,
     pub(super) processors: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum First {
+pub(super) enum BootDevice {
     Medium,
     Disk,
 }
 
-pub(super) const MACHINE: Machine<'static> = Machine {
+pub(super) const DEFAULT_CONFIG: MachineConfig<'static> = MachineConfig {
     firmware: Firmware::Bios,
     medium: None,
     disk: None,
-    stick: None,
-    first: First::Medium,
-    place: None,
+    usb_drive: None,
+    boot_device: BootDevice::Medium,
+    switch_port: None,
     lease: 15,
     logs: None,
     tpm: None,
     options: None,
-    direct: None,
+    kernel_dir: None,
     memory_mib: 2048,
     processors: 2,
 };
 
 impl Guest {
-    pub(super) fn start(machine: Machine<'_>) -> Guest {
+    pub(super) fn start(machine: MachineConfig<'_>) -> Guest {
         let folder = tempfile::Builder::new().prefix("elpis-boot").tempdir().unwrap();
         let (console, tentacle, ssh) = (free_port(), free_port(), free_port());
         let path = |name: &str| folder.path().join(name).display().to_string();
@@ -77,14 +77,15 @@ impl Guest {
             .args(["-display", "none", "-serial", "chardev:s"])
             .args(["-monitor", &format!("unix:{},server=on,wait=off", path("monitor")), "-chardev"])
             .arg(format!("socket,id=s,path={},server=on,wait=off,logfile={}", path("keys"), path("serial")));
-        let (medium_at, disk_at) = if machine.first == First::Medium { (1, 2) } else { (2, 1) };
+        let (medium_index, disk_index) =
+            if machine.boot_device == BootDevice::Medium { (1, 2) } else { (2, 1) };
         if let Some(medium) = machine.medium {
             let medium = format!("file={},id=medium,media=cdrom,readonly=on,if=none", medium.display());
             command.args([
                 "-drive",
                 &medium,
                 "-device",
-                &format!("ide-cd,drive=medium,bootindex={medium_at}"),
+                &format!("ide-cd,drive=medium,bootindex={medium_index}"),
             ]);
         }
         if let Some(Disk(file)) = machine.disk {
@@ -94,52 +95,62 @@ impl Guest {
                 "-drive",
                 &disk,
                 "-device",
-                &format!("virtio-blk-pci,drive=disk,bootindex={disk_at}"),
+                &format!("virtio-blk-pci,drive=disk,bootindex={disk_index}"),
             ]);
         }
-        if let Some(Disk(file)) = machine.stick {
-            let stick = format!("file={},id=stick,format=raw,if=none,readonly=on", file.path().display());
-            command.args(["-drive", &stick, "-device", "qemu-xhci", "-device", "usb-storage,drive=stick"]);
+        if let Some(Disk(file)) = machine.usb_drive {
+            let usb_drive = format!("file={},id=stick,format=raw,if=none,readonly=on", file.path().display());
+            command.args([
+                "-drive",
+                &usb_drive,
+                "-device",
+                "qemu-xhci",
+                "-device",
+                "usb-storage,drive=stick",
+            ]);
         }
         if let (Some(options), Some(medium)) = (machine.options, machine.medium) {
-            let loader = extract(medium, folder.path());
+            let loader = extract_kernel(medium, folder.path());
             command
                 .args(["-kernel", &path("live/vmlinuz"), "-initrd", &path("live/initrd.img"), "-append"])
                 .arg(format!("{loader} {options}"));
         }
-        if let Some(folder) = machine.direct {
+        if let Some(folder) = machine.kernel_dir {
             command.arg("-kernel").arg(folder.join("vmlinuz")).arg("-initrd").arg(folder.join("initrd.img"));
             command.args(["-append", "console=ttyS0 panic=10"]);
             command.args(["-serial", &format!("unix:{},server=on,wait=off", path("shell"))]);
         }
-        if let Some(place) = machine.place {
+        if let Some(switch_port) = machine.switch_port {
             command
                 .arg("-netdev")
                 .arg(format!(
                     "dgram,id=w,local.type=unix,local.path={},remote.type=unix,remote.path={}",
-                    place.own.display(),
-                    place.switch.display()
+                    switch_port.guest_socket.display(),
+                    switch_port.switch.display()
                 ))
                 .arg("-device")
-                .arg(format!("virtio-net-pci,netdev=w,romfile=,mac=52:54:00:09:00:{:02x}", place.number));
+                .arg(format!(
+                    "virtio-net-pci,netdev=w,romfile=,mac=52:54:00:09:00:{:02x}",
+                    switch_port.number
+                ));
         }
-        let at = format!("10.0.2.{}", machine.lease);
+        let address = format!("10.0.2.{}", machine.lease);
         command
             // No guest traffic leaves the host.
             .arg("-netdev")
             .arg(format!(
-                "user,id=n0,restrict=on,dhcpstart={at},hostfwd=tcp:127.0.0.1:{console}-{at}:443,hostfwd=tcp:127.0.0.1:{tentacle}-{at}:41121,hostfwd=tcp:127.0.0.1:{ssh}-{at}:22{}",
-                machine.logs.map(LogServer::way).unwrap_or_default()
+                "user,id=n0,restrict=on,dhcpstart={address},hostfwd=tcp:127.0.0.1:{console}-{address}:443,hostfwd=tcp:127.0.0.1:{tentacle}-{address}:41121,hostfwd=tcp:127.0.0.1:{ssh}-{address}:22{}",
+                machine.logs.map(LogServer::qemu_forward_option).unwrap_or_default()
             ))
             .args(["-device", "virtio-net-pci,netdev=n0,romfile="]);
         if machine.firmware != Firmware::Bios {
             let ovmf = Path::new("/usr/share/OVMF");
             let (blank, variables) = (ovmf.join("OVMF_VARS_4M.fd"), path("variables"));
-            let made = match machine.firmware {
+            let result = match machine.firmware {
                 Firmware::Secure { ours: true } => {
                     let certificate =
-                        std::fs::read(built("secure-boot.cer")).expect("make iso-test creates it");
-                    secure_boot::variables(&blank, &certificate, Path::new(&variables));
+                        std::fs::read(build_path("secure-boot.cer")).expect("make iso-test creates it");
+                    secure_boot::write_variable_store(&blank, &certificate, Path::new(&variables));
                     Ok(0)
                 }
                 // A publicly known test key.
@@ -148,7 +159,7 @@ impl Guest {
                 }
                 _ => std::fs::copy(blank, &variables),
             };
-            made.expect("ovmf is installed by make setup");
+            result.expect("ovmf is installed by make setup");
             let code = if secure { "OVMF_CODE_4M.secboot.fd" } else { "OVMF_CODE_4M.fd" };
             let code = format!("if=pflash,format=raw,unit=0,readonly=on,file={}", ovmf.join(code).display());
             command.args(["-drive", &code, "-drive"]);
@@ -172,7 +183,7 @@ impl Guest {
 }
 
 /// Extracts the image's kernel and initrd, and returns the options that the boot loader would pass.
-fn extract(medium: &Path, to: &Path) -> String {
+fn extract_kernel(medium: &Path, to: &Path) -> String {
     std::fs::create_dir(to.join("live")).unwrap();
     let mut command = Command::new("xorriso");
     command.args(["-osirrox", "on", "-indev"]).arg(medium);
@@ -180,8 +191,8 @@ fn extract(medium: &Path, to: &Path) -> String {
         let local = to.join("live").join(Path::new(name).file_name().unwrap());
         command.args(["-extract", name]).arg(local);
     }
-    let done = command.output().expect("xorriso is installed by make setup");
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    let output = command.output().expect("xorriso is installed by make setup");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let settings = std::fs::read_to_string(to.join("live/grub.cfg")).unwrap();
     let line = settings.lines().find_map(|line| line.strip_prefix("linux /live/vmlinuz "));
     line.expect("the boot loader's options").to_owned()

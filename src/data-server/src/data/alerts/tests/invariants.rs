@@ -1,9 +1,9 @@
 //! The alerting invariants, checked against the database alone and independently of the evaluator's code.
 
 use super::world::{MIN_INTERVAL, World};
-use elpis_monitor::alert::{AlertKey, Condition, Local, Rule};
+use elpis_monitor::alert::{AlertKey, Condition, Rule, WeekTime};
 use elpis_monitor::{Agent, Module, ModuleId, ModuleState, Status};
-use elpis_store::{Message, MessageKind};
+use elpis_store::{NewNotification, NotificationKind};
 use std::collections::BTreeMap;
 
 /// Maximum delay before a notification is queued, in seconds.
@@ -11,9 +11,9 @@ const DEADLINE_S: i64 = 5;
 
 /// Tracks since when a condition has been continuously true, per alert and channel.
 #[derive(Default)]
-struct Since(BTreeMap<(AlertKey, u32), i64>);
+struct ConditionTimers(BTreeMap<(AlertKey, u32), i64>);
 
-impl Since {
+impl ConditionTimers {
     /// Returns the number of seconds for which the condition has been true, or -1 if it is false.
     fn update(&mut self, key: (AlertKey, u32), is_true: bool, now: i64) -> i64 {
         if !is_true {
@@ -34,9 +34,9 @@ pub(super) struct Invariants {
     renotify_after: BTreeMap<ModuleId, i64>,
     /// The last time at which each channel was absent from each rule.
     unlisted_at: BTreeMap<(u32, u32), i64>,
-    due: Since,
-    ended: Since,
-    blocked: Since,
+    due: ConditionTimers,
+    ended: ConditionTimers,
+    blocked: ConditionTimers,
     /// Time of the last operator change. The data server needs up to two seconds to see a change.
     pub(super) changed_at: i64,
     /// Number of outbox rows already checked.
@@ -44,7 +44,7 @@ pub(super) struct Invariants {
 }
 
 /// Evaluates the condition. Returns `None` while there is no value to test.
-fn holds(condition: &Condition, module: &Module, state: &ModuleState, now: i64) -> Option<bool> {
+fn is_met(condition: &Condition, module: &Module, state: &ModuleState, now: i64) -> Option<bool> {
     let value = || {
         let has_expired = module.module_type.is_async() && now > state.utimestamp + 2 * interval_s(module);
         (state.status != Status::Unknown).then(|| state.data.parse::<f64>().ok().filter(|_| !has_expired))
@@ -92,7 +92,7 @@ impl Invariants {
         let latest = self.samples.get(&module.id).into_iter().flatten().rev();
         let counted = latest.take_while(|one| one.utimestamp > counting.2 + 2);
         let streak =
-            counted.take_while(|one| holds(condition, module, one, one.utimestamp) == Some(true)).count();
+            counted.take_while(|one| is_met(condition, module, one, one.utimestamp) == Some(true)).count();
         let missed = (now - state.last_status_change) / interval_s(module);
         match state.status {
             _ if required == 1 => true,
@@ -130,10 +130,12 @@ impl Invariants {
         }
         for (index, message) in db.outbox.iter().enumerate().skip(self.checked) {
             let earlier = || db.outbox[..index].iter().filter(|other| is_same_incident(other, message));
-            if earlier().any(|other| other.kind == MessageKind::Recovered) {
+            if earlier().any(|other| other.kind == NotificationKind::Recovered) {
                 return Err(format!("a notification follows the resolve of its problem: {message:?}"));
             }
-            if message.kind == MessageKind::Recovered && (message.rule == 3 || earlier().next().is_none()) {
+            if message.kind == NotificationKind::Recovered
+                && (message.rule == 3 || earlier().next().is_none())
+            {
                 return Err(format!(
                     "a resolve without a trigger, or for the rule that has recovery disabled: \
                      {message:?}"
@@ -153,7 +155,7 @@ impl Invariants {
     ) -> Result<(), String> {
         let (db, now, key) = (&world.db, world.now, (module.id, rule.id));
         let alert = db.alerts.get(&key).cloned().unwrap_or_default();
-        let is_muted = agent.quiet || module.quiet || db.alerting.muted.contains(&agent.group);
+        let is_muted = agent.quiet || module.quiet || db.alerting.muted_groups.contains(&agent.group);
         let is_disabled = agent.disabled || module.disabled || rule.disabled || alert.disabled;
         let applies = !is_muted && !is_disabled && rule.scope.covers(agent, &module.name);
         let is_in_downtime = db
@@ -163,22 +165,24 @@ impl Invariants {
             .any(|one| (one.from..one.to).contains(&now) && one.scope.covers(agent, &module.name));
         let is_suppressed = is_in_downtime
             || alert.standby
-            || !rule.template.window.is_open(Local::at(now), Default::default());
+            || !rule.template.window.is_open(WeekTime::at(now), Default::default());
         let is_acknowledged =
             db.acknowledged.get(&module.id).is_some_and(|one| one.until == 0 || now < one.until);
-        let holds = holds(&rule.template.condition, module, state, now);
+        let condition_met = is_met(&rule.template.condition, module, state, now);
         let is_confirmed = self.is_confirmed(rule, (module, state), applies, now);
-        let own: Vec<(usize, &Message)> =
+        let alert_rows: Vec<(usize, &NewNotification)> =
             db.outbox.iter().enumerate().filter(|(_, one)| (one.module, one.rule) == key).collect();
-        let triggers = || own.iter().filter(|(_, one)| one.kind == MessageKind::Fired);
-        let is_resolved = |trigger: &Message| {
-            own.iter().any(|(_, one)| one.kind == MessageKind::Recovered && is_same_incident(one, trigger))
+        let triggers = || alert_rows.iter().filter(|(_, one)| one.kind == NotificationKind::Fired);
+        let is_resolved = |trigger: &NewNotification| {
+            alert_rows
+                .iter()
+                .any(|(_, one)| one.kind == NotificationKind::Recovered && is_same_incident(one, trigger))
         };
 
         for channel in 1..=3 {
-            let is_listed = rule.tells.iter().any(|tell| tell.way == channel);
+            let is_listed = rule.channels.iter().any(|target| target.channel == channel);
             let is_allowed = applies && is_listed && !is_suppressed;
-            let is_due = is_allowed && !is_acknowledged && holds == Some(true) && is_confirmed;
+            let is_due = is_allowed && !is_acknowledged && condition_met == Some(true) && is_confirmed;
             let has_min_interval = channel == MIN_INTERVAL.0;
             let deadline = DEADLINE_S + if has_min_interval { i64::from(MIN_INTERVAL.1) } else { 0 };
             if !is_listed {
@@ -188,8 +192,8 @@ impl Invariants {
             let unlisted_at = self.unlisted_at.get(&(rule.id, channel)).copied().unwrap_or(0);
             let after = self.renotify_after.get(&module.id).copied();
             let after = after.filter(|after| !has_min_interval && unlisted_at + 2 < *after).unwrap_or(0);
-            let is_current = |trigger: &Message| {
-                trigger.way == channel
+            let is_current = |trigger: &NewNotification| {
+                trigger.channel == channel
                     && trigger.reference == alert.begin
                     && trigger.queued_ms >= after * 1000
             };
@@ -198,7 +202,7 @@ impl Invariants {
             if self.due.update((key, channel), is_due && !is_notified, now) >= deadline {
                 return Err(format!("channel {channel} was not notified"));
             }
-            let is_new = triggers().any(|(index, one)| *index >= self.checked && one.way == channel);
+            let is_new = triggers().any(|(index, one)| *index >= self.checked && one.channel == channel);
             if self.blocked.update((key, channel), !is_allowed, now) >= 2
                 && now > self.changed_at + 2
                 && is_new
@@ -208,8 +212,8 @@ impl Invariants {
         }
 
         // A trigger must be resolved once the condition has ended or a later problem has begun.
-        let has_ended = !applies || holds == Some(false);
-        let unresolved = || triggers().filter(|(_, one)| rule.tells_end && !is_resolved(one));
+        let has_ended = !applies || condition_met == Some(false);
+        let unresolved = || triggers().filter(|(_, one)| rule.notifies_recovery && !is_resolved(one));
         let is_overdue =
             self.ended.update((key, 0), has_ended && unresolved().next().is_some(), now) >= DEADLINE_S;
         match unresolved().find(|(_, one)| is_overdue || one.reference != alert.begin) {
@@ -219,6 +223,7 @@ impl Invariants {
     }
 }
 
-fn is_same_incident(one: &Message, other: &Message) -> bool {
-    (one.module, one.rule, one.way, one.reference) == (other.module, other.rule, other.way, other.reference)
+fn is_same_incident(one: &NewNotification, other: &NewNotification) -> bool {
+    (one.module, one.rule, one.channel, one.reference)
+        == (other.module, other.rule, other.channel, other.reference)
 }

@@ -1,25 +1,25 @@
 //! Tests of individual alerting behaviours, with the simulated database and clock.
 
 use super::world::{MIN_INTERVAL, World};
-use elpis_monitor::alert::{Above, Acknowledged, AlertState, Condition, Counters, Tell};
+use elpis_monitor::alert::{Acknowledgement, AlertState, CascadeNode, Condition, Counters, RuleChannel};
 use elpis_monitor::{AgentId, AgentMode, EventType, ModuleId, Severity, Status};
-use elpis_store::MessageKind::{self, Fired, Recovered};
+use elpis_store::NotificationKind::{self, Fired, Recovered};
 
 impl World {
     /// Creates a world with one rule, in which a module becomes unknown only after 10 minutes.
     fn with_rule(condition: &str) -> World {
         let mut world = World::new();
         world.db.alerting.rules.truncate(1);
-        world.db.alerting.rules[0].template.condition = Condition::typed(condition).unwrap();
+        world.db.alerting.rules[0].template.condition = Condition::parse(condition).unwrap();
         world.db.agents.iter_mut().for_each(|agent| agent.interval_s = 300);
         world.fail_over();
         world
     }
 
     /// Returns the kind and channel of each notification queued since the last call.
-    fn sent(&mut self) -> Vec<(MessageKind, u32)> {
+    fn sent(&mut self) -> Vec<(NotificationKind, u32)> {
         self.wait(1);
-        self.db.outbox.drain(..).map(|message| (message.kind, message.way)).collect()
+        self.db.outbox.drain(..).map(|message| (message.kind, message.channel)).collect()
     }
 
     fn events(&self, event_type: EventType) -> Vec<&str> {
@@ -33,7 +33,7 @@ impl World {
 }
 
 #[test]
-fn a_lasting_problem_is_repeated_after_the_interval_without_a_sample() {
+fn repeats_ongoing_problem_after_interval_without_new_sample() {
     let mut world = World::with_rule("critical");
     world.db.alerting.rules[0].template.limits.period_s = 60;
     world.fail_over();
@@ -60,7 +60,7 @@ fn one_bad_sample_does_not_fire_a_rule_that_needs_two_but_a_lowered_threshold_do
 }
 
 #[test]
-fn a_new_rule_fires_for_a_module_that_has_long_been_critical() {
+fn new_rule_fires_for_already_critical_module() {
     let mut world = World::with_rule("critical");
     let rule = &mut world.db.alerting.rules[0];
     (rule.template.limits.min_alerts, rule.disabled) = (1, true);
@@ -74,10 +74,10 @@ fn a_new_rule_fires_for_a_module_that_has_long_been_critical() {
 }
 
 #[test]
-fn a_channels_minimum_interval_delays_the_next_problem_across_a_failover() {
+fn channel_minimum_interval_delays_next_problem_across_failover() {
     let mut world = World::with_rule("critical");
     let (channel, seconds) = MIN_INTERVAL;
-    world.db.alerting.rules[0].tells = vec![Tell { way: channel, ..Tell::default() }];
+    world.db.alerting.rules[0].channels = vec![RuleChannel { channel: channel, ..RuleChannel::default() }];
     world.fail_over();
     for value in [95, 5, 95, 5, 95] {
         world.sample(0, value);
@@ -90,7 +90,7 @@ fn a_channels_minimum_interval_delays_the_next_problem_across_a_failover() {
 }
 
 #[test]
-fn an_alert_that_an_earlier_release_opened_is_resolved_and_not_notified_again() {
+fn alert_from_earlier_release_resolves_without_renotification() {
     let mut world = World::with_rule("critical");
     world.sample(0, 95);
     world.sent();
@@ -106,12 +106,18 @@ fn an_alert_that_an_earlier_release_opened_is_resolved_and_not_notified_again() 
 }
 
 #[test]
-fn a_child_is_notified_one_interval_after_its_parent_has_recovered() {
+fn notifies_child_one_interval_after_parent_recovers() {
     let mut world = World::with_rule("critical");
-    let parent =
-        Above { name: "switch".into(), fired: vec![(ModuleId(2), Severity::Critical)], ..Above::default() };
-    world.db.cascade =
-        [(AgentId(1), Above { parent: Some(AgentId(2)), ..Above::default() }), (AgentId(2), parent)].into();
+    let parent = CascadeNode {
+        name: "switch".into(),
+        fired: vec![(ModuleId(2), Severity::Critical)],
+        ..CascadeNode::default()
+    };
+    world.db.cascade = [
+        (AgentId(1), CascadeNode { parent: Some(AgentId(2)), ..CascadeNode::default() }),
+        (AgentId(2), parent),
+    ]
+    .into();
     world.fail_over();
     world.sample(0, 95);
     assert_eq!(world.sent(), []);
@@ -120,18 +126,18 @@ fn a_child_is_notified_one_interval_after_its_parent_has_recovered() {
     assert_eq!(world.sent(), []);
     assert_eq!(world.sent(), [(Fired, 1)]);
     assert_eq!(
-        world.events(EventType::AlertHeld),
+        world.events(EventType::AlertSuppressed),
         ["Alert (critical) of (m0) was suppressed: the parent agent 'switch' is down"]
     );
 }
 
 #[test]
-fn a_silent_agent_has_one_alert_event() {
+fn agent_without_data_raises_one_alert_event() {
     let mut world = World::with_rule("unknown");
     let report = |world: &mut World| [0, 2].into_iter().for_each(|module| world.sample(module, 5));
     report(&mut world);
     world.wait(620);
-    assert!(world.db.outbox.iter().all(|message| message.news.agent_silent));
+    assert!(world.db.outbox.iter().all(|message| message.payload.agent_silent));
     assert_eq!(world.sent(), [(Fired, 1); 2]);
     report(&mut world);
     assert_eq!(world.sent(), [(Recovered, 1); 2]);
@@ -143,7 +149,7 @@ fn a_silent_agent_has_one_alert_event() {
 }
 
 #[test]
-fn a_shorter_interval_counts_from_the_change() {
+fn shorter_interval_is_measured_from_time_of_change() {
     let mut world = World::with_rule("unknown");
     world.sample(0, 5);
     world.wait(120);
@@ -156,7 +162,7 @@ fn a_shorter_interval_counts_from_the_change() {
 }
 
 #[test]
-fn a_silent_agent_in_auto_disable_mode_is_disabled_without_an_alert() {
+fn auto_disables_agent_without_data_and_raises_no_alert() {
     let mut world = World::with_rule("unknown");
     world.db.agents[0].mode = AgentMode::AutoDisable;
     world.fail_over();
@@ -170,7 +176,7 @@ fn a_silent_agent_in_auto_disable_mode_is_disabled_without_an_alert() {
 #[test]
 fn safe_mode_pauses_the_other_modules_without_an_alert() {
     let mut world = World::with_rule("not normal");
-    world.db.own.safe_mode = "m0".to_owned();
+    world.db.overrides.safe_mode = "m0".to_owned();
     world.fail_over();
     world.sample(2, 5);
     world.sample(0, 95);
@@ -186,17 +192,17 @@ fn safe_mode_pauses_the_other_modules_without_an_alert() {
 
 impl World {
     fn acknowledge(&mut self, status: Status, until: i64) {
-        self.db.acknowledged.insert(ModuleId(1), Acknowledged { status, at: self.now, until });
+        self.db.acknowledged.insert(ModuleId(1), Acknowledgement { status, at: self.now, until });
         self.db.changed.insert(AgentId(1));
         self.wait(2);
     }
 }
 
 #[test]
-fn a_snooze_that_ends_within_the_minimum_interval_is_notified_after_it() {
+fn notification_after_snooze_waits_for_minimum_interval() {
     let mut world = World::with_rule("critical");
     let (channel, seconds) = MIN_INTERVAL;
-    world.db.alerting.rules[0].tells = vec![Tell { way: channel, ..Tell::default() }];
+    world.db.alerting.rules[0].channels = vec![RuleChannel { channel: channel, ..RuleChannel::default() }];
     world.fail_over();
     world.sample(0, 95);
     assert_eq!(world.sent(), [(Fired, channel)]);
@@ -208,11 +214,11 @@ fn a_snooze_that_ends_within_the_minimum_interval_is_notified_after_it() {
 }
 
 #[test]
-fn firings_of_all_repeat_intervals_count_for_an_escalation() {
+fn escalation_counts_firings_across_repeat_intervals() {
     let mut world = World::with_rule("critical");
     let rule = &mut world.db.alerting.rules[0];
     rule.template.limits.period_s = 60;
-    rule.tells = vec![Tell { way: 2, from: 3, ..Tell::default() }];
+    rule.channels = vec![RuleChannel { channel: 2, from: 3, ..RuleChannel::default() }];
     world.fail_over();
     world.sample(0, 95);
     world.wait(100);
@@ -222,11 +228,11 @@ fn firings_of_all_repeat_intervals_count_for_an_escalation() {
 }
 
 #[test]
-fn a_further_rule_on_the_value_ends_an_acknowledgement() {
+fn second_value_rule_ends_acknowledgement() {
     let mut world = World::with_rule("above 20");
     let mut worse = world.db.alerting.rules[0].clone();
-    (worse.id, worse.template.condition) = (2, Condition::typed("above 40").unwrap());
-    worse.tells = vec![Tell { way: 2, ..Tell::default() }];
+    (worse.id, worse.template.condition) = (2, Condition::parse("above 40").unwrap());
+    worse.channels = vec![RuleChannel { channel: 2, ..RuleChannel::default() }];
     world.db.alerting.rules.push(worse);
     world.fail_over();
     world.sample(0, 25);
@@ -239,7 +245,7 @@ fn a_further_rule_on_the_value_ends_an_acknowledgement() {
 }
 
 #[test]
-fn an_alert_of_the_built_in_agent_is_resolved_when_its_module_is_no_longer_measured() {
+fn resolves_built_in_alert_when_module_is_no_longer_measured() {
     let mut world = World::with_rule("critical");
     world.db.agents[0].name = elpis_monitor::self_monitoring::AGENT_NAME.into();
     world.fail_over();

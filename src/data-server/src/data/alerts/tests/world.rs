@@ -1,12 +1,12 @@
 //! A lane's alerting with a simulated database and clock.
 
-use crate::agent_cache::Roster;
-use crate::batch::Pack;
+use crate::agent_cache::AgentCache;
+use crate::batch::BatchBuilder;
 use crate::data::alerts::Alerts;
-use crate::unknown_detection::Rounds;
+use crate::unknown_detection::UnknownDetector;
 use elpis_monitor::alert::*;
 use elpis_monitor::*;
-use elpis_store::{LoadedAgent, Message, Writer};
+use elpis_store::{LoadedAgent, NewNotification, Writer};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub(super) const AGENTS: usize = 2;
@@ -20,13 +20,13 @@ const START: i64 = 20_000 * 86_400 + 43_200;
 #[derive(Default)]
 pub(super) struct Database {
     pub(super) agents: Vec<Agent>,
-    pub(super) own: AgentOwn,
+    pub(super) overrides: AgentOverrides,
     pub(super) modules: Vec<(Module, ModuleState)>,
-    pub(super) alerting: Alerting,
-    pub(super) cascade: HashMap<AgentId, Above>,
+    pub(super) alerting: AlertingConfig,
+    pub(super) cascade: HashMap<AgentId, CascadeNode>,
     pub(super) alerts: BTreeMap<AlertKey, AlertState>,
-    pub(super) acknowledged: BTreeMap<ModuleId, Acknowledged>,
-    pub(super) outbox: Vec<Message>,
+    pub(super) acknowledged: BTreeMap<ModuleId, Acknowledgement>,
+    pub(super) outbox: Vec<NewNotification>,
     pub(super) events: Vec<Event>,
     /// Agents whose changes the data server has not read yet.
     pub(super) changed: BTreeSet<AgentId>,
@@ -36,7 +36,9 @@ impl Database {
     /// Removes the module's acknowledgement and returns whether there was one.
     pub(super) fn unacknowledge(&mut self, module: ModuleId) -> bool {
         let was_acknowledged = self.acknowledged.remove(&module).is_some();
-        for (_, state) in self.alerts.iter_mut().filter(|((of, _), _)| was_acknowledged && *of == module) {
+        for (_, state) in
+            self.alerts.iter_mut().filter(|((module_id, _), _)| was_acknowledged && *module_id == module)
+        {
             state.counters.fired = 0;
         }
         was_acknowledged
@@ -44,9 +46,9 @@ impl Database {
 
     fn load(&self, id: AgentId) -> LoadedAgent {
         let modules: Vec<_> = self.modules.iter().filter(|(module, _)| module.agent == id).cloned().collect();
-        let is_own = |id: &ModuleId| modules.iter().any(|(module, _)| module.id == *id);
-        let states = self.alerts.iter().filter(|((module, _), _)| is_own(module));
-        let acknowledged = self.acknowledged.iter().filter(|(module, _)| is_own(module));
+        let belongs_to_agent = |id: &ModuleId| modules.iter().any(|(module, _)| module.id == *id);
+        let states = self.alerts.iter().filter(|((module, _), _)| belongs_to_agent(module));
+        let acknowledged = self.acknowledged.iter().filter(|(module, _)| belongs_to_agent(module));
         let alerts = StoredAlerts {
             states: states.map(|(key, state)| (*key, state.clone())).collect(),
             acknowledged: acknowledged.map(|(module, one)| (*module, *one)).collect(),
@@ -55,10 +57,10 @@ impl Database {
         LoadedAgent {
             agent,
             modules,
-            seen,
+            last_samples: seen,
             next_position: MODULES as u16,
             info,
-            own: self.own.clone(),
+            overrides: self.overrides.clone(),
             alerts,
         }
     }
@@ -67,16 +69,16 @@ impl Database {
 pub(super) struct World {
     pub(super) now: i64,
     pub(super) db: Database,
-    pub(super) roster: Roster,
-    settings: Settings,
+    pub(super) cache: AgentCache,
+    settings: GlobalSettings,
     alerts: Alerts,
-    rounds: Rounds,
-    pack: Pack,
+    detector: UnknownDetector,
+    builder: BatchBuilder,
     /// The samples in the open batch.
     samples: Vec<(ModuleId, ModuleState)>,
 }
 
-fn context(now: i64, settings: &Settings) -> Context<'_> {
+fn context(now: i64, settings: &GlobalSettings) -> Context<'_> {
     Context { now, local_offset_s: 0, mute: false, settings }
 }
 
@@ -102,25 +104,29 @@ impl World {
         let rule = |(id, condition): (u32, &str)| {
             let mut rule = Rule {
                 id,
-                tells: vec![Tell { way: 1, ..Tell::default() }],
-                tells_end: id < 3,
+                channels: vec![RuleChannel { channel: 1, ..RuleChannel::default() }],
+                notifies_recovery: id < 3,
                 ..Rule::default()
             };
             (rule.template.name, rule.template.condition) =
-                (condition.to_owned(), Condition::typed(condition).unwrap());
+                (condition.to_owned(), Condition::parse(condition).unwrap());
             rule
         };
         let rules = (1..).zip(["critical", "unknown", "above 50"]).map(rule).collect();
         let db = Database {
             agents: (1..=AGENTS as u32).map(agent).collect(),
             modules: (0..MODULES as u32).map(module).collect(),
-            alerting: Alerting { rules, min_intervals: [MIN_INTERVAL].into(), ..Alerting::default() },
+            alerting: AlertingConfig {
+                rules,
+                min_intervals: [MIN_INTERVAL].into(),
+                ..AlertingConfig::default()
+            },
             ..Database::default()
         };
-        let settings = Settings { timezone: "UTC".to_owned(), ..Settings::default() };
+        let settings = GlobalSettings { timezone: "UTC".to_owned(), ..GlobalSettings::default() };
         let alerts = Alerts::new(Default::default(), &context(START, &settings));
-        let (roster, rounds, pack, samples) = Default::default();
-        let mut world = World { now: START, db, roster, settings, alerts, rounds, pack, samples };
+        let (cache, detector, builder, samples) = Default::default();
+        let mut world = World { now: START, db, cache, settings, alerts, detector, builder, samples };
         world.fail_over();
         world
     }
@@ -128,14 +134,14 @@ impl World {
     /// Simulates a takeover by another data server. Uncommitted state is lost.
     pub(super) fn fail_over(&mut self) {
         let ctx = context(self.now, &self.settings);
-        (self.roster, self.rounds, self.pack, self.samples) = Default::default();
+        (self.cache, self.detector, self.builder, self.samples) = Default::default();
         self.alerts = Alerts::new((self.db.alerting.clone(), self.db.cascade.clone()), &ctx);
         for agent in &self.db.agents {
             self.alerts.load_agent(
-                &mut self.roster,
+                &mut self.cache,
                 self.db.load(agent.id),
                 (&ctx, self.now * 1000),
-                &mut self.pack,
+                &mut self.builder,
             );
         }
         self.db.changed.clear();
@@ -144,69 +150,76 @@ impl World {
     pub(super) fn sample(&mut self, index: usize, value: u32) {
         let ctx = context(self.now, &self.settings);
         let (id, agent) = (self.db.modules[index].0.id, self.db.modules[index].0.agent);
-        let agent = self.roster.get_mut(agent).unwrap();
-        let at = agent.position(id).unwrap();
-        let module = agent.modules[at].module();
-        if agent.agent.disabled || module.disabled || agent.stopped_but().is_some_and(|safe| safe != id) {
+        let agent = self.cache.get_mut(agent).unwrap();
+        let position = agent.module_index(id).unwrap();
+        let module = agent.modules[position].to_module();
+        if agent.agent.disabled || module.disabled || agent.safe_mode_trigger().is_some_and(|safe| safe != id)
+        {
             return;
         }
-        (agent.agent.last_contact, agent.heard) = (self.now, self.now);
+        (agent.agent.last_contact, agent.last_report) = (self.now, self.now);
         let reading = Reading { time: self.now, raw: value.to_string(), given_status: None };
-        let outcome = process(&agent.agent, &module, &agent.modules[at].state, &reading, &ctx);
+        let outcome = process(&agent.agent, &module, &agent.modules[position].state, &reading, &ctx);
         self.samples.push((id, outcome.state.clone()));
-        self.alerts.settle(agent, (at, &module), outcome, (&ctx, self.now * 1000), &mut self.pack);
+        self.alerts.apply_outcome(
+            agent,
+            (position, &module),
+            outcome,
+            (&ctx, self.now * 1000),
+            &mut self.builder,
+        );
     }
 
     /// Runs the work that a lane does every second, apart from processing samples.
     pub(super) fn run_second(&mut self, reads_changes: bool) {
-        let World { db, roster, alerts, pack, .. } = self;
+        let World { db, cache, alerts, builder, .. } = self;
         let ctx = context(self.now, &self.settings);
-        let moment = (&ctx, self.now * 1000);
+        let eval = (&ctx, self.now * 1000);
         if reads_changes {
             if db.alerting.revision != alerts.revision() {
-                alerts.configure(db.alerting.clone(), roster, &ctx);
+                alerts.configure(db.alerting.clone(), cache, &ctx);
             }
             alerts.set_cascade(db.cascade.clone(), self.now);
             for agent in std::mem::take(&mut db.changed) {
                 let mut loaded = db.load(agent);
-                loaded.agent.last_contact = roster.get(agent).unwrap().agent.last_contact;
-                alerts.load_agent(roster, loaded, moment, pack);
+                loaded.agent.last_contact = cache.get(agent).unwrap().agent.last_contact;
+                alerts.load_agent(cache, loaded, eval, builder);
             }
         }
         alerts.tick(&ctx);
-        let write = |agent: &Agent, module: &Module, outcome| pack.add(agent, module, outcome);
-        let findings = self.rounds.look(roster, |_| true, |_, _| Some(0), &ctx, write);
-        alerts.take_findings(roster, findings, moment, pack);
+        let write = |agent: &Agent, module: &Module, outcome| builder.add_outcome(agent, module, outcome);
+        let findings = self.detector.scan_next(cache, |_| true, |_, _| Some(0), &ctx, write);
+        alerts.apply_findings(cache, findings, eval, builder);
         for step in 0.. {
             if !alerts.has_work(self.now) {
                 break;
             }
             assert!(step < 100, "a timer keeps firing");
-            alerts.evaluate_next(roster, |_| true, moment, pack);
+            alerts.evaluate_next(cache, |_| true, eval, builder);
         }
     }
 
     /// Commits the open batch. Returns the states after its samples.
     pub(super) fn commit(&mut self) -> Vec<(ModuleId, ModuleState)> {
         let writer = Writer { name: String::new(), session: 1, incarnation: 1 };
-        let batch = std::mem::take(&mut self.pack).seal(writer, 1, self.now, |_| None).batch;
+        let batch = std::mem::take(&mut self.builder).seal(writer, 1, self.now, |_| None).batch;
         let db = &mut self.db;
         for (module, state) in &mut db.modules {
-            let agent = self.roster.get(module.agent).unwrap();
-            *state = agent.modules[agent.position(module.id).unwrap()].state.clone();
+            let agent = self.cache.get(module.agent).unwrap();
+            *state = agent.modules[agent.module_index(module.id).unwrap()].state.clone();
             db.agents[module.agent.0 as usize - 1].last_contact = agent.agent.last_contact;
         }
-        for seen in batch.agents {
-            let agent = &mut db.agents[seen.agent.0 as usize - 1];
-            agent.disabled = seen.disabled.unwrap_or(agent.disabled);
+        for update in batch.agents {
+            let agent = &mut db.agents[update.agent.0 as usize - 1];
+            agent.disabled = update.disabled.unwrap_or(agent.disabled);
         }
-        for (key, (_, state)) in batch.alerts.watches {
+        for (key, (_, state)) in batch.alerts.states {
             let stored = db.alerts.entry(key).or_default();
             *stored = AlertState { disabled: stored.disabled, standby: stored.standby, ..state };
         }
-        db.acknowledged.retain(|module, one| batch.alerts.over.get(module) != Some(&one.at));
-        for message in batch.alerts.messages {
-            let key = |m: &Message| (m.module, m.rule, m.way, m.kind, m.reference, m.fired);
+        db.acknowledged.retain(|module, one| batch.alerts.ended_acks.get(module) != Some(&one.at));
+        for message in batch.alerts.notifications {
+            let key = |m: &NewNotification| (m.module, m.rule, m.channel, m.kind, m.reference, m.firings);
             assert!(
                 db.outbox.iter().all(|other| key(other) != key(&message)),
                 "the outbox would drop {message:?}"

@@ -8,11 +8,11 @@ const QUORUM_DELAY_S: i64 = 20;
 /// half as long.
 const STORAGE_DELAY_S: i64 = 40;
 /// The database gets this long to open after quorum has returned.
-const REOPEN_S: i64 = 30;
+const REOPEN_GRACE_S: i64 = 30;
 /// Storage has failed after this long in any case, even if the node has just started or quorum is flapping.
 const MAX_STORAGE_DELAY_S: i64 = 120;
 /// Proof older than this does not show that the cluster works now.
-const FRESH_S: i64 = 12;
+const MAX_PROOF_AGE_S: i64 = 12;
 /// The cluster must work for this long before the outage is resolved.
 const RECOVERY_S: i64 = 5;
 
@@ -62,7 +62,10 @@ impl Detector {
         let lease_s = now - self.lease_changed;
         let stored = stored.filter(|stored| *stored >= self.started);
         let stale_s = now - stored.unwrap_or(self.started);
-        if has_lease && stored.is_some_and(|stored| stored >= self.lease_changed) && stale_s <= FRESH_S {
+        if has_lease
+            && stored.is_some_and(|stored| stored >= self.lease_changed)
+            && stale_s <= MAX_PROOF_AGE_S
+        {
             self.longest_without_quorum_s = 0;
             let healthy_s = now - *self.healthy_since.get_or_insert(now);
             return if healthy_s >= RECOVERY_S { Verdict::Healthy } else { Verdict::Undecided };
@@ -71,10 +74,10 @@ impl Detector {
         if !has_lease {
             self.longest_without_quorum_s = self.longest_without_quorum_s.max(lease_s);
         }
-        let has_had_time = has_lease && lease_s >= REOPEN_S && stored.is_some();
+        let is_past_grace = has_lease && lease_s >= REOPEN_GRACE_S && stored.is_some();
         if !has_lease && lease_s >= QUORUM_DELAY_S {
             Verdict::Outage(Cause::Quorum, lease_s)
-        } else if stale_s >= if has_had_time { STORAGE_DELAY_S } else { MAX_STORAGE_DELAY_S } {
+        } else if stale_s >= if is_past_grace { STORAGE_DELAY_S } else { MAX_STORAGE_DELAY_S } {
             Verdict::Outage(Cause::Storage, stale_s)
         } else {
             Verdict::Undecided
@@ -111,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn failovers_and_slow_starts_are_no_outage() {
+    fn failovers_and_slow_starts_are_not_outages() {
         assert_eq!(
             changes(&[(100, true, true), (4, false, false), (20, true, false), (100, true, true)]),
             []

@@ -9,7 +9,7 @@ const GIVE_UP_S: i64 = 24 * 3600;
 /// Maximum number of incidents whose notifications are still being retried. Older ones are dropped.
 const MAX_INCIDENTS: usize = 8;
 /// Initial and maximum delay between attempts.
-const RETRY_S: (i64, i64) = (5, 60);
+const RETRY_DELAY_RANGE_S: (i64, i64) = (5, 60);
 /// If a channel has not accepted the trigger within this time, its fallback channel is notified too.
 const FALLBACK_AFTER_S: i64 = 60;
 
@@ -115,9 +115,9 @@ impl Incident {
         let has_ended = self.ended.is_some();
         let mut due = Vec::new();
         for (index, delivery) in self.deliveries.iter_mut().enumerate() {
-            let is_wanted =
+            let is_pending =
                 delivery.stage == Stage::Trigger || (delivery.stage == Stage::Resolve && has_ended);
-            if is_wanted && !delivery.in_flight && delivery.next_attempt <= now {
+            if is_pending && !delivery.in_flight && delivery.next_attempt <= now {
                 (delivery.in_flight, delivery.attempts) = (true, delivery.attempts + 1);
                 delivery.first_attempt.get_or_insert(now);
                 due.push(index);
@@ -143,7 +143,8 @@ impl Incident {
             }
             Attempt::Delivered | Attempt::Failed => delivery.advance(Stage::Done),
             Attempt::Retry { maybe_delivered, after_s, pending } => {
-                let pause_s = (RETRY_S.0 << (delivery.attempts - 1).min(8)).min(RETRY_S.1);
+                let pause_s =
+                    (RETRY_DELAY_RANGE_S.0 << (delivery.attempts - 1).min(8)).min(RETRY_DELAY_RANGE_S.1);
                 delivery.next_attempt = now + pause_s.max(after_s);
                 delivery.is_repeat |= maybe_delivered;
                 delivery.in_flight = false;
@@ -155,7 +156,9 @@ impl Incident {
         let Some(fallback) = fallback else { return };
         match self.deliveries.iter_mut().find(|delivery| delivery.recipient.id == fallback.id) {
             // The fallback channel was waiting for its escalation delay, so notify it now.
-            Some(known) if known.stage == Stage::Trigger && known.attempts == 0 => known.next_attempt = now,
+            Some(existing) if existing.stage == Stage::Trigger && existing.attempts == 0 => {
+                existing.next_attempt = now
+            }
             Some(_) => {}
             None => self.deliveries.push(Delivery::new(fallback, now)),
         }

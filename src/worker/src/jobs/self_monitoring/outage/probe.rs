@@ -4,18 +4,18 @@ use super::recipients::{Configuration, Recipient};
 use crate::jobs::alerts::sender_settings;
 use elpis_monitor::self_monitoring::{AGENT_ALIAS, AGENT_NAME, node_module};
 use elpis_monitor::{Agent, Module, ModuleType};
-use elpis_node_api::{Link, SELF_MONITORING_LEVEL, boottime_ms};
+use elpis_node_api::{NodeClient, SELF_MONITORING_LEVEL, boottime_ms};
 use elpis_notify::Settings;
-use elpis_store::{Alerting, Store, StoreError};
+use elpis_store::{AlertingConfig, Store, StoreError};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 /// Interval between checks for changed rules and downtimes.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between reads of all other data.
-const REFRESH: Duration = Duration::from_secs(3);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Recipients and delivery settings for outage notifications. Contains secrets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -41,20 +41,22 @@ pub(super) struct Findings {
 
 /// Publishes findings until it is dropped.
 pub(super) async fn run(
-    link: &Link,
+    link: &NodeClient,
     stores: &watch::Receiver<Option<Store>>,
     findings: &watch::Sender<Findings>,
 ) {
     let (mut alerting, mut refreshed) = (None, None::<Instant>);
     loop {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
         // A node without a lease may be reading an outdated copy of the database.
-        let Some(store) = stores.borrow().clone().filter(|_| link.gate().session_if_valid().is_some()) else {
+        let Some(store) = stores.borrow().clone().filter(|_| link.lease_guard().session_if_valid().is_some())
+        else {
             continue;
         };
         let read = async {
-            let changed = store.alerting(alerting.as_ref().map(|known: &Alerting| known.revision)).await?;
-            if changed.is_none() && refreshed.is_some_and(|time| time.elapsed() < REFRESH) {
+            let changed =
+                store.alerting(alerting.as_ref().map(|known: &AlertingConfig| known.revision)).await?;
+            if changed.is_none() && refreshed.is_some_and(|time| time.elapsed() < REFRESH_INTERVAL) {
                 return Ok(());
             }
             (alerting, refreshed) = (changed.or(alerting.take()), Some(Instant::now()));
@@ -73,19 +75,19 @@ pub(super) async fn run(
     }
 }
 
-async fn last_stored(link: &Link, store: &Store) -> Result<Option<i64>, StoreError> {
+async fn last_stored(link: &NodeClient, store: &Store) -> Result<Option<i64>, StoreError> {
     let state = store.self_monitoring().await?;
     let (now, boot_s) = (link.cluster_now_ms().div_euclid(1000), boottime_ms() / 1000);
     // Until all nodes support self-monitoring, a database that responds is the only evidence.
-    if link.gate().lease().level < SELF_MONITORING_LEVEL {
+    if link.lease_guard().lease().level < SELF_MONITORING_LEVEL {
         return Ok(Some(boot_s));
     }
     Ok(state.filter(|state| state.stored_at > 0).map(|state| boot_s - (now - state.stored_at).max(0)))
 }
 
-async fn routing(link: &Link, store: &Store, alerting: &Alerting) -> Result<Routing, StoreError> {
-    let (channels, delivery) = (store.ways().await?, store.delivery().await?);
-    let settings = store.general().await?.rules;
+async fn routing(link: &NodeClient, store: &Store, alerting: &AlertingConfig) -> Result<Routing, StoreError> {
+    let (channels, delivery) = (store.channels().await?, store.delivery_settings().await?);
+    let settings = store.general_settings().await?.monitoring;
     let (agent, mut modules) = store.built_in_agent().await?.unwrap_or_else(|| {
         (Agent { name: AGENT_NAME.to_owned(), alias: AGENT_ALIAS.to_owned(), ..Agent::default() }, Vec::new())
     });
@@ -107,5 +109,5 @@ async fn routing(link: &Link, store: &Store, alerting: &Alerting) -> Result<Rout
     };
     let recipients = configuration.recipients(link.cluster_now_ms().div_euclid(1000));
     let sender = if recipients.is_empty() { Settings::default() } else { sender_settings(&delivery) };
-    Ok(Routing { recipients, settings: sender, console: delivery.console, time_zone: settings.timezone })
+    Ok(Routing { recipients, settings: sender, console: delivery.console_url, time_zone: settings.timezone })
 }

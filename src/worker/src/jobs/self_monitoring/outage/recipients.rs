@@ -2,9 +2,9 @@
 
 use crate::jobs::alerts::channel_config;
 use elpis_monitor::alert::{Rule, Sample, seconds_until_open};
-use elpis_monitor::{Agent, Module, Settings, Status};
+use elpis_monitor::{Agent, GlobalSettings, Module, Status};
 use elpis_notify::Channel;
-use elpis_store::{Alerting, Turn, Way, local_offset_s, zone};
+use elpis_store::{AlertingConfig, NotificationChannel, OnCallShift, local_offset_s, zone};
 use serde::{Deserialize, Serialize};
 
 /// How far ahead to search for the start of a rule's active hours, in minutes.
@@ -27,9 +27,9 @@ pub(super) struct Recipient {
 
 /// The configuration that decides who is notified.
 pub(super) struct Configuration<'a> {
-    pub(super) alerting: &'a Alerting,
-    pub(super) channels: &'a [Way],
-    pub(super) settings: &'a Settings,
+    pub(super) alerting: &'a AlertingConfig,
+    pub(super) channels: &'a [NotificationChannel],
+    pub(super) settings: &'a GlobalSettings,
     /// The built-in agent, and its node availability modules.
     pub(super) agent: &'a Agent,
     pub(super) modules: &'a [Module],
@@ -39,23 +39,24 @@ impl Configuration<'_> {
     /// Returns each channel once, with the earliest time at which any rule would notify it.
     pub(super) fn recipients(&self, now: i64) -> Vec<Recipient> {
         let agent = self.agent;
-        if agent.disabled || agent.quiet || self.alerting.muted.contains(&agent.group) {
+        if agent.disabled || agent.quiet || self.alerting.muted_groups.contains(&agent.group) {
             return Vec::new();
         }
         let mut recipients: Vec<Recipient> = Vec::new();
         for rule in &self.alerting.rules {
             let Some(not_before) = self.fires_from(rule, now) else { continue };
-            for action in rule.tells.iter().filter(|action| action.from <= 1) {
-                let Some(channel) = self.recipient(action.way, now) else { continue };
-                let fallback = [channel.id, action.way]
+            for action in rule.channels.iter().filter(|action| action.from <= 1) {
+                let Some(channel) = self.recipient(action.channel, now) else { continue };
+                let fallback = [channel.id, action.channel]
                     .into_iter()
-                    .find_map(|id| self.recipient(self.channel(id)?.otherwise, now));
+                    .find_map(|id| self.recipient(self.channel(id)?.fallback, now));
                 let recipient = Recipient {
                     delay_s: i64::from(action.after_s),
                     not_before: not_before.max(channel.not_before),
-                    wants_resolve: rule.tells_end,
-                    fallback: fallback
-                        .map(|fallback| Box::new(Recipient { wants_resolve: rule.tells_end, ..fallback })),
+                    wants_resolve: rule.notifies_recovery,
+                    fallback: fallback.map(|fallback| {
+                        Box::new(Recipient { wants_resolve: rule.notifies_recovery, ..fallback })
+                    }),
                     ..channel
                 };
                 merge(&mut recipients, recipient, now);
@@ -67,7 +68,7 @@ impl Configuration<'_> {
     /// Returns when the rule would start firing for a node that is down: 0 for immediately, or `None` for
     /// never.
     fn fires_from(&self, rule: &Rule, now: i64) -> Option<i64> {
-        let down = Sample { value: "0", before: Some("1"), status: Status::Critical, aggregate: None };
+        let down = Sample { value: "0", previous: Some("1"), status: Status::Critical, aggregate: None };
         if rule.disabled || !rule.template.condition.is_met(&down) {
             return None;
         }
@@ -99,15 +100,15 @@ impl Configuration<'_> {
             .find(|time| is_open(*time))
     }
 
-    fn channel(&self, id: u32) -> Option<&Way> {
+    fn channel(&self, id: u32) -> Option<&NotificationChannel> {
         self.channels.iter().find(|channel| channel.id == id && !channel.disabled)
     }
 
     /// Returns the channel itself, or the member who is on call if it is a rotation.
     fn recipient(&self, id: u32, now: i64) -> Option<Recipient> {
         let named = self.channel(id)?;
-        let on_call = Turn::at(self.channels, named, now + local_offset_s(self.settings, now));
-        let channel = on_call.map_or(named, |turn| turn.way);
+        let on_call = OnCallShift::at(self.channels, named, now + local_offset_s(self.settings, now));
+        let channel = on_call.map_or(named, |shift| shift.channel);
         let zone = zone(self.settings);
         let closed_s = [named, channel].map(|channel| seconds_until_open(&channel.hours, now, &zone));
         let not_before =
@@ -118,21 +119,21 @@ impl Configuration<'_> {
 }
 
 fn merge(recipients: &mut Vec<Recipient>, new: Recipient, now: i64) {
-    let Some(known) = recipients.iter_mut().find(|known| known.id == new.id) else {
+    let Some(existing) = recipients.iter_mut().find(|existing| existing.id == new.id) else {
         return recipients.push(new);
     };
     let due = |recipient: &Recipient| (now + recipient.delay_s).max(recipient.not_before);
-    let wants_resolve = known.wants_resolve || new.wants_resolve;
-    if due(&new) < due(known) {
-        *known = new;
+    let wants_resolve = existing.wants_resolve || new.wants_resolve;
+    if due(&new) < due(existing) {
+        *existing = new;
     }
-    known.wants_resolve = wants_resolve;
+    existing.wants_resolve = wants_resolve;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_monitor::alert::{Condition, Downtime, Scope, Tell};
+    use elpis_monitor::alert::{Condition, Downtime, RuleChannel, Scope};
     use elpis_monitor::self_monitoring::AGENT_NAME;
     use elpis_monitor::{AgentId, ModuleType};
 
@@ -140,30 +141,31 @@ mod tests {
     const NOW: i64 = 1_800_000_000;
 
     struct Fixture {
-        alerting: Alerting,
-        channels: Vec<Way>,
+        alerting: AlertingConfig,
+        channels: Vec<NotificationChannel>,
         agent: Agent,
     }
 
     /// Applies `change` to a fixture whose rule notifies channel 1. Returns (channel, delay, not before,
     /// fallback) for each recipient.
     fn recipients(change: impl FnOnce(&mut Fixture)) -> Vec<(u32, i64, i64, Option<u32>)> {
-        let channel = |id, name: &str| Way {
+        let channel = |id, name: &str| NotificationChannel {
             id,
             name: name.into(),
-            to: format!("{name}@example.org"),
-            ..Way::default()
+            target: format!("{name}@example.org"),
+            ..NotificationChannel::default()
         };
-        let rule = Rule { tells: vec![Tell { way: 1, ..Tell::default() }], ..Rule::default() };
+        let rule =
+            Rule { channels: vec![RuleChannel { channel: 1, ..RuleChannel::default() }], ..Rule::default() };
         let mut fixture = Fixture {
-            alerting: Alerting { rules: vec![rule], ..Alerting::default() },
+            alerting: AlertingConfig { rules: vec![rule], ..AlertingConfig::default() },
             channels: vec![channel(1, "kim"), channel(2, "robin")],
             agent: Agent { name: AGENT_NAME.into(), ..Agent::default() },
         };
         change(&mut fixture);
         let modules = ["Node n1", "Node n2"]
             .map(|name| Module::with_defaults(AgentId(1), name, ModuleType::GENERIC_PROC));
-        let settings = Settings { timezone: "UTC".into(), ..Settings::default() };
+        let settings = GlobalSettings { timezone: "UTC".into(), ..GlobalSettings::default() };
         let Fixture { alerting, channels, agent } = &fixture;
         let found = Configuration { alerting, channels, settings: &settings, agent, modules: &modules }
             .recipients(NOW);
@@ -186,15 +188,18 @@ mod tests {
 
     #[test]
     fn escalations_fallbacks_and_rotations_are_resolved() {
-        let escalation = Tell { way: 2, after_s: 900, ..Tell::default() };
+        let escalation = RuleChannel { channel: 2, after_s: 900, ..RuleChannel::default() };
         assert_eq!(
-            recipients(|f| f.alerting.rules[0].tells.push(escalation)),
+            recipients(|f| f.alerting.rules[0].channels.push(escalation)),
             [(1, 0, 0, None), (2, 900, 0, None)]
         );
-        let later = Rule { tells: vec![Tell { way: 1, ..escalation }], ..Rule::default() };
+        let later = Rule { channels: vec![RuleChannel { channel: 1, ..escalation }], ..Rule::default() };
         assert_eq!(recipients(|f| f.alerting.rules.insert(0, later)), [(1, 0, 0, None)]);
-        assert_eq!(recipients(|f| f.channels[0].otherwise = 2), [(1, 0, 0, Some(2))]);
-        assert_eq!(recipients(|f| f.channels[0].to = "daily 09:00: robin, gone".into()), [(2, 0, 0, None)]);
+        assert_eq!(recipients(|f| f.channels[0].fallback = 2), [(1, 0, 0, Some(2))]);
+        assert_eq!(
+            recipients(|f| f.channels[0].target = "daily 09:00: robin, gone".into()),
+            [(2, 0, 0, None)]
+        );
     }
 
     #[test]
