@@ -2,7 +2,7 @@
 
 use crate::identity::IdentityError;
 use crate::network::NetError;
-use crate::state::Refused;
+use crate::state::CommandError;
 
 /// An error in an operation of a Raft node.
 #[derive(Debug, thiserror::Error)]
@@ -12,15 +12,19 @@ pub enum NodeError {
          join`"
     )]
     NoCluster,
-    #[error("this node already belongs to the cluster {0}; empty its data directory before creating or joining \
-     another")]
-    HasCluster(String),
+    #[error(
+        "this node already belongs to the cluster {0}; empty its data directory before creating or joining \
+     another"
+    )]
+    AlreadyInCluster(String),
     #[error("cannot listen on {address}: {source}; free the port or choose another")]
-    Port { address: String, source: std::io::Error },
+    Listen { address: String, source: std::io::Error },
     #[error("{0}")]
-    Refused(#[source] Refused),
-    #[error("no master accepted the request: the cluster has lost quorum or an election is in progress; try \
-     again")]
+    Refused(#[source] CommandError),
+    #[error(
+        "no master accepted the request: the cluster has lost quorum or an election is in progress; try \
+     again"
+    )]
     NoLeader,
     #[error("the change may or may not have been written: {0}; check the cluster state before trying again")]
     OutcomeUnknown(String),

@@ -6,22 +6,22 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod agent_name;
 mod decode;
-mod form;
-mod mend;
-mod name;
+mod fast_path;
 mod packed;
-mod plain;
+mod parser;
+mod repair;
 mod report;
 mod time;
 mod tree;
 
+pub use agent_name::extract_agent_name;
 pub use decode::decode;
-pub use mend::read;
-pub use name::agent_name_in;
 pub use packed::{PackedModule, PackedReport};
+pub use repair::read;
 pub use report::{AgentReport, ReportItem, ReportModule, parse};
-pub use time::Clock;
+pub use time::TimestampParser;
 
 /// Resource limits for parsing one report.
 #[derive(Clone, Copy, Debug)]
@@ -62,8 +62,10 @@ pub enum XmlError {
     BadCharacter { line: usize, code: u32 },
     #[error("line {line}: document type declarations are not allowed; remove <!DOCTYPE ...>")]
     Doctype { line: usize },
-    #[error("line {line}: unknown entity &{name}; use &amp; &lt; &gt; &quot; &apos; or a numeric character \
-     reference")]
+    #[error(
+        "line {line}: unknown entity &{name}; use &amp; &lt; &gt; &quot; &apos; or a numeric character \
+     reference"
+    )]
     UnknownEntity { line: usize, name: String },
     #[error("line {line}: more than {limit} {what}; send a smaller file")]
     Limit { line: usize, what: &'static str, limit: usize },

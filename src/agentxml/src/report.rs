@@ -1,6 +1,6 @@
 //! A report with owned fields. It is easier to construct and compare than a [`PackedReport`], but slower.
 
-use crate::{Limits, PackedReport, XmlError, form};
+use crate::{Limits, PackedReport, XmlError, parser};
 use std::borrow::Cow;
 
 /// A parsed report: header attributes and modules exactly as written. Validation and evaluation happen later.
@@ -13,9 +13,9 @@ pub struct AgentReport {
     /// Name and value of each field in `<custom_fields>`.
     pub custom_fields: Vec<(String, String)>,
     /// Element names of the report's sections that Elpis does not use.
-    pub unused: Vec<String>,
+    pub unused_sections: Vec<String>,
     /// The character or encoding error that was repaired while reading the report, if any.
-    pub mended: Option<XmlError>,
+    pub repaired: Option<XmlError>,
 }
 
 /// One module of a report.
@@ -74,7 +74,7 @@ impl ReportModule {
 
 /// Parses a decoded report.
 pub fn parse(text: &str, limits: &Limits) -> Result<AgentReport, XmlError> {
-    Ok(AgentReport::from(&form::parse(text, limits)?))
+    Ok(AgentReport::from(&parser::parse(text, limits)?))
 }
 
 impl From<&PackedReport> for AgentReport {
@@ -96,8 +96,8 @@ impl From<&PackedReport> for AgentReport {
                 .collect(),
             modules: modules.collect(),
             custom_fields: report.custom_fields.clone(),
-            unused: report.unused.clone(),
-            mended: report.mended.clone(),
+            unused_sections: report.unused_sections.clone(),
+            repaired: report.repaired.clone(),
         }
     }
 }
@@ -112,8 +112,8 @@ impl From<&AgentReport> for PackedReport {
             packed.add_module(&module.name, &module.module_type);
         }
         packed.custom_fields.clone_from(&report.custom_fields);
-        packed.unused.clone_from(&report.unused);
-        packed.mended.clone_from(&report.mended);
+        packed.unused_sections.clone_from(&report.unused_sections);
+        packed.repaired.clone_from(&report.repaired);
         packed
     }
 }

@@ -13,8 +13,8 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod access;
-mod accounts;
+mod agent_info;
+mod agent_overrides;
 mod alerts;
 mod audit;
 mod batch;
@@ -25,25 +25,25 @@ mod columns;
 mod command;
 mod compact;
 mod create;
-mod curve;
+mod db_accounts;
+mod diagnostics;
+mod downgrade;
 mod endpoint;
 mod error;
-mod facts;
 mod fence;
-mod happened;
 mod history;
-mod info;
 mod intake;
 mod jobs;
-mod keep;
-mod ledger;
+mod late_samples;
 mod load;
 mod migrate;
-mod own;
-mod past;
+mod module_events;
 mod pool;
 mod purge;
 mod read;
+mod retention;
+mod run_history;
+mod samples;
 mod self_monitoring;
 mod server;
 mod statements;
@@ -51,52 +51,55 @@ mod states;
 mod storage;
 #[cfg(feature = "testdb")]
 pub mod testdb;
-mod unpack;
-mod zone;
+mod timezone;
+mod users;
 
-pub use access::{AccessError, AccessRole, Account, complete_access, count_agents, provide_access};
-pub use accounts::{OpenSession, Session, User, UserRow};
 pub use alerts::{
-    AGGREGATE_MODULES, Alerting, Alerts, Compound, Fate, Handed, Message, MessageFilter, MessageKind,
-    MessageRow, Outgoing, Turn, Undelivered, Way,
+    AlertChanges, AlertingConfig, CompoundAlert, DeliveryResult, DeliveryState, MAX_AGGREGATE_MODULES,
+    NewNotification, NotificationChannel, NotificationFilter, NotificationKind, NotificationRow, OnCallShift,
+    QueuedNotification, UndeliveredSummary,
 };
-pub use audit::{AuditFilter, AuditRow, By};
-pub use batch::{AgentSeen, Batch, Committed, Flush, ModuleSeen, Row};
+pub use audit::{AuditContext, AuditFilter, AuditRow};
+pub use batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
 pub use changes::Changes;
 pub use command::*;
-pub use compact::{Compacted, Compaction, CompactionOff, SetCompaction};
-pub use create::{Made, New};
-pub use curve::StoredRows;
+pub use compact::{CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction};
+pub use create::{CreateRequest, Created};
+pub use db_accounts::{
+    DbAccount, DbAccountError, DbRole, count_agents, provision_accounts, upgrade_accounts,
+};
+pub use diagnostics::{DatabaseDiagnostics, TableSize};
 pub use endpoint::{Endpoint, Secret};
 pub use error::{CommitError, StoreError};
-pub use facts::{DatabaseFacts, TableSize};
 pub use fence::Writer;
-pub use happened::Happened;
 pub use history::{
-    Course, HistoryLook, Moved, Progress as HistoryProgress, claim_history, keep_in_history, look_at_history,
-    make_history,
+    ArchiveState, ArchiveStats, HistoryInspection, Progress as HistoryProgress, claim_history,
+    create_history_schema, inspect_history, set_history_retention,
 };
 pub use intake::{LimitHit, LimitKind, ReportCrash};
 pub use jobs::{INTERRUPTED, JobRow, JobState};
-pub use keep::{KeepDays, SetKeepDays};
-pub use ledger::{LedgerReport, unpack_runs};
+pub use late_samples::StoredRows;
 pub use migrate::{Migrated, migrate};
-pub use past::{Past, SampleReader, Samples};
-pub use pool::{Gate, Store};
-pub use purge::Purged;
-pub use purge::ordered::{MOST_COUNTED, OrderPurge, PurgeCount, PurgeOf};
+pub use module_events::ModuleEvent;
+pub use pool::{LeaseCheck, Store};
+pub use purge::PurgeOutcome;
+pub use purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
 pub use read::{
-    AgentFilter, AgentOrder, AgentRow, Attention, EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList,
-    EventNote, EventRow, FiredAlert, Group, GroupRow, Like, ModuleAlert, ModuleFilter, ModuleRow, Overview,
-    Problem, ProblemOwner, ProblemPage, ProblemQuery,
+    Acknowledgement, AgentFilter, AgentOrder, AgentRow, Attention, EVENT_KINDS, EVENT_SEVERITIES,
+    EventFilter, EventList, EventNote, EventRow, FiredAlert, Group, GroupRow, ModuleAlert, ModuleFilter,
+    ModulePattern, ModuleRow, Overview, Problem, ProblemPage, ProblemQuery,
 };
+pub use retention::{Retention, SetRetention};
+pub use run_history::{RunHistoryReport, unpack_runs};
+pub use samples::{ModuleHistory, SampleReader, Samples};
 pub use self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
 pub use server::ServerRow;
-pub use states::{Seen, States};
-pub use storage::{Growth, Month, SampleSizes};
-pub use zone::{local_offset_s, zone};
+pub use states::{LastSamples, States};
+pub use storage::{DailyGrowth, PartitionSize, SampleSizes};
+pub use timezone::{local_offset_s, zone};
+pub use users::{ActiveSession, Session, User, UserRow};
 
-use elpis_monitor::{Agent, AgentInfo, AgentOwn, Module, ModuleState};
+use elpis_monitor::{Agent, AgentInfo, AgentOverrides, Module, ModuleState};
 
 /// The type of server that runs a module (`tagent_module.id_module`, `tagent_contact.server_type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -127,13 +130,13 @@ pub struct LoadedAgent {
     /// The modules, sorted by id, each with its state after the last committed sample.
     pub modules: Vec<(Module, ModuleState)>,
     /// The times and values of each module's last sample.
-    pub seen: Seen,
+    pub last_samples: LastSamples,
     /// The position that the next new module gets.
     pub next_position: u16,
     /// The information that the agent has reported.
     pub info: AgentInfo,
     /// The settings that operators have made for the agent.
-    pub own: AgentOwn,
+    pub overrides: AgentOverrides,
     /// The stored alert states of the agent's modules.
     pub alerts: elpis_monitor::alert::StoredAlerts,
 }

@@ -1,24 +1,24 @@
-//! Options for settings, made from the same table as the API and the pages.
+//! Command-line options for settings, generated from the same table as the API and the forms.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use elpis_console::operations::{Field, Operation, Place};
-use elpis_monitor::Wanted;
-use elpis_monitor::setting::Typed;
+use elpis_console::operations::{Field, Operation, ParamLocation};
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::FieldType;
 use std::io::Read;
 use std::path::PathBuf;
 
-/// What an operation changes, as options: `--critical 90..`.
+/// The settings of an operation as command-line options, such as `--critical 90..`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings<O> {
-    /// By name, as typed.
-    pub(crate) wanted: Wanted,
-    /// Files with values that no command line may show.
+    /// The values as entered, by setting key.
+    pub(crate) values: SettingValues,
+    /// Files that contain secrets, which must not appear on a command line.
     pub(crate) files: Vec<(String, PathBuf)>,
     of: std::marker::PhantomData<O>,
 }
 
-/// The operation whose settings are taken.
-pub(crate) trait Of: Clone + Default + std::fmt::Debug {
+/// Marker type that names the operation whose settings become options.
+pub(crate) trait OperationMarker: Clone + Default + std::fmt::Debug {
     const OPERATION: &'static str;
 }
 
@@ -26,7 +26,7 @@ macro_rules! operations {
     ($($name:ident = $operation:literal;)*) => { $(
         #[derive(Clone, Debug, Default)]
         pub(crate) struct $name;
-        impl Of for $name { const OPERATION: &'static str = $operation; }
+        impl OperationMarker for $name { const OPERATION: &'static str = $operation; }
     )* };
 }
 operations! {
@@ -41,17 +41,19 @@ operations! {
     SetDelivery = "alert delivery set";
     PutCompound = "alert compound set";
     PutRule = "alert rule set";
-    PutWay = "alert way set";
+    PutChannel = "alert way set";
 }
 
 fn fields(operation: &str) -> Vec<Field> {
-    let fields = Operation::named(operation).map(Operation::takes).unwrap_or_default();
-    // What nothing works without has an argument of its own.
-    let is_setting = |field: &Field| matches!(field.place, Place::Body | Place::Settings) && !field.required;
+    let fields = Operation::by_name(operation).map(Operation::fields).unwrap_or_default();
+    // Required fields are declared as separate arguments.
+    let is_setting = |field: &Field| {
+        matches!(field.location, ParamLocation::Body | ParamLocation::Settings) && !field.required
+    };
     fields.into_iter().filter(is_setting).collect()
 }
 
-/// Whether the value is a document that people keep in a file.
+/// Whether the value is a document that is read from a file.
 fn is_file(field: &Field) -> bool {
     field.name == "ca_certificates"
 }
@@ -68,33 +70,33 @@ fn read_file(path: &str) -> Result<String, clap::Error> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// `values_in_a_row` as an option; a secret comes in a file.
-fn option(field: &Field) -> &'static str {
+/// Returns the option name of a setting. The option of a secret takes a file.
+fn option_name(field: &Field) -> &'static str {
     let dashed = field.name.replace('_', "-");
-    // Once for each option of a process that soon ends.
-    if field.typed == Typed::Secret || is_file(field) {
+    // Leaking is harmless: it happens once per option in a short-lived process.
+    if field.field_type == FieldType::Secret || is_file(field) {
         format!("{dashed}-file").leak()
     } else {
         dashed.leak()
     }
 }
 
-impl<O: Of> Args for Settings<O> {
+impl<O: OperationMarker> Args for Settings<O> {
     fn augment_args(command: Command) -> Command {
         fields(O::OPERATION).into_iter().fold(command, |command, field| {
-            let argument = clap::Arg::new(field.name).long(option(&field)).help_heading("Settings");
-            command.arg(match field.typed {
+            let argument = clap::Arg::new(field.name).long(option_name(&field)).help_heading("Settings");
+            command.arg(match field.field_type {
                 _ if is_file(&field) => argument.value_name("FILE").help(field.help),
-                Typed::Number => argument.value_name("NUMBER").help(field.help),
-                Typed::Duration => argument.value_name("DURATION").help(field.help),
-                Typed::Time => argument.value_name("TIME").help(field.help).allow_hyphen_values(true),
-                Typed::Flag => argument.value_name("YES|NO").help(field.help),
-                Typed::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
-                Typed::Choice(_) => argument.value_name("WORD").help(field.help),
-                Typed::Secret => argument
+                FieldType::Number => argument.value_name("NUMBER").help(field.help),
+                FieldType::Duration => argument.value_name("DURATION").help(field.help),
+                FieldType::Time => argument.value_name("TIME").help(field.help).allow_hyphen_values(true),
+                FieldType::Boolean => argument.value_name("YES|NO").help(field.help),
+                FieldType::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
+                FieldType::Choice(_) => argument.value_name("WORD").help(field.help),
+                FieldType::Secret => argument
                     .value_name("FILE")
-                    .help(format!("File with it; \"-\" reads standard input. {}", field.help)),
-                Typed::Text | Typed::Lines => {
+                    .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
+                FieldType::Text | FieldType::Multiline => {
                     argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
                 }
             })
@@ -106,17 +108,17 @@ impl<O: Of> Args for Settings<O> {
     }
 }
 
-impl<O: Of> FromArgMatches for Settings<O> {
+impl<O: OperationMarker> FromArgMatches for Settings<O> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut settings = Settings::default();
         for field in fields(O::OPERATION) {
-            let Some(typed) = matches.get_one::<String>(field.name) else { continue };
-            match field.typed {
-                Typed::Secret => settings.files.push((field.name.to_owned(), PathBuf::from(typed))),
+            let Some(input) = matches.get_one::<String>(field.name) else { continue };
+            match field.field_type {
+                FieldType::Secret => settings.files.push((field.name.to_owned(), PathBuf::from(input))),
                 _ if is_file(&field) => {
-                    drop(settings.wanted.insert(field.name.to_owned(), read_file(typed)?));
+                    drop(settings.values.insert(field.name.to_owned(), read_file(input)?));
                 }
-                _ => drop(settings.wanted.insert(field.name.to_owned(), typed.clone())),
+                _ => drop(settings.values.insert(field.name.to_owned(), input.clone())),
             }
         }
         Ok(settings)

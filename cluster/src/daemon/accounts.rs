@@ -1,0 +1,439 @@
+//! Database accounts, one per node and role. The master's daemon creates and drops them using the admin
+//! account, and each daemon passes them to its own services.
+//!
+//! The replicated state records which nodes have accounts, so a new master resumes where the previous one
+//! stopped, and repeats any work that was not recorded. This module contains no SQL; a [`Provisioner`]
+//! supplies it.
+
+use super::callback::AsyncCallback;
+use super::member::Member;
+use super::{Daemon, lock};
+use crate::capabilities::Capabilities;
+use crate::database::Group;
+use crate::key::ClusterKey;
+use crate::state::{ClusterState, Command, MANAGED, NodeState, Secret};
+use elpis_node_api::{Database, NodeId, Role};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// Encryption context of the admin password in the replicated state.
+const SEAL_CONTEXT: &str = "database";
+/// Interval between checks of the state. A state change triggers a check immediately.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before retrying after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How long errors must persist before an event is recorded.
+const ERROR_EVENT_DELAY: Duration = Duration::from_secs(10);
+/// Interval at which all accounts are recreated, to restore any that were dropped manually.
+const FULL_PASS_INTERVAL: Duration = Duration::from_secs(300);
+/// Timeout for one provisioning request.
+const PROVISION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Error message for a node without a cluster key.
+const NO_KEY_ERROR: &str = "this node has no cluster key (cluster.key in its data directory): the cluster was created by a \
+ version without database accounts, or the file was lost; recreate the cluster, or remove this node, \
+ then reset and rejoin it";
+
+/// A database account to create.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Account {
+    pub user: String,
+    pub role: Role,
+    pub password: Secret,
+}
+
+/// Changes to apply using the admin account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProvisionRequest {
+    pub url: String,
+    /// Name of the admin account.
+    pub user: String,
+    pub password: Secret,
+    /// Whether to migrate the schema first.
+    pub migrate: bool,
+    pub create: Vec<Account>,
+    /// Names of the accounts to drop.
+    pub drop: Vec<String>,
+    /// Accounts of nodes that are already provisioned. Missing privileges and accounts are added, because a
+    /// newer version may need more of both.
+    pub existing: Vec<Account>,
+}
+
+/// URL and credentials of a database's admin account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdminCredentials {
+    pub url: String,
+    pub user: String,
+    pub password: Secret,
+}
+
+/// Executes a [`ProvisionRequest`] in the database. Must be idempotent. The error is shown to operators and
+/// should say what happened and what to do.
+pub type Provisioner = AsyncCallback<ProvisionRequest, Result<(), String>>;
+
+/// Returns an account name that is short enough for every database server and differs between clusters that
+/// share a server.
+fn user(state: &ClusterState, node: NodeId, role: Role) -> String {
+    let cluster: String = state.uuid.chars().filter(char::is_ascii_alphanumeric).take(6).collect();
+    let role = role.duty().account.unwrap_or("none");
+    format!("elpis-{cluster}-{node}-{role}")
+}
+
+/// Returns the name of a node's replication account. The name differs in each generation, because the
+/// password depends on the generation and an existing account is never modified.
+pub(super) fn replication_user(state: &ClusterState, node: NodeId) -> String {
+    let cluster: String = state.uuid.chars().filter(char::is_ascii_alphanumeric).take(6).collect();
+    match state.generation {
+        1 => format!("elpis-{cluster}-{node}-replica"),
+        generation => format!("elpis-{cluster}-{node}-g{generation}-replica"),
+    }
+}
+
+/// Decrypts the admin password stored in the replicated state.
+pub(super) fn decrypt_password(key: &ClusterKey, sealed: &str) -> Option<String> {
+    key.decrypt(SEAL_CONTEXT, sealed)
+}
+
+/// Returns the URL `mysql://localhost/elpis?socket=…` for a Unix socket.
+#[must_use]
+pub fn socket_url(socket: &Path) -> String {
+    let mut path = String::new();
+    for byte in socket.as_os_str().as_encoded_bytes() {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'/' | b'-' | b'_' | b'.' => {
+                path.push(char::from(*byte));
+            }
+            other => path.push_str(&format!("%{other:02X}")),
+        }
+    }
+    format!("mysql://localhost/elpis?socket={path}")
+}
+
+/// Replaces the admin credentials in `database` with the account of this node and role.
+pub(super) fn set_service_account(
+    database: &mut Database,
+    state: &ClusterState,
+    member: &Member,
+    role: Role,
+) {
+    database.user.clear();
+    database.password.clear();
+    database.ready = database.ready && missing_accounts_reason(state, member).is_none();
+    if database.mode == MANAGED {
+        database.url.clone_from(&member.proxy_url);
+    }
+    if let (Some(_), Some(key)) = (role.duty().account, &member.key) {
+        database.user = user(state, member.id(), role);
+        database.password = key.account_password(member.id(), role, state.generation);
+    }
+}
+
+/// Restricts this node's capabilities if its database accounts are missing, since it cannot store anything
+/// without them.
+pub(super) fn restrict_capabilities(capabilities: Capabilities, member: &Member) -> Capabilities {
+    let Some(why) = missing_accounts_reason(&member.state(), member) else { return capabilities };
+    match capabilities.cannot_evaluate.is_empty() {
+        true => Capabilities { cannot_evaluate: why.to_owned(), ..capabilities },
+        false => capabilities,
+    }
+}
+
+/// Returns the reason why this node's services have no accounts although the database is ready.
+fn missing_accounts_reason(state: &ClusterState, member: &Member) -> Option<&'static str> {
+    let database = state.database.as_ref().filter(|database| database.ready)?;
+    if member.key.is_none() {
+        return Some(NO_KEY_ERROR);
+    }
+    let created = state.accounts.get(&member.id()) == Some(&database.epoch);
+    (!created).then_some(
+        "its database accounts have not been created yet; see `elpis cluster status` for the reason",
+    )
+}
+
+/// Encrypts the admin password for storage in the Raft log.
+pub(super) fn encrypt_password(member: &Member, password: &str) -> Result<Secret, String> {
+    let key = member.key.as_ref().ok_or(NO_KEY_ERROR)?;
+    key.encrypt(SEAL_CONTEXT, password).map(Secret).ok_or_else(|| "cannot encrypt the password".to_owned())
+}
+
+/// Tests the admin login to a database without changing anything.
+pub(super) async fn test_login(
+    daemon: &Daemon,
+    url: String,
+    user: String,
+    password: Secret,
+) -> Result<(), String> {
+    let request = ProvisionRequest {
+        url,
+        user,
+        password,
+        migrate: false,
+        create: Vec::new(),
+        drop: Vec::new(),
+        existing: Vec::new(),
+    };
+    provision(daemon, request).await
+}
+
+async fn provision(daemon: &Daemon, request: ProvisionRequest) -> Result<(), String> {
+    let done = timeout(PROVISION_TIMEOUT, daemon.config.account_provisioner.call(request)).await;
+    done.map_err(|_| format!("the database operation timed out after {} s", PROVISION_TIMEOUT.as_secs()))?
+}
+
+/// Reconciles the accounts whenever this node is master, until the daemon stops.
+pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
+    let mut states = member.node.state();
+    let mut last_term = 0;
+    let mut next_full_pass = Instant::now();
+    let mut errors = ErrorTracker::default();
+    loop {
+        let view = member.node.raft_view();
+        let mut pause = POLL_INTERVAL;
+        if view.is_leader {
+            // The previous master may have made changes without recording them, so a new term starts with a
+            // full pass.
+            let full_pass =
+                std::mem::replace(&mut last_term, view.term) != view.term || Instant::now() >= next_full_pass;
+            let outcome = reconcile(&daemon, &member, view.term, full_pass).await;
+            match outcome {
+                Ok(()) => {
+                    errors = ErrorTracker::default();
+                    if full_pass {
+                        next_full_pass = Instant::now() + FULL_PASS_INTERVAL;
+                    }
+                }
+                Err(error) => {
+                    (last_term, pause) = (if full_pass { 0 } else { last_term }, RETRY_INTERVAL);
+                    if errors.should_report(&error, Instant::now()) {
+                        daemon.record_event(None, "accounts", &error);
+                    }
+                    *lock(&member.accounts_error) = error;
+                }
+            }
+        } else {
+            errors = ErrorTracker::default();
+            lock(&member.accounts_error).clear();
+        }
+        tokio::select! {
+            () = daemon.stop.cancelled() => return,
+            () = tokio::time::sleep(pause) => {}
+            changed = states.changed(), if pause == POLL_INTERVAL => if changed.is_err() { return },
+        }
+        states.borrow_and_update();
+    }
+}
+
+/// Tracks consecutive errors. The status shows each error immediately, but only persistent errors become
+/// events, because a database rejects connections for a while during startup or failover.
+#[derive(Default)]
+struct ErrorTracker {
+    since: Option<Instant>,
+    reported: String,
+}
+
+impl ErrorTracker {
+    fn should_report(&mut self, error: &str, now: Instant) -> bool {
+        let is_persistent = now.duration_since(*self.since.get_or_insert(now)) >= ERROR_EVENT_DELAY;
+        let is_new = is_persistent && self.reported != error;
+        if is_new {
+            error.clone_into(&mut self.reported);
+        }
+        is_new
+    }
+}
+
+/// Returns the admin credentials and the URL at which this node reaches the cluster's database.
+pub(super) fn admin_credentials(database: &Database, member: &Member) -> Result<AdminCredentials, String> {
+    let key = member.key.as_ref().ok_or(NO_KEY_ERROR)?;
+    let password = key.decrypt(SEAL_CONTEXT, &database.password).ok_or(
+        "the stored admin password was encrypted with a different key; set it again with `elpis \
+         cluster database`",
+    )?;
+    let url = if database.mode == MANAGED { member.proxy_url.clone() } else { database.url.clone() };
+    Ok(AdminCredentials { url, user: database.user.clone(), password: Secret(password) })
+}
+
+async fn reconcile(daemon: &Daemon, member: &Member, term: u64, full_pass: bool) -> Result<(), String> {
+    let state = member.state();
+    // A managed database has no admin account until its first server is initialized.
+    let created = |database: &&Database| {
+        database.mode == MANAGED && state.group.as_ref().is_some_and(Group::is_initialized)
+    };
+    let Some(database) = state.database.as_ref().filter(|database| database.ready || created(database))
+    else {
+        lock(&member.accounts_error).clear();
+        return Ok(());
+    };
+    // Skip the full pass for a managed database, where nothing else drops accounts. Account statements are
+    // not transactional: a server that crashes with one at the end of its binary log cannot truncate the
+    // unacknowledged tail, and has to be reseeded.
+    let pending = pending_changes(&state, database.epoch, full_pass && database.mode != MANAGED);
+    // The schema of a managed database is migrated by the master, which may run a newer version.
+    let migrate = database.mode == MANAGED && (full_pass || !database.ready);
+    if pending.is_empty() && !migrate {
+        lock(&member.accounts_error).clear();
+        return Ok(());
+    }
+    let key = member.key.as_ref().ok_or(NO_KEY_ERROR)?;
+    let AdminCredentials { url, user: admin, password } = admin_credentials(database, member)?;
+    let accounts = |node: &NodeId| {
+        let node = *node;
+        let (state, generation) = (&state, state.generation);
+        Role::with_account().map(move |role| Account {
+            user: user(state, node, role),
+            role,
+            password: Secret(key.account_password(node, role, generation)),
+        })
+    };
+    let request = ProvisionRequest {
+        url,
+        user: admin,
+        password,
+        migrate,
+        create: pending.create.iter().flat_map(accounts).collect(),
+        drop: pending
+            .drop
+            .iter()
+            .flat_map(|node| Role::with_account().map(|role| user(&state, *node, role)))
+            .collect(),
+        existing: match migrate {
+            true => unchanged_nodes(&state, &pending, database.epoch).iter().flat_map(accounts).collect(),
+            false => Vec::new(),
+        },
+    };
+    let (created, dropped) = (request.create.len(), request.drop.len());
+    tokio::select! {
+        done = provision(daemon, request) => done?,
+        () = daemon.stop.cancelled() => return Ok(()),
+    }
+    if !database.ready {
+        let ready = Command::SetDatabase {
+            url: database.url.clone(),
+            user: database.user.clone(),
+            password: Secret(database.password.clone()),
+            mode: database.mode.clone(),
+            ready: true,
+        };
+        let written = member.node.propose_in_term(term, ready).await;
+        written.map_err(|error| {
+            format!("migrated the schema, but cannot record that in the cluster state: {error}")
+        })?;
+    }
+    let command = pending.command(database.epoch);
+    if state.would_change(&command) {
+        let written = member.node.propose_in_term(term, command).await;
+        written.map_err(|error| {
+            format!("created the accounts, but cannot record that in the cluster state: {error}")
+        })?;
+        tracing::info!(created, dropped, epoch = database.epoch, "updated database accounts");
+    }
+    lock(&member.accounts_error).clear();
+    Ok(())
+}
+
+/// Nodes whose accounts must be created or dropped.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct PendingChanges {
+    create: Vec<NodeId>,
+    drop: Vec<NodeId>,
+}
+
+impl PendingChanges {
+    fn is_empty(&self) -> bool {
+        self.create.is_empty() && self.drop.is_empty()
+    }
+
+    fn command(self, epoch: u64) -> Command {
+        Command::AccountsMade { epoch, made: self.create, dropped: self.drop }
+    }
+}
+
+/// Returns the nodes whose accounts exist and are neither recreated nor dropped in this pass.
+fn unchanged_nodes(state: &ClusterState, pending: &PendingChanges, epoch: u64) -> Vec<NodeId> {
+    let is_unchanged = |node: &&NodeId| {
+        state.accounts.get(*node) == Some(&epoch)
+            && !pending.create.contains(node)
+            && !pending.drop.contains(node)
+    };
+    state.nodes.keys().filter(is_unchanged).copied().collect()
+}
+
+/// Computes the pending account changes. With `full_pass`, includes those already recorded as done.
+fn pending_changes(state: &ClusterState, epoch: u64, full_pass: bool) -> PendingChanges {
+    let mut pending = PendingChanges::default();
+    for (id, node) in &state.nodes {
+        let created = state.accounts.get(id);
+        if node.state == NodeState::Removed {
+            // A full pass also drops unrecorded accounts: a master may have crashed between creating and
+            // recording them.
+            if full_pass || created.is_some() {
+                pending.drop.push(*id);
+            }
+        } else if full_pass || created != Some(&epoch) {
+            pending.create.push(*id);
+        }
+    }
+    pending
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::testing::live_cluster;
+
+    #[test]
+    fn reports_only_persistent_errors() {
+        let (mut errors, start) = (ErrorTracker::default(), Instant::now());
+        assert!(
+            !errors.should_report("no answer", start)
+                && !errors.should_report("refused", start + ERROR_EVENT_DELAY / 2)
+        );
+        assert!(
+            errors.should_report("refused", start + ERROR_EVENT_DELAY)
+                && !errors.should_report("refused", start + ERROR_EVENT_DELAY * 2)
+        );
+        assert!(errors.should_report("other", start + ERROR_EVENT_DELAY * 2));
+    }
+
+    #[test]
+    fn derives_pending_changes_from_state() {
+        let mut state = live_cluster(3);
+        let pending_now = |state: &ClusterState, full_pass| {
+            let changes = pending_changes(state, 1, full_pass);
+            (changes.create, changes.drop)
+        };
+        assert_eq!(pending_now(&state, false), (vec![2, 3, 4], vec![]));
+        let set = Command::SetDatabase {
+            url: "u".into(),
+            user: "u".into(),
+            password: Secret::default(),
+            mode: "endpoint".into(),
+            ready: true,
+        };
+        state.apply(200, &set).unwrap();
+        state.apply(201, &Command::AccountsMade { epoch: 1, made: vec![2, 3], dropped: vec![] }).unwrap();
+        assert_eq!(pending_now(&state, false), (vec![4], vec![]));
+        assert_eq!(pending_now(&state, true), (vec![2, 3, 4], vec![]));
+        assert_eq!(pending_changes(&state, 2, false).create, [2, 3, 4], "a new database needs all accounts");
+        state.apply(202, &Command::Remove { node: 3 }).unwrap();
+        state.apply(203, &Command::Remove { node: 4 }).unwrap();
+        assert_eq!(pending_now(&state, false), (vec![], vec![3]));
+        state.apply(204, &Command::AccountsMade { epoch: 1, made: vec![], dropped: vec![3] }).unwrap();
+        assert_eq!(pending_now(&state, false), (vec![], vec![]));
+        assert_eq!(pending_now(&state, true), (vec![2], vec![3, 4]), "a new master does a full pass");
+    }
+
+    #[test]
+    fn names_are_short_and_differ_between_clusters() {
+        let mut state = live_cluster(1);
+        state.uuid = "4f1c2a-99".into();
+        assert_eq!(user(&state, 2, Role::NetworkServer), "elpis-4f1c2a-2-network");
+        assert!(user(&state, 99_999_999, Role::NetworkServer).len() <= 32);
+        assert_eq!(replication_user(&state, 2), "elpis-4f1c2a-2-replica");
+        state.generation = 2;
+        assert_eq!(replication_user(&state, 2), "elpis-4f1c2a-2-g2-replica");
+        // After a recovery, node IDs exceed 2^32.
+        assert!(user(&state, (5 << 32) + 99_999, Role::NetworkServer).len() <= 32);
+    }
+}

@@ -1,0 +1,343 @@
+//! Daemon state that exists only while the node is part of a cluster.
+
+use super::{DaemonConfig, accounts, lock};
+use crate::database::LastPosition;
+use crate::identity::Identity;
+use crate::key::ClusterKey;
+use crate::lease::{Grant, LeaseHolder, LeaseTimings};
+use crate::profile::{ReportedProfile, SavedProfile};
+use crate::raft_node::{RaftNode, RaftView};
+use crate::state::ClusterState;
+use crate::types::{boot_ms, unix_ms};
+use bytes::Bytes;
+use elpis_node_api::log::LogOverride;
+use elpis_node_api::{DatabaseKind, Lease, NodeId, PerDatabase, Role, Traffic, VERSION};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use tokio::sync::{Notify, Semaphore, watch};
+
+/// Changes of the cluster time offset up to this size are attributed to network jitter and ignored.
+const CLOCK_TOLERANCE_MS: i64 = 25;
+/// Minimum lease extension that is published to services; slightly less than the renewal interval.
+const MIN_PUBLISHED_EXTENSION_MS: i64 = 150;
+
+/// The Raft node, this node's lease, and the data derived from both for the services.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) node: RaftNode,
+    /// UUID of the cluster.
+    pub(super) cluster: String,
+    pub(super) generation: u64,
+    holder: Mutex<LeaseHolder>,
+    /// Cluster time minus `CLOCK_BOOTTIME`; `None` until the first response from a master.
+    offset_ms: Mutex<Option<i64>>,
+    /// The lease as published to the services.
+    pub(super) lease: watch::Sender<Lease>,
+    /// Raft index that this node must apply before its lease is valid; `None` until a master has provided it.
+    caught_up_at: Mutex<Option<u64>>,
+    /// Compatibility level of the cluster, as reported by the master.
+    level: AtomicU16,
+    /// Triggers an immediate renewal when there is something to report to the master.
+    pub(super) renew_now: Notify,
+    /// Signals that the lease may have changed.
+    pub(super) republish: Notify,
+    maps: Mutex<BTreeMap<Role, (u64, Bytes)>>,
+    pub(super) key: Option<ClusterKey>,
+    /// URL at which this node's services reach the managed database.
+    pub(super) proxy_url: String,
+    /// The latest account provisioning error while this node is master; empty if there is none.
+    pub(super) accounts_error: Mutex<String>,
+    /// Last replication position of each node, as reported to the master.
+    positions: Mutex<BTreeMap<NodeId, LastPosition>>,
+    /// Raft term of the latest renewal.
+    last_renewal_term: AtomicU64,
+    /// When this state was created (`CLOCK_BOOTTIME`).
+    pub(super) started_boot_ms: i64,
+    /// The latest poll of the other nodes, while there is no master.
+    pub(super) quorum_poll: Mutex<Option<super::quorum_loss::PollResult>>,
+    /// Held while a node's address change is being proposed.
+    pub(super) address_change_permit: Arc<Semaphore>,
+    pub(super) supervisors: PerDatabase<super::database::SupervisorHandle>,
+    pub(super) master: super::master::MasterState,
+    /// The timing profile persisted in `node.json`.
+    saved_profile: Mutex<Option<SavedProfile>>,
+}
+
+impl Member {
+    pub(super) fn new(node: RaftNode, config: &DaemonConfig, identity: &Identity) -> Member {
+        let membership = identity.enrollment.as_ref();
+        let election_profile = node.election_profile();
+        Member {
+            cluster: membership.map(|membership| membership.cluster.clone()).unwrap_or_default(),
+            generation: membership.map_or(0, |membership| membership.generation),
+            holder: Mutex::new(LeaseHolder::new(LeaseTimings::for_profile(election_profile))),
+            offset_ms: Mutex::default(),
+            lease: watch::Sender::new(Lease::default()),
+            caught_up_at: Mutex::default(),
+            level: AtomicU16::default(),
+            renew_now: Notify::new(),
+            republish: Notify::new(),
+            maps: Mutex::default(),
+            key: identity.cluster_key.clone(),
+            proxy_url: accounts::socket_url(&config.raft.data_dir.join(DatabaseKind::Main.socket())),
+            accounts_error: Mutex::default(),
+            address_change_permit: Arc::new(Semaphore::new(1)),
+            positions: Mutex::default(),
+            last_renewal_term: AtomicU64::new(0),
+            started_boot_ms: boot_ms(),
+            quorum_poll: Mutex::default(),
+            supervisors: PerDatabase::default(),
+            master: super::master::MasterState::new(election_profile),
+            saved_profile: Mutex::new(membership.and_then(|membership| membership.profile)),
+            node,
+        }
+    }
+
+    /// Returns whether this node has applied everything that the master had applied when it first granted
+    /// this daemon a lease.
+    pub(super) fn is_caught_up(&self, view: &RaftView) -> bool {
+        view.is_leader || lock(&self.caught_up_at).is_some_and(|at| view.applied_index >= at)
+    }
+
+    /// Returns the persisted timing profile.
+    pub(super) fn saved_profile(&self) -> Option<SavedProfile> {
+        *lock(&self.saved_profile)
+    }
+
+    pub(super) fn set_saved_profile(&self, next: SavedProfile) {
+        *lock(&self.saved_profile) = Some(next);
+        self.renew_now.notify_one();
+    }
+
+    /// Returns the profile that this node runs with, and the number of the last profile change that it
+    /// persisted.
+    pub(super) fn profile_report(&self) -> ReportedProfile {
+        let step = self.saved_profile().map_or(0, |saved_profile| saved_profile.step);
+        ReportedProfile { election_delay: self.node.election_profile(), step }
+    }
+
+    /// Records a node's replication position, unless a newer one is already known.
+    pub(super) fn record_position(&self, node: NodeId, position: LastPosition) {
+        let mut positions = lock(&self.positions);
+        if positions.get(&node).is_none_or(|before| before.at_ms <= position.at_ms) {
+            positions.insert(node, position);
+        }
+    }
+
+    /// Returns the last known replication position of each node.
+    pub(super) fn positions(&self, state: &ClusterState) -> BTreeMap<NodeId, LastPosition> {
+        let mut positions = lock(&self.positions);
+        positions.retain(|node, _| state.nodes.contains_key(node));
+        positions.clone()
+    }
+
+    pub(super) fn id(&self) -> NodeId {
+        self.node.id()
+    }
+
+    /// Returns the current replicated state.
+    pub(super) fn state(&self) -> Arc<ClusterState> {
+        Arc::clone(&self.node.state().borrow())
+    }
+
+    /// Returns cluster time in Unix milliseconds, or the local time until a master has provided cluster time.
+    pub(super) fn cluster_now_ms(&self) -> i64 {
+        match *lock(&self.offset_ms) {
+            Some(offset) => boot_ms().saturating_add(offset),
+            None => unix_ms(),
+        }
+    }
+
+    /// Returns cluster time minus `CLOCK_BOOTTIME`, once a master has provided it.
+    pub(super) fn offset_ms(&self) -> Option<i64> {
+        *lock(&self.offset_ms)
+    }
+
+    /// Returns the time of the last grant from the master (`CLOCK_BOOTTIME`).
+    pub(super) fn last_grant_boot_ms(&self) -> Option<i64> {
+        lock(&self.holder).last_contact_boot_ms()
+    }
+
+    /// Returns the planned moves away from this node, as (shard, epoch).
+    pub(super) fn outgoing_moves(&self) -> Vec<(u16, u64)> {
+        let me = self.id();
+        self.state().moves().filter(|one| one.from == me).map(|one| (one.shard, one.epoch)).collect()
+    }
+
+    /// Records `term` and returns whether this is its first renewal, in which case the master has no data
+    /// from this node yet.
+    pub(super) fn is_new_term(&self, term: u64) -> bool {
+        self.last_renewal_term.swap(term, Ordering::SeqCst) != term
+    }
+
+    /// Processes the response to a renewal that was sent at `sent` (`CLOCK_BOOTTIME`).
+    pub(super) fn handle_grant(&self, sent: i64, grant: &Grant, leader_applied: u64) {
+        let view = self.node.raft_view();
+        if grant.term < view.term {
+            return;
+        }
+        if grant.cluster_now_ms > 0 {
+            // Assume that the response was created halfway between sending and now.
+            let offset = grant.cluster_now_ms.saturating_sub(sent + (boot_ms() - sent) / 2);
+            let mut current = lock(&self.offset_ms);
+            if current.is_none_or(|current| (current - offset).abs() > CLOCK_TOLERANCE_MS) {
+                *current = Some(offset);
+            }
+        }
+        // A restarted daemon may not yet have applied moves that its services had already acknowledged. It
+        // must catch up first, or it could tell a new service that it owns shards that it has released.
+        if grant.lease_ms > 0 {
+            lock(&self.caught_up_at).get_or_insert(leader_applied);
+        }
+        if grant.leader > 0 {
+            self.level.store(grant.level, Ordering::Relaxed);
+        }
+        lock(&self.holder).accept_grant(sent, grant, &view);
+        self.republish.notify_one();
+    }
+
+    /// Computes the current lease, and publishes it to the watch streams if it changed.
+    pub(super) fn publish(&self) -> Lease {
+        let view = self.node.raft_view();
+        let state = self.state();
+        let own_node = state.nodes.get(&self.id());
+        let session = own_node.filter(|node| node.is_live()).map(|node| node.session);
+        let lease_profile = state.profile.lease_validity_for(self.node.election_profile());
+        let mut granted = {
+            let mut holder = lock(&self.holder);
+            holder.set_validity(LeaseTimings::for_profile(lease_profile));
+            holder.lease(&view, session)
+        };
+        let offset_ms = self.offset_ms();
+        // The lease is invalid until this node has caught up and knows cluster time.
+        if !self.is_caught_up(&view) || offset_ms.is_none() {
+            granted.until_boot_ms = 0;
+        }
+        let lease = Lease {
+            session: own_node.map_or(0, |node| node.session),
+            until_boot_ms: if session == Some(granted.session) { granted.until_boot_ms } else { 0 },
+            cluster_offset_ms: offset_ms.unwrap_or(0),
+            term: view.term,
+            master: view.leader,
+            level: self.level.load(Ordering::Relaxed),
+        };
+        self.lease.send_if_modified(|old| {
+            let changed = should_publish(old, &lease);
+            if changed {
+                *old = lease;
+            }
+            changed
+        });
+        lease
+    }
+
+    /// Returns the map's revision and its JSON for services of this role, cached per revision. Each role sees
+    /// only its own database account; the Tentacle server sees none.
+    pub(super) fn map(&self, role: Role) -> (u64, Bytes) {
+        let state = self.state();
+        let mut maps = lock(&self.maps);
+        if let Some((revision, json)) = maps.get(&role)
+            && *revision == state.revision
+        {
+            return (*revision, json.clone());
+        }
+        let mut map = state.map();
+        if let Some(database) = &mut map.database {
+            accounts::set_service_account(database, &state, self, role);
+        }
+        if let (Some(history), Some(key), Role::Console) = (&mut map.history, &self.key, role) {
+            // The console stores these credentials in the main database, where the workers read them.
+            super::database::HISTORY_USER.clone_into(&mut history.user);
+            history.password = key.history_password();
+        }
+        let json = Bytes::from(serde_json::to_vec(&map).unwrap_or_default());
+        maps.insert(role, (state.revision, json.clone()));
+        (state.revision, json)
+    }
+
+    /// Encodes one line of the watch stream.
+    pub(super) fn encode_frame(
+        lease: Lease,
+        map: Option<&[u8]>,
+        log: Option<LogOverride>,
+        traffic: PerDatabase<Option<Traffic>>,
+    ) -> Bytes {
+        let PerDatabase { main: traffic, history: history_traffic } = traffic;
+        let frame =
+            elpis_node_api::Frame { version: VERSION, lease, map: None, log, traffic, history_traffic };
+        let mut line = serde_json::to_vec(&frame).unwrap_or_default();
+        if let Some(map) = map {
+            line.pop();
+            line.reserve(map.len() + 16);
+            line.extend_from_slice(b",\"map\":");
+            line.extend_from_slice(map);
+            line.push(b'}');
+        }
+        line.push(b'\n');
+        line.into()
+    }
+}
+
+/// Returns whether a lease differs enough to be published. On a master that is its own quorum, the lease
+/// grows on every check. Skipping small extensions is safe, because services then only see a shorter lease.
+fn should_publish(published: &Lease, lease: &Lease) -> bool {
+    let extension_ms = lease.until_boot_ms - published.until_boot_ms;
+    let same = Lease { until_boot_ms: published.until_boot_ms, ..*lease } == *published;
+    !same || !(0..MIN_PUBLISHED_EXTENSION_MS).contains(&extension_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skips_small_lease_extensions() {
+        let published = Lease {
+            session: 1,
+            until_boot_ms: 10_000,
+            cluster_offset_ms: 5,
+            term: 2,
+            master: Some(1),
+            level: 1,
+        };
+        for (until_boot_ms, changed) in [
+            (10_000, false),
+            (10_011, false),
+            (10_000 + MIN_PUBLISHED_EXTENSION_MS, true),
+            (9_999, true),
+            (0, true),
+        ] {
+            assert_eq!(
+                should_publish(&published, &Lease { until_boot_ms, ..published }),
+                changed,
+                "{until_boot_ms}"
+            );
+        }
+        assert!(
+            should_publish(&published, &Lease { session: 2, ..published })
+                && should_publish(&published, &Lease { master: None, ..published })
+        );
+    }
+
+    #[test]
+    fn largest_frame_parses_and_fits_the_size_limit() {
+        let mut state = ClusterState::default();
+        for (shard, number) in state.shards.iter_mut().zip(0u64..) {
+            (shard.owner, shard.epoch, shard.max_epoch) = (9_999_999, 9_999_999, 9_999_999 + number);
+            shard.to = Some(9_999_998);
+        }
+        let prober = elpis_node_api::Owner { node: 9_999_997, epoch: 9_999_999 };
+        state.roles.probers = (0..4096).map(|shard| (shard, prober)).collect();
+        let map = state.map();
+        let line = Member::encode_frame(
+            Lease::default(),
+            Some(&serde_json::to_vec(&map).unwrap()),
+            None,
+            PerDatabase::default(),
+        );
+        assert!(line.len() < 1 << 20, "{} bytes", line.len());
+        let frame: elpis_node_api::Frame = serde_json::from_slice(&line).unwrap();
+        assert_eq!(frame.map, Some(map));
+    }
+}

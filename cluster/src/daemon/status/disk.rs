@@ -1,0 +1,132 @@
+//! Disk section of the status, with the related warnings and metrics.
+
+use super::super::messages::MasterInfo;
+use crate::database::{Disk, DiskLevel, Disks};
+use crate::state::ClusterState;
+use elpis_node_api::NodeId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Usage of a node's database disk and its other disks, in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskStatus {
+    /// `database`, `raft` or `spool`. A disk that serves several purposes is listed only once.
+    pub what: String,
+    /// Disk space level: `enough`, `low`, `critical` or `full`.
+    pub room: String,
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+    /// Current size of the reserve file. If it is below `reserve_wanted_bytes`, the reserve was used and will
+    /// be recreated when there is enough free space.
+    pub reserve_bytes: u64,
+    pub reserve_wanted_bytes: u64,
+    /// Total size of the binary logs. `binlog_held_bytes` shows how much is retained for each member.
+    pub binlog_bytes: u64,
+    pub binlog_held_bytes: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<DiskStatus>,
+}
+
+/// Returns the status of a node's disks, or `None` if the node has reported none.
+pub(super) fn disk_status(state: &ClusterState, disks: &Disks) -> Option<DiskStatus> {
+    let (first, others) = disks.disks.split_first()?;
+    let basic = |disk: &Disk| DiskStatus {
+        what: disk.what.clone(),
+        room: disk.level.as_str().to_owned(),
+        free_bytes: disk.free,
+        total_bytes: disk.total,
+        ..DiskStatus::default()
+    };
+    let name = |id: &NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.clone());
+    Some(DiskStatus {
+        reserve_bytes: disks.reserve,
+        reserve_wanted_bytes: disks.reserve_wanted,
+        binlog_bytes: disks.logs.bytes,
+        binlog_held_bytes: disks.logs.held.iter().map(|(node, bytes)| (name(node), *bytes)).collect(),
+        others: others.iter().map(basic).collect(),
+        ..basic(first)
+    })
+}
+
+/// Returns warnings about the disks of all nodes.
+pub(super) fn warnings(state: &ClusterState, info: &MasterInfo) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (id, node) in state.members() {
+        let Some(info) = info.database.get(&id) else { continue };
+        let low = info.disks.disks.iter().filter(|disk| disk.level != DiskLevel::Enough);
+        warnings.extend(low.map(|disk| disk.describe(&node.name)));
+        let Disks { reserve, reserve_wanted, .. } = info.disks;
+        if reserve == 0 && reserve_wanted > 0 && info.report.local.disk_level >= DiskLevel::Critical {
+            warnings.push(format!(
+                "the reserve file on the database disk of {} was released; it will be recreated when \
+                 there is enough free space",
+                node.name
+            ));
+        }
+    }
+    warnings
+}
+
+/// Returns this node's disk metrics as (name, labels, value).
+pub(super) fn disk_metrics(state: &ClusterState, disks: &Disks) -> Vec<(&'static str, String, i64)> {
+    let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+    let mut disk_metrics = Vec::new();
+    for disk in &disks.disks {
+        let labels = format!("{{disk=\"{}\"}}", disk.what);
+        disk_metrics.push(("disk_free_bytes", labels.clone(), number(disk.free)));
+        disk_metrics.push(("disk_bytes", labels.clone(), number(disk.total)));
+        disk_metrics.push(("disk_short", labels, disk.level as i64));
+    }
+    if disks.disks.is_empty() {
+        return disk_metrics;
+    }
+    disk_metrics.push(("database_reserve_bytes", String::new(), number(disks.reserve)));
+    disk_metrics.push(("database_binlog_bytes", String::new(), number(disks.logs.bytes)));
+    for (node, held) in &disks.logs.held {
+        let name = state.nodes.get(node).map_or_else(|| node.to_string(), |node| node.name.clone());
+        disk_metrics.push(("database_binlog_held_bytes", format!("{{member=\"{name}\"}}"), number(*held)));
+    }
+    disk_metrics
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::messages::ReplicaInfo;
+    use crate::database::BinlogUsage;
+
+    #[test]
+    fn warns_about_low_disk_space_with_advice() {
+        let state = crate::state::testing::live_cluster(3);
+        let disk =
+            |what: &str, room, free| Disk { what: what.to_owned(), level: room, free, total: 40 << 30 };
+        let mut replica = ReplicaInfo::default();
+        replica.disks.disks =
+            vec![disk("database", DiskLevel::Critical, 1 << 30), disk("raft", DiskLevel::Low, 7 << 30)];
+        replica.disks.reserve_wanted = 256 << 20;
+        replica.disks.logs = BinlogUsage { bytes: 9, held: BTreeMap::from([(3, 5)]) };
+        replica.report.local.disk_level = DiskLevel::Critical;
+        let info = MasterInfo {
+            database: BTreeMap::from([(2, replica.clone()), (3, ReplicaInfo::default())]),
+            ..MasterInfo::default()
+        };
+        let messages = warnings(&state, &info);
+        assert_eq!(messages.len(), 3, "{messages:?}");
+        assert!(messages[0].contains("n2") && messages[0].contains("1.0 GiB of 40.0 GiB"), "{}", messages[0]);
+        assert!(
+            messages[0].contains("give it a larger disk")
+                && messages[1].contains("raft")
+                && messages[2].contains("reserve"),
+            "{messages:?}"
+        );
+        let status = disk_status(&state, &replica.disks).unwrap();
+        assert_eq!((status.room.as_str(), status.others[0].room.as_str()), ("critical", "low"));
+        assert_eq!(status.binlog_held_bytes, BTreeMap::from([("n3".to_owned(), 5)]));
+        let metrics = disk_metrics(&state, &replica.disks);
+        let metric = |name: &str| metrics.iter().find(|one| one.0 == name).map(|one| (one.1.as_str(), one.2));
+        assert_eq!(metric("disk_free_bytes"), Some(("{disk=\"database\"}", 1 << 30)));
+        assert_eq!(metric("database_binlog_held_bytes"), Some(("{member=\"n3\"}", 5)));
+        assert_eq!(super::disk_status(&state, &Disks::default()), None);
+    }
+}

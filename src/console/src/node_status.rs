@@ -1,0 +1,316 @@
+//! The cluster status as reported by the node daemon. It is available without the database.
+
+use elpis_node_api::{Method, NodeApiError};
+use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+/// How long a status is cached, so that many page views share one request.
+const CACHE_TTL: Duration = Duration::from_millis(300);
+/// Maximum time that a page waits for the node daemon.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The parts of `GET /v1/status` that pages show. Missing fields get their default values.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Status {
+    pub(crate) state: String,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) cluster: String,
+    /// The cluster's unique ID, which is independent of its name.
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) uuid: String,
+    pub(crate) generation: u64,
+    /// The ID of the responding node.
+    pub(crate) node: Option<u64>,
+    pub(crate) master: Option<String>,
+    pub(crate) term: u64,
+    pub(crate) can_lose: u64,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) reason: String,
+    pub(crate) majority: Option<QuorumLoss>,
+    pub(crate) profile: Option<Profile>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) shards: Shards,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) database: Database,
+    pub(crate) history: Option<History>,
+    pub(crate) jobs: BTreeMap<String, String>,
+    /// The virtual IPs, each with the node that it is assigned to.
+    pub(crate) addresses: BTreeMap<String, String>,
+    pub(crate) moves: u64,
+    pub(crate) update: Option<Update>,
+    /// The machines that announce that they are waiting to join.
+    pub(crate) waiting: Vec<WaitingMachine>,
+    pub(crate) accept: Option<JoinProgress>,
+    pub(crate) failovers: Vec<Failover>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) events: Vec<Event>,
+}
+
+impl Status {
+    /// Returns the state in which fault tolerance is shown. A single node never has any, which is only a
+    /// warning.
+    pub(crate) fn tolerance_state(&self) -> &'static str {
+        match self.can_lose {
+            _ if self.master.is_none() => "critical",
+            0 if self.nodes.len() > 1 => "critical",
+            0 => "warning",
+            _ => "normal",
+        }
+    }
+}
+
+/// The status of the cluster-managed history database.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct History {
+    pub(crate) primary: String,
+    pub(crate) copies: Vec<String>,
+    /// Whether the database has stopped accepting samples because its disk is nearly full.
+    #[serde(rename = "short_of_room")]
+    pub(crate) is_low_on_space: bool,
+}
+
+impl History {
+    /// Returns the nodes that hold a complete replica, starting with the primary.
+    pub(crate) fn nodes(&self) -> Vec<String> {
+        std::iter::once(&self.primary).chain(&self.copies).cloned().collect()
+    }
+}
+
+/// A machine that is waiting to join; `address` is the address of its cluster port.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct WaitingMachine {
+    pub(crate) name: String,
+    pub(crate) address: String,
+    /// Whether it runs from its install media, so that a restart loses its state.
+    pub(crate) live: bool,
+}
+
+/// The progress of the latest join that used the joining machine's own code; `step` is empty once it has
+/// finished.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct JoinProgress {
+    pub(crate) address: String,
+    pub(crate) name: String,
+    pub(crate) step: String,
+    pub(crate) seconds: f64,
+    pub(crate) done: bool,
+    pub(crate) error: String,
+}
+
+/// The timing profile, which determines how quickly an unresponsive node is declared dead.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Profile {
+    pub(crate) wanted: String,
+    /// The profile that currently determines lease validity.
+    #[serde(rename = "claim")]
+    pub(crate) lease_profile: String,
+    pub(crate) settled: bool,
+    /// The condition that a profile change in progress is waiting for.
+    pub(crate) waits: String,
+    /// The profile that the measured timing headroom supports; empty if unknown.
+    pub(crate) fits: String,
+}
+
+/// Details of a quorum loss; `since` is in Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct QuorumLoss {
+    pub(crate) text: String,
+    pub(crate) since: i64,
+    pub(crate) on: String,
+    pub(crate) command: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Node {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) address: String,
+    pub(crate) state: String,
+    pub(crate) voter: bool,
+    pub(crate) session: u64,
+    pub(crate) shards: u64,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) lease_ms_left: i64,
+    pub(crate) services: BTreeMap<String, String>,
+    pub(crate) unfit: String,
+    pub(crate) roles_off: Vec<String>,
+    /// The number of shards whose checks this node runs, and the reason if it cannot run any.
+    pub(crate) probes: u64,
+    pub(crate) cannot_probe: String,
+    /// The version that the node runs, and the version of its stored update image.
+    #[serde(rename = "program")]
+    pub(crate) version: String,
+    pub(crate) image: String,
+    pub(crate) database: Option<ReplicaStatus>,
+    pub(crate) disk: Option<Disk>,
+}
+
+/// The latest update rollout; `state` is `going`, `done` or `stopped`.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Update {
+    pub(crate) version: String,
+    pub(crate) state: String,
+    pub(crate) why: Option<String>,
+    pub(crate) begun_ms: i64,
+    pub(crate) nodes: Vec<UpdateNode>,
+}
+
+/// One node's progress in a rollout.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct UpdateNode {
+    pub(crate) name: String,
+    pub(crate) from: String,
+    pub(crate) text: String,
+}
+
+/// The disk that holds a node's database replica; sizes are in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Disk {
+    pub(crate) room: String,
+    pub(crate) free_bytes: u64,
+    pub(crate) reserve_bytes: u64,
+    pub(crate) reserve_wanted_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Shards {
+    pub(crate) total: u64,
+    pub(crate) owned: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Database {
+    pub(crate) mode: String,
+    pub(crate) epoch: u64,
+    pub(crate) ready: bool,
+    /// The primary's node, if the database is cluster-managed.
+    pub(crate) primary: Option<String>,
+    pub(crate) ack_set: Vec<String>,
+    pub(crate) failing_over: bool,
+    pub(crate) waits: Option<PrimaryWait>,
+    pub(crate) moved: Vec<PrimaryChange>,
+}
+
+/// Details of a database that has no primary and is waiting for a node; `since` and `heard` are in Unix
+/// milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct PrimaryWait {
+    pub(crate) text: String,
+    pub(crate) since: i64,
+    pub(crate) positions: Vec<Position>,
+    pub(crate) command: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Position {
+    pub(crate) node: String,
+    #[serde(rename = "lives")]
+    pub(crate) is_online: bool,
+    pub(crate) position: Option<u64>,
+    pub(crate) heard: i64,
+}
+
+/// A change of the primary database. Durations are milliseconds since the master began the change; `at` is in
+/// Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct PrimaryChange {
+    pub(crate) epoch: u64,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) at: i64,
+    pub(crate) promoted_ms: i64,
+    pub(crate) opened_ms: i64,
+    pub(crate) reason: String,
+}
+
+/// The status of a node's database replica.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReplicaStatus {
+    pub(crate) main: String,
+    pub(crate) lag_ms: Option<u64>,
+    #[serde(rename = "in_s")]
+    pub(crate) in_ack_set: bool,
+    #[serde(rename = "works")]
+    pub(crate) is_working: bool,
+}
+
+/// A node failover. Durations are milliseconds since the node's last heartbeat; `at` is in Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Failover {
+    pub(crate) node: String,
+    pub(crate) at: i64,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) detected_ms: i64,
+    pub(crate) reassigned_ms: Option<i64>,
+    pub(crate) first_result_ms: Option<i64>,
+    pub(crate) moved: u64,
+    pub(crate) missed: Option<u64>,
+    pub(crate) recorded_twice: Option<u64>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) reason: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Event {
+    pub(crate) at_ms: i64,
+    pub(crate) role: String,
+    pub(crate) kind: String,
+    pub(crate) text: String,
+}
+
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(d: D) -> Result<T, D::Error> {
+    Ok(Option::<T>::deserialize(d)?.unwrap_or_default())
+}
+
+/// A caching client for the node daemon's status, which sends at most a few requests per second.
+pub(crate) struct StatusClient {
+    /// Path of the node daemon's socket.
+    pub(crate) socket: PathBuf,
+    cache: Mutex<Option<(Instant, Arc<Status>)>>,
+}
+
+impl StatusClient {
+    pub(crate) fn new(socket: PathBuf) -> StatusClient {
+        StatusClient { socket, cache: Mutex::new(None) }
+    }
+
+    /// Returns the cluster status, at most 300 ms old.
+    pub(crate) async fn get(&self) -> Result<Arc<Status>, NodeApiError> {
+        let mut cache = self.cache.lock().await;
+        if let Some((at, status)) = cache.as_ref()
+            && at.elapsed() < CACHE_TTL
+        {
+            return Ok(status.clone());
+        }
+        let request = elpis_node_api::request(&self.socket, Method::GET, "/v1/status", None::<&()>);
+        let status = tokio::time::timeout(REQUEST_TIMEOUT, request).await.map_err(|_| {
+            NodeApiError::Timeout { what: "GET /v1/status".into(), seconds: REQUEST_TIMEOUT.as_secs() }
+        })?;
+        let status: Arc<Status> = Arc::new(status?);
+        *cache = Some((Instant::now(), status.clone()));
+        Ok(status)
+    }
+}

@@ -1,0 +1,459 @@
+//! In-memory cache of the agents and modules of the active shards, with the state needed to evaluate their
+//! next sample. No I/O.
+
+use crate::interner::Interner;
+use elpis_monitor::alert::AgentAlerts;
+use elpis_monitor::{
+    Agent, AgentId, AgentInfo, AgentMode, AgentOverrides, ClockSkewTracker, Context, DataGap, Event, Module,
+    ModuleId, ModuleState, Outcome, RecentSeries, ReportTime, Status, agent_resumed_event,
+    effective_interval, normalize_name,
+};
+use elpis_store::{LastSamples, LoadedAgent};
+use foldhash::{HashMap, HashMapExt as _};
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+/// A module and its state.
+#[derive(Clone, Debug)]
+pub(crate) struct CachedModule {
+    pub(crate) id: ModuleId,
+    agent: AgentId,
+    position: u16,
+    /// The settings, shared with modules of other agents. Their id, agent and position are therefore 0: see
+    /// [`CachedModule::to_module`].
+    pub(crate) settings: Arc<Module>,
+    pub(crate) state: ModuleState,
+    /// State that only report-fed modules need.
+    pub(crate) report_state: ReportState,
+    pub(crate) applicable_rules: ApplicableRules,
+}
+
+impl CachedModule {
+    fn new(mut module: Module, state: ModuleState, interner: &mut Interner) -> CachedModule {
+        if module.is_check() {
+            clear_display_texts(&mut module);
+        }
+        let Module { id, agent, position, .. } = module;
+        let settings = interner.intern(module);
+        CachedModule {
+            id,
+            agent,
+            position,
+            settings,
+            state,
+            report_state: ReportState::default(),
+            applicable_rules: ApplicableRules::default(),
+        }
+    }
+
+    /// Returns the complete module, for code that identifies it in a row or an event. This is a copy, so make
+    /// only one per value.
+    pub(crate) fn to_module(&self) -> Module {
+        Module { id: self.id, agent: self.agent, position: self.position, ..Module::clone(&self.settings) }
+    }
+}
+
+/// The indexes of the alert rules that apply to a module, and the rule generation for which they are valid.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ApplicableRules {
+    pub(crate) generation: Option<NonZeroU64>,
+    pub(crate) rules: Box<[u32]>,
+}
+
+/// The state of a module that receives its values from reports.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReportState {
+    /// Hash of the module's settings in the last report.
+    pub(crate) settings_hash: u64,
+    /// Time of the last event about a rejected value, in Unix seconds.
+    pub(crate) last_rejection_event: i64,
+    pub(crate) gap: Option<Box<DataGap>>,
+    /// The stored series, cached while late samples keep arriving.
+    pub(crate) late_series: Option<Box<CachedSeries>>,
+}
+
+/// How long a series stays cached after the last late sample, in seconds.
+pub(crate) const SERIES_TTL_S: i64 = 600;
+
+/// A cached series, and the time at which the last late sample was merged into it (cluster time, Unix
+/// seconds).
+#[derive(Clone, Debug)]
+pub(crate) struct CachedSeries {
+    pub(crate) series: RecentSeries,
+    pub(crate) last_merged: i64,
+}
+
+/// An agent and its modules.
+#[derive(Clone, Debug)]
+pub(crate) struct CachedAgent {
+    pub(crate) agent: Agent,
+    pub(crate) shard: u16,
+    /// The modules, sorted by id.
+    pub(crate) modules: Vec<CachedModule>,
+    pub(crate) last_samples: LastSamples,
+    pub(crate) next_position: u16,
+    /// The time since which this process has been monitoring the agent (cluster time, Unix seconds).
+    pub(crate) monitored_since: i64,
+    /// Additional information from the agent's reports.
+    pub(crate) info: AgentInfo,
+    /// The settings that operators have overridden.
+    pub(crate) overrides: AgentOverrides,
+    /// The time of the event for each remark, in Unix seconds, by a hash of the remark's subject.
+    pub(crate) remark_events: HashMap<u64, i64>,
+    /// The timestamps of the agent's last reports, for detecting clock skew.
+    pub(crate) clock_skew: ClockSkewTracker,
+    /// The parent name from the last report, once that parent has been found.
+    pub(crate) parent_name: String,
+    /// Time of the last report (cluster time, Unix seconds).
+    pub(crate) last_report: i64,
+    /// Time of the single "no data" event that covers all of the agent's modules, in Unix seconds. 0 if there
+    /// is none for the current gap.
+    pub(crate) no_data_event_at: i64,
+    /// The time of the "no data" event for the previous gap, and the time at which that gap ended.
+    pub(crate) last_gap: (i64, i64),
+    /// The state of the agent's alerts.
+    pub(crate) alerts: AgentAlerts,
+    /// The safe-mode module. While it is critical, the agent's other modules are not evaluated.
+    pub(crate) safe_mode_module: Option<ModuleId>,
+}
+
+impl CachedAgent {
+    fn new(loaded: LoadedAgent, since: i64, interner: &mut Interner) -> CachedAgent {
+        let LoadedAgent {
+            agent,
+            modules: loaded_modules,
+            last_samples,
+            next_position,
+            info,
+            overrides,
+            alerts,
+        } = loaded;
+        // Avoid `collect`, which would reuse the larger allocation of the loaded modules.
+        let mut modules = Vec::with_capacity(loaded_modules.len());
+        modules.extend(
+            loaded_modules.into_iter().map(|(module, state)| CachedModule::new(module, state, interner)),
+        );
+        modules.sort_unstable_by_key(|cached| cached.id);
+        let last = ReportTime { reported: agent.last_remote_contact, received: agent.last_contact };
+        let last = Some(last).filter(|last| last.reported > 0);
+        // If modules have gone unknown since the agent stopped reporting, the previous owner has already
+        // raised the "no data" event.
+        let gap_start = agent.last_contact + 2 * i64::from(agent.interval_s);
+        let went_unknown_in_gap = |cached: &CachedModule| {
+            cached.state.status == Status::Unknown && cached.state.last_status_change >= gap_start
+        };
+        let no_data_event_at =
+            if gap_start < since && modules.iter().any(went_unknown_in_gap) { gap_start } else { 0 };
+        let mut cached = CachedAgent {
+            last_report: agent.last_contact,
+            shard: agent.shard().number(),
+            agent,
+            modules,
+            last_samples,
+            next_position,
+            monitored_since: since,
+            info,
+            overrides,
+            remark_events: HashMap::new(),
+            clock_skew: ClockSkewTracker { last, current: last },
+            parent_name: String::new(),
+            no_data_event_at,
+            last_gap: (0, 0),
+            alerts: AgentAlerts::new(alerts, since),
+            safe_mode_module: None,
+        };
+        cached.resolve_safe_mode_module();
+        cached
+    }
+
+    pub(crate) fn module_index(&self, module: ModuleId) -> Option<usize> {
+        self.modules.binary_search_by_key(&module, |cached| cached.id).ok()
+    }
+
+    /// Returns whether the agent's reports may create modules and change settings.
+    pub(crate) fn is_learning(&self) -> bool {
+        self.agent.mode != AgentMode::Normal
+            && (!self.agent.disabled || self.agent.mode == AgentMode::AutoDisable)
+    }
+
+    /// Resolves the configured name of the safe-mode module to its id.
+    fn resolve_safe_mode_module(&mut self) {
+        let name = Some(normalize_name(&self.overrides.safe_mode)).filter(|name| !name.is_empty());
+        let is_match = |cached: &&CachedModule| {
+            name.as_ref().is_some_and(|name| {
+                !cached.settings.disabled && normalize_name(&cached.settings.name) == *name
+            })
+        };
+        self.safe_mode_module = self.modules.iter().find(is_match).map(|cached| cached.id);
+    }
+
+    /// Returns the safe-mode module if it is critical, in which case no other module is evaluated.
+    pub(crate) fn safe_mode_trigger(&self) -> Option<ModuleId> {
+        let safe = self.safe_mode_module?;
+        let cached = self.modules.get(self.module_index(safe)?)?;
+        (cached.state.status == Status::Critical).then_some(safe)
+    }
+
+    /// Returns whether the agent has sent no report for more than twice its interval.
+    pub(crate) fn is_overdue(&self, now: i64) -> bool {
+        self.last_report + 2 * i64::from(self.agent.interval_s) < now
+    }
+
+    /// Records the arrival of a report. After a gap that raised a "no data" event, returns one recovery event
+    /// for all modules.
+    pub(crate) fn record_report(&mut self, ctx: &Context<'_>) -> Option<Event> {
+        self.last_report = ctx.now;
+        let event_time = std::mem::take(&mut self.no_data_event_at);
+        if event_time == 0 {
+            return None;
+        }
+        self.last_gap = (event_time, ctx.now);
+        (!self.agent.quiet && ctx.settings.unknown_events).then(|| agent_resumed_event(&self.agent, ctx))
+    }
+
+    /// Returns whether a module merely returns to normal after a gap in the agent's data. It then raises no
+    /// event of its own, just as it raised none when the gap began.
+    pub(crate) fn is_covered_by_recovery_event(
+        &self,
+        before: &ModuleState,
+        outcome: &Outcome,
+        now: i64,
+    ) -> bool {
+        let (from, to) = self.last_gap;
+        let is_recent_recovery =
+            now - to <= 2 * i64::from(self.agent.interval_s) && before.last_status_change >= from;
+        is_recent_recovery
+            && before.known_status == Status::Normal
+            && outcome.status_change == Some((Status::Unknown, Status::Normal))
+    }
+}
+
+/// Returns the interval that unknown detection uses from an interval change until the module's next sample.
+/// Time legitimately spent without data under a longer interval does not count against the new one.
+fn interval_after_change(state: &ModuleState, interval_s: u32, ctx: &Context<'_>) -> u32 {
+    let gap_s = u32::try_from(ctx.now - state.utimestamp).unwrap_or(0);
+    let extended = interval_s.saturating_add(gap_s.div_ceil(ctx.settings.unknown_interval.max(1)));
+    extended.min(state.current_interval).max(interval_s)
+}
+
+/// Clears the texts that are only displayed to users, to limit memory use with 100,000 checks.
+fn clear_display_texts(module: &mut Module) {
+    for text in [
+        &mut module.description,
+        &mut module.extended_info,
+        &mut module.custom_id,
+        &mut module.critical_instructions,
+        &mut module.warning_instructions,
+        &mut module.unknown_instructions,
+    ] {
+        *text = String::new();
+    }
+}
+
+/// The changes found when an agent was reloaded.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct AgentChanges {
+    /// All modules that now exist, new or old.
+    pub(crate) present: Vec<ModuleId>,
+    /// Modules that were deleted.
+    pub(crate) removed: Vec<ModuleId>,
+    /// The previous versions of the modules whose thresholds have changed.
+    pub(crate) changed_thresholds: Vec<Module>,
+}
+
+/// The cache of all agents in a lane's shards.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AgentCache {
+    agents: HashMap<AgentId, Box<CachedAgent>>,
+    by_module: HashMap<ModuleId, AgentId>,
+    by_shard: HashMap<u16, Vec<AgentId>>,
+    interner: Interner,
+}
+
+impl AgentCache {
+    pub(crate) fn get(&self, agent: AgentId) -> Option<&CachedAgent> {
+        self.agents.get(&agent).map(|cached| &**cached)
+    }
+
+    pub(crate) fn get_mut(&mut self, agent: AgentId) -> Option<&mut CachedAgent> {
+        self.agents.get_mut(&agent).map(|cached| &mut **cached)
+    }
+
+    pub(crate) fn agent_of(&self, module: ModuleId) -> Option<AgentId> {
+        self.by_module.get(&module).copied()
+    }
+
+    pub(crate) fn shard_agents(&self, shard: u16) -> &[AgentId] {
+        self.by_shard.get(&shard).map_or(&[], |agents| agents)
+    }
+
+    /// Returns all agents, in arbitrary order.
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &CachedAgent> {
+        self.agents.values().map(|cached| &**cached)
+    }
+
+    /// Inserts an agent that was read from the database. Settings are replaced, but an already cached module
+    /// keeps its state, because memory is ahead of the database.
+    pub(crate) fn upsert(&mut self, loaded: LoadedAgent, ctx: &Context<'_>) -> AgentChanges {
+        let since = ctx.now;
+        let mut fresh = CachedAgent::new(loaded, since, &mut self.interner);
+        let id = fresh.agent.id;
+        let mut changes = AgentChanges::default();
+        if let Some(cached) = self.agents.remove(&id) {
+            fresh.monitored_since = cached.monitored_since;
+            fresh.next_position = fresh.next_position.max(cached.next_position);
+            (fresh.last_samples, fresh.last_report) = (cached.last_samples, cached.last_report);
+            (fresh.info, fresh.clock_skew, fresh.parent_name, fresh.remark_events) =
+                (cached.info, cached.clock_skew, cached.parent_name, cached.remark_events);
+            (fresh.no_data_event_at, fresh.last_gap) = (cached.no_data_event_at, cached.last_gap);
+            let stored = std::mem::replace(&mut fresh.alerts, cached.alerts);
+            // A module with a higher id may have been created since the agent was read.
+            let ids = &fresh.modules;
+            let exists = |id| {
+                ids.binary_search_by_key(&id, |cached| cached.id).err().is_none_or(|index| index == ids.len())
+            };
+            fresh.alerts.merge(stored, exists);
+            // If an override was removed, the next report must apply that setting again.
+            let is_override_removed =
+                cached.overrides.pinned.iter().any(|one| !fresh.overrides.pinned.contains(one));
+            if is_override_removed {
+                fresh.parent_name.clear();
+            }
+            // No data was accepted while the agent or module was disabled, so re-enabling it restarts the
+            // monitoring period.
+            let mut is_reenabled = cached.agent.disabled && !fresh.agent.disabled;
+            for old in cached.modules {
+                let index = fresh.module_index(old.id);
+                let interval_s = index
+                    .and_then(|index| fresh.modules.get(index))
+                    .map_or(0, |new| effective_interval(&fresh.agent, &new.settings));
+                match index.and_then(|index| fresh.modules.get_mut(index)) {
+                    Some(new) => {
+                        is_reenabled |= old.settings.disabled && !new.settings.disabled;
+                        let (before, after) = (&old.settings, &new.settings);
+                        if (&before.warning, &before.critical) != (&after.warning, &after.critical) {
+                            changes.changed_thresholds.push(old.to_module());
+                        }
+                        (new.state, new.report_state) = (old.state, old.report_state);
+                        if interval_s != effective_interval(&cached.agent, &old.settings)
+                            && new.settings.cron.is_empty()
+                        {
+                            new.state.current_interval = interval_after_change(&new.state, interval_s, ctx);
+                        }
+                        if is_override_removed {
+                            new.report_state.settings_hash = 0;
+                        }
+                    }
+                    None => {
+                        self.by_module.remove(&old.id);
+                        changes.removed.push(old.id);
+                    }
+                }
+            }
+            if is_reenabled {
+                fresh.monitored_since = since;
+            }
+        } else {
+            self.by_shard.entry(fresh.shard).or_default().push(id);
+        }
+        for cached in &fresh.modules {
+            self.by_module.insert(cached.id, id);
+            changes.present.push(cached.id);
+        }
+        self.agents.insert(id, Box::new(fresh));
+        changes
+    }
+
+    /// Adds modules that were just created for an agent. Returns `true` if they include checks that are not
+    /// cached yet.
+    pub(crate) fn add_modules(&mut self, agent: AgentId, created: Vec<Module>) -> bool {
+        let Some(cached) = self.agents.get_mut(&agent) else { return false };
+        let mut has_uncached_checks = false;
+        cached.modules.reserve_exact(created.len());
+        for module in created {
+            if cached.module_index(module.id).is_some() {
+                continue;
+            }
+            if module.is_check() {
+                has_uncached_checks = true;
+                continue;
+            }
+            cached.next_position = cached.next_position.max(module.position.saturating_add(1));
+            self.by_module.insert(module.id, agent);
+            let state = ModuleState::new(&module);
+            let index = cached.modules.partition_point(|cached| cached.id < module.id);
+            cached.modules.insert(index, CachedModule::new(module, state, &mut self.interner));
+        }
+        cached.resolve_safe_mode_module();
+        has_uncached_checks
+    }
+
+    /// Replaces the settings of a cached module.
+    pub(crate) fn update_module(&mut self, module: Module) {
+        let Some(agent) = self.agents.get_mut(&module.agent) else { return };
+        if let Some(cached) = agent.module_index(module.id).and_then(|index| agent.modules.get_mut(index)) {
+            cached.settings = self.interner.intern(module);
+        }
+    }
+
+    /// Removes an agent and returns the ids of its modules.
+    pub(crate) fn remove(&mut self, agent: AgentId) -> Vec<ModuleId> {
+        let Some(cached) = self.agents.remove(&agent) else { return Vec::new() };
+        if let Some(ids) = self.by_shard.get_mut(&cached.shard) {
+            ids.retain(|id| *id != agent);
+        }
+        let modules: Vec<ModuleId> = cached.modules.iter().map(|cached| cached.id).collect();
+        for module in &modules {
+            self.by_module.remove(module);
+        }
+        modules
+    }
+
+    /// Removes all agents of a shard.
+    pub(crate) fn remove_shard(&mut self, shard: u16) {
+        for agent in self.by_shard.remove(&shard).unwrap_or_default() {
+            self.remove(agent);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_monitor::ModuleType;
+
+    /// Inserts an agent with one module, whose settings are the same for every agent.
+    fn put(cache: &mut AgentCache, number: u16) -> Module {
+        let agent = Agent { id: AgentId(number.into()), ..Agent::default() };
+        let module = Module::with_defaults(agent.id, "load", ModuleType::GENERIC_DATA);
+        let module = Module { id: ModuleId(10 * u32::from(number)), position: number, ..module };
+        let modules = vec![(module.clone(), ModuleState::new(&module))];
+        let (last_samples, info, overrides, alerts) = Default::default();
+        let ctx = Context { now: 0, local_offset_s: 0, mute: false, settings: &Default::default() };
+        cache.upsert(
+            LoadedAgent { agent, modules, last_samples, next_position: 9, info, overrides, alerts },
+            &ctx,
+        );
+        module
+    }
+
+    fn cached_module<'a>(cache: &'a AgentCache, module: &Module) -> &'a CachedModule {
+        &cache.get(module.agent).unwrap().modules[0]
+    }
+
+    #[test]
+    fn modules_with_shared_settings_change_independently() {
+        let mut cache = AgentCache::default();
+        let (first, second) = (put(&mut cache, 1), put(&mut cache, 2));
+        assert!(Arc::ptr_eq(
+            &cached_module(&cache, &first).settings,
+            &cached_module(&cache, &second).settings
+        ));
+        let changed = Module { interval_s: 600, ..second };
+        cache.update_module(changed.clone());
+        assert_eq!(
+            (cached_module(&cache, &first).to_module(), cached_module(&cache, &changed).to_module()),
+            (first, changed)
+        );
+    }
+}

@@ -1,0 +1,213 @@
+//! Database requests that a lane needs in order to process a report. They run in background tasks, so the
+//! lane's loop continues while the reports wait.
+
+use super::auto_create::{CreateOutcome, PendingCreate};
+use super::convert::ReportHeader;
+use super::intake_sync::IntakeSync;
+use super::lane::Lane;
+use super::limits::admit_agents;
+use crate::context::ServerContext;
+use crate::session::run_in_session;
+use elpis_monitor::{Agent, AgentId, GroupId, ModuleId, normalize_name};
+use elpis_store::{CommitError, CreateRequest, Group, StoreError, StoredRows, Writer};
+use elpis_tentacle::spool::Entry;
+use std::collections::HashMap;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The `tgroup` row for agents whose report specifies no existing group.
+const UNKNOWN_GROUP: GroupId = GroupId(10);
+
+/// The result of a background request that reports are waiting for.
+#[derive(Debug)]
+pub(super) enum LookupResult {
+    /// The keys of already committed reports, with their receive times.
+    CommittedKeys(HashMap<[u8; 32], i64>),
+    /// The missing agents and modules were created, or already existed.
+    Created(Result<Vec<CreateOutcome>, CommitError>),
+    /// An agent, and the agent that has the parent name from its report, if any.
+    Parent(AgentId, Option<AgentId>),
+    /// An agent, the requested modules with their start times, and their stored samples.
+    StoredSeries(AgentId, Vec<(ModuleId, i64)>, HashMap<ModuleId, StoredRows>),
+    /// A report was forwarded to the shard that it belongs to. `false` if forwarding failed.
+    Forwarded(Entry, bool),
+}
+
+/// Retries a database query until it succeeds, and records each result in the health tracker.
+pub(super) async fn query_with_retry<T>(
+    server: &ServerContext,
+    operation: &'static str,
+    mut query: impl AsyncFnMut() -> Result<T, StoreError>,
+) -> T {
+    loop {
+        server.health.begin(operation);
+        match query().await {
+            Ok(value) => {
+                server.health.succeeded(operation);
+                return value;
+            }
+            Err(error) => server.health.failed(operation, &error),
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Creates agents and modules, retrying until each one exists or has failed permanently.
+async fn create_with_retry(
+    (server, writer, intake): (&ServerContext, &Writer, &IntakeSync),
+    requests: Vec<PendingCreate>,
+    agents_per_hour: u32,
+    now: i64,
+) -> Result<Vec<CreateOutcome>, CommitError> {
+    let (requests, rejected) = admit_agents((server, writer, intake), requests, agents_per_hour, now).await?;
+    let needs_group =
+        |request: &PendingCreate| request.existing_agent.is_none() && !request.header.group.is_empty();
+    let groups = match requests.iter().any(needs_group) {
+        true => query_with_retry(server, "groups", async || server.store.groups().await).await,
+        false => Vec::new(),
+    };
+    let (mut reports, mut new) = (Vec::new(), Vec::new());
+    for PendingCreate { report, existing_agent: existing, header, modules } in requests {
+        reports.push((report, existing));
+        new.push(match existing {
+            Some(agent) => CreateRequest::Modules(agent, modules),
+            None => {
+                let group = find_group(&groups, &header);
+                // `last_remote_contact` is only stored with the first report. Otherwise the data server that
+                // evaluates that report would compare the report's clock with itself.
+                let agent = Agent { group, last_contact: now, ..header.agent };
+                CreateRequest::Agent(Box::new(agent), modules)
+            }
+        });
+    }
+    let has_crashed = reports.iter().any(|(report, _)| intake.crashes.count(report) > 0);
+    let (mut created, mut chunk_size) = (Vec::new(), if has_crashed { 1 } else { new.len() });
+    while created.len() < new.len() {
+        let chunk = created.len()..new.len().min(created.len() + chunk_size);
+        let keys = reports[chunk.clone()].iter().map(|(report, _)| *report).collect();
+        match intake.crashes.track_batch(keys, server.store.create(writer, &new[chunk], now)).await {
+            Ok(done) => {
+                server.health.succeeded("create");
+                created.extend(done);
+                continue;
+            }
+            Err(CommitError::Fenced) => return Err(CommitError::Fenced),
+            Err(CommitError::NoLease) => {}
+            Err(CommitError::Unknown(why) | CommitError::NotCommitted(why)) => {
+                server.health.failed("create", &why);
+                // The transaction may have timed out, so retry with smaller chunks.
+                chunk_size = chunk_size.div_ceil(2);
+            }
+        }
+        sleep(RETRY_DELAY).await;
+    }
+    let created = reports.into_iter().zip(created).map(|((report, agent), created)| (report, agent, created));
+    let rejected = rejected
+        .into_iter()
+        .map(|(request, reason)| (request.report, None, Err(StoreError::Invalid(reason))));
+    Ok(created.chain(rejected).collect())
+}
+
+impl Lane {
+    /// Runs a request in a background task. No further report is processed until the result arrives.
+    pub(super) fn start_exclusive_lookup(&mut self, lookup: impl Future<Output = LookupResult> + 'static) {
+        self.is_lookup_pending = true;
+        self.spawn_lookup(lookup);
+    }
+
+    fn spawn_lookup(&self, lookup: impl Future<Output = LookupResult> + 'static) {
+        let results = self.lookup_tx.clone();
+        tokio::task::spawn_local(run_in_session(self.session.clone(), async move {
+            // Sending fails only after the session has ended.
+            let _ = results.send(lookup.await).await;
+        }));
+    }
+
+    pub(super) fn look_up_committed_keys(&mut self, keys: Vec<[u8; 32]>) {
+        let server = self.server.clone();
+        self.start_exclusive_lookup(async move {
+            LookupResult::CommittedKeys(
+                query_with_retry(&server, "reports", async || {
+                    server.store.recorded_report_times(&keys).await
+                })
+                .await,
+            )
+        });
+    }
+
+    /// Starts creating agents and modules. Other reports are processed in the meantime.
+    pub(super) fn spawn_creates(&self, requests: Vec<PendingCreate>) {
+        let (server, writer) = (self.server.clone(), self.writer.clone());
+        let now = server.link.cluster_now_ms().div_euclid(1000);
+        let (intake, limit) = (self.intake.clone(), self.settings.max_new_agents_per_hour);
+        self.spawn_lookup(async move {
+            LookupResult::Created(create_with_retry((&server, &writer, &intake), requests, limit, now).await)
+        });
+    }
+
+    pub(super) fn look_up_parent(&mut self, agent: AgentId, name: String) {
+        let server = self.server.clone();
+        self.start_exclusive_lookup(async move {
+            LookupResult::Parent(agent, server.store.agent_id_by_name(&name).await.ok().flatten())
+        });
+    }
+
+    /// Starts loading stored samples. Reports of other agents are processed in the meantime.
+    pub(super) fn spawn_series_load(&self, agent: AgentId, needed: [Vec<(ModuleId, i64)>; 2]) {
+        let server = self.server.clone();
+        self.spawn_lookup(async move {
+            let mut found = HashMap::new();
+            for (text, modules) in [false, true].into_iter().zip(&needed) {
+                found.extend(load_series(&server, modules, text).await);
+            }
+            LookupResult::StoredSeries(agent, needed.concat(), found)
+        });
+    }
+}
+
+/// Returns the report's group if it exists and the report has its password, and the default group otherwise.
+fn find_group(groups: &[Group], header: &ReportHeader) -> GroupId {
+    let is_authorized = |password: &str| password.is_empty() || password == header.group_password;
+    let find_by_name = |normalize: bool| {
+        let matches_name = |name: &str| {
+            if normalize {
+                normalize_name(name) == normalize_name(&header.group)
+            } else {
+                name == header.group
+            }
+        };
+        groups.iter().find(|group| matches_name(&group.name))
+    };
+    let found = find_by_name(false)
+        .or_else(|| find_by_name(true))
+        .filter(|group| is_authorized(group.password.expose()));
+    found.map_or(UNKNOWN_GROUP, |group| group.id)
+}
+
+async fn load_series(
+    server: &ServerContext,
+    modules: &[(ModuleId, i64)],
+    text: bool,
+) -> HashMap<ModuleId, StoredRows> {
+    let mut timeouts = 0;
+    loop {
+        match server.store.stored_since(modules, text).await {
+            Ok(stored) => {
+                server.health.succeeded("late samples");
+                return stored;
+            }
+            // There is too much to read. Give up, so that the late samples are rejected and other reports can
+            // proceed.
+            Err(StoreError::Timeout { .. }) if timeouts == 2 => {
+                server.health.succeeded("late samples");
+                return HashMap::new();
+            }
+            Err(error) => {
+                timeouts += u32::from(matches!(error, StoreError::Timeout { .. }));
+                server.health.failed("late samples", &error);
+            }
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}

@@ -1,0 +1,383 @@
+//! Finds and reads the spooled reports of the active shards. Performs blocking disk I/O, so it runs on a
+//! blocking thread.
+
+use super::crashes::{CrashTracker, MAX_CRASHES, QUARANTINE_REASON};
+use super::incoming::{IncomingReport, Rejection};
+use elpis_agentxml::{Limits, extract_agent_name, read};
+use elpis_tentacle::spool::{Entry, EntryId, Spool, SpoolError, Stored, Tail};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+/// Lower and upper bound on the number of files listed ahead per shard.
+const MIN_LISTED_PER_SHARD: usize = 64;
+const MAX_LISTED_PER_SHARD: usize = 2_000;
+/// Number of files listed ahead across all shards, unless that leaves less than the minimum per shard.
+const MAX_LISTED_TOTAL: usize = 100_000;
+/// Minimum interval between polls of the journal and the shard directories.
+const LIST_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval at which all shard directories are checked, even if the spool signals no change.
+const FULL_LIST_INTERVAL: Duration = Duration::from_secs(20);
+/// Maximum number of files per read.
+const MAX_FILES_PER_READ: usize = 500;
+/// Maximum number of bytes per read.
+const MAX_BYTES_PER_READ: usize = 16 << 20;
+/// Number of files read from one shard before moving on to the next.
+const FILES_PER_SHARD_ROUND: usize = 32;
+
+#[derive(Debug, Default)]
+struct ShardQueue {
+    epoch: u64,
+    ready: bool,
+    /// Modification time of the shard's directory at the last listing.
+    modified: Option<SystemTime>,
+    /// Whether to list the directory again even if its modification time is unchanged, because that time is
+    /// coarse.
+    needs_relist: bool,
+    /// Whether all of the shard's pending journal entries must be read again.
+    needs_journal_reread: bool,
+    waiting: BTreeMap<EntryId, Entry>,
+    /// The first file that has not been listed. No entry from this id on may be returned until it is listed.
+    first_unlisted: Option<EntryId>,
+    /// Entries that were passed to the lane and are not finished yet.
+    in_flight: BTreeSet<EntryId>,
+}
+
+/// Tracks the pending spool entries of one lane's shards.
+#[derive(Debug)]
+pub(super) struct Scanner {
+    spool: Spool,
+    crashes: Arc<CrashTracker>,
+    journal: Tail,
+    limits: Limits,
+    queues: BTreeMap<u16, ShardQueue>,
+    next_list: Instant,
+    next_full_list: Instant,
+    /// The spool's change timestamp at the last listing.
+    changed_at: Option<SystemTime>,
+    /// Whether the next listing must check all directories, because one was skipped or the change timestamp
+    /// is too coarse to rely on.
+    needs_full_list: bool,
+    /// Whether some shard is not ready yet or must be listed again.
+    is_list_due: bool,
+    /// Number of waiting entries across all shards.
+    listed: usize,
+    /// The shard at which the next read starts.
+    next_shard: u16,
+}
+
+impl Scanner {
+    pub(super) fn new(spool: Spool, crashes: Arc<CrashTracker>) -> Scanner {
+        Scanner {
+            journal: spool.tail(),
+            spool,
+            crashes,
+            limits: Limits::default(),
+            queues: BTreeMap::new(),
+            next_list: Instant::now(),
+            next_full_list: Instant::now(),
+            changed_at: None,
+            needs_full_list: true,
+            is_list_due: true,
+            listed: 0,
+            next_shard: 0,
+        }
+    }
+
+    /// Starts scanning a shard in the given epoch, unless it is already being scanned in that epoch.
+    pub(super) fn add_shard(&mut self, shard: u16, epoch: u64) {
+        if self.queues.get(&shard).is_none_or(|queue| queue.epoch != epoch) {
+            self.remove_shard(shard);
+            self.queues.insert(shard, ShardQueue { epoch, ..ShardQueue::default() });
+            self.is_list_due = true;
+        }
+    }
+
+    pub(super) fn remove_shard(&mut self, shard: u16) {
+        if let Some(queue) = self.queues.remove(&shard) {
+            self.listed -= queue.waiting.len();
+        }
+    }
+
+    /// Records that an entry has been removed from the spool.
+    pub(super) fn mark_finished(&mut self, shard: u16, id: EntryId) {
+        if let Some(queue) = self.queues.get_mut(&shard) {
+            queue.in_flight.remove(&id);
+        }
+    }
+
+    /// Requeues an unprocessed entry. It is returned again after the next listing, and later entries wait
+    /// behind it.
+    pub(super) fn requeue(&mut self, entry: Entry) {
+        let Some(queue) = self.queues.get_mut(&entry.shard) else { return };
+        queue.in_flight.remove(&entry.id);
+        queue.first_unlisted = queue.first_unlisted.into_iter().chain([entry.id]).min();
+        (queue.needs_relist, self.is_list_due) = (true, true);
+        self.listed += usize::from(queue.waiting.insert(entry.id, entry).is_none());
+    }
+
+    /// Polls for new entries, at most ten times per second, then reads reports up to the limits of `values`
+    /// values and [`MAX_FILES_PER_READ`] files. Skips the `paused` shards.
+    pub(super) fn read_reports(&mut self, values: usize, paused: &HashSet<u16>) -> Vec<IncomingReport> {
+        if Instant::now() >= self.next_list {
+            self.list();
+            self.next_list = Instant::now() + LIST_INTERVAL;
+        }
+        let (mut found, mut values_read, mut bytes) = (Vec::new(), 0, 0);
+        if self.listed == 0 {
+            return found;
+        }
+        let rotation = self.queues.range(self.next_shard..).chain(self.queues.range(..self.next_shard));
+        let pending = rotation.filter(|(shard, queue)| !queue.waiting.is_empty() && !paused.contains(shard));
+        let shards: Vec<u16> = pending.map(|(shard, _)| *shard).collect();
+        loop {
+            let before = found.len();
+            for &shard in &shards {
+                for rotation in 0..FILES_PER_SHARD_ROUND {
+                    if values_read >= values
+                        || found.len() >= MAX_FILES_PER_READ
+                        || bytes >= MAX_BYTES_PER_READ
+                    {
+                        // Move on to the next shard, so that a shard that fills every read cannot starve the
+                        // others.
+                        self.next_shard = shard + u16::from(rotation > 0);
+                        return found;
+                    }
+                    let Some(queue) = self.queues.get_mut(&shard) else { break };
+                    let next = queue.pop_next();
+                    self.is_list_due |= queue.needs_relist;
+                    let Some((id, entry)) = next else { break };
+                    self.listed -= 1;
+                    queue.in_flight.insert(id);
+                    let parsed = match self.spool.read(&entry) {
+                        // The entry was removed concurrently.
+                        Err(error) if error.is_not_found() => {
+                            self.mark_finished(shard, id);
+                            continue;
+                        }
+                        Err(error) if !matches!(error, SpoolError::Corrupt { .. }) => {
+                            tracing::warn!(entry = %id, %error, "cannot read a spooled report; retrying");
+                            self.requeue(entry);
+                            break;
+                        }
+                        stored => self.parse(entry, stored),
+                    };
+                    bytes += parsed.bytes;
+                    values_read += parsed.value_count();
+                    found.push(parsed);
+                }
+            }
+            if found.len() == before {
+                return found;
+            }
+        }
+    }
+
+    /// Returns whether any listed entries have not been read yet.
+    pub(super) fn has_waiting(&self) -> bool {
+        self.listed > 0
+    }
+
+    fn parse(&self, entry: Entry, stored: Result<Stored, SpoolError>) -> IncomingReport {
+        let stored = match stored {
+            Ok(stored) => stored,
+            Err(error) => return IncomingReport::damaged(entry, error.to_string()),
+        };
+        let (key, bytes) = (crash_key(entry.id), stored.content.len());
+        let rejection =
+            |why, line| Rejection { reason: why, line, agent: extract_agent_name(&stored.content) };
+        if self.crashes.count(&key) >= MAX_CRASHES {
+            return IncomingReport::from_spool(
+                entry,
+                &stored.header,
+                Err(rejection(QUARANTINE_REASON.to_owned(), None)),
+                bytes,
+            );
+        }
+        self.crashes.track(&key, || {
+            let report = read(&stored.content, &self.limits)
+                .map_err(|error| rejection(error.to_string(), error.line()));
+            IncomingReport::from_spool(entry, &stored.header, report, bytes)
+        })
+    }
+
+    /// Polls the journal, then the changed directories. With this order, a large file that arrived before a
+    /// small journal entry is found before that entry is returned.
+    fn list(&mut self) {
+        // A shard is ready only once the copies held by other nodes have arrived here.
+        if self.queues.values().any(|queue| !queue.ready) {
+            let readiness = self.spool.readiness();
+            for (shard, queue) in self.queues.iter_mut().filter(|(_, queue)| !queue.ready) {
+                queue.ready = readiness.get(shard) == Some(&queue.epoch);
+                (queue.needs_relist, queue.needs_journal_reread) = (queue.ready, queue.ready);
+            }
+        }
+        self.poll_journal();
+        // Read the timestamp before the directories, so that files that arrive in between are found next
+        // time.
+        let changed_at = self.spool.work_modified();
+        let has_changed = changed_at != self.changed_at;
+        let full = has_changed || self.needs_full_list || Instant::now() >= self.next_full_list;
+        (self.changed_at, self.needs_full_list) = (changed_at, has_changed);
+        if full {
+            self.next_full_list = Instant::now() + FULL_LIST_INTERVAL;
+        } else if !self.is_list_due {
+            return;
+        }
+        self.is_list_due = false;
+        let limit = self.list_limit();
+        for (&shard, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.ready) {
+            // The rest of a long listing can wait until the entries listed so far have been read.
+            if !queue.needs_relist && (!full || queue.first_unlisted.is_some()) {
+                continue;
+            }
+            let time = self.spool.shard_modified(shard);
+            let has_changed = time != queue.modified;
+            if !has_changed && !queue.needs_relist {
+                continue;
+            }
+            queue.needs_relist = has_changed;
+            queue.modified = time;
+            match self.spool.files(shard) {
+                Ok(files) => {
+                    let new = files.into_iter().filter(|file| !queue.in_flight.contains(&file.id));
+                    let mut new =
+                        new.filter(|file| !queue.waiting.contains_key(&file.id)).collect::<Vec<_>>();
+                    queue.first_unlisted = new.get(limit).map(|file| file.id);
+                    new.truncate(limit);
+                    queue.needs_relist &= queue.first_unlisted.is_none();
+                    self.listed += new.len();
+                    queue.waiting.extend(new.into_iter().map(|file| (file.id, file)));
+                }
+                Err(error) => {
+                    queue.needs_relist = true;
+                    // Block the shard: a file in the directory may be older than the journal's entries.
+                    queue.first_unlisted = Some(EntryId { receive_ms: i64::MIN, receiver: 0, sequence: 0 });
+                    tracing::warn!(shard, %error, "cannot list a spool directory; retrying");
+                }
+            }
+            self.is_list_due |= queue.needs_relist;
+        }
+    }
+
+    /// Returns the number of files to list ahead per shard.
+    fn list_limit(&self) -> usize {
+        (MAX_LISTED_TOTAL / self.queues.len().max(1)).clamp(MIN_LISTED_PER_SHARD, MAX_LISTED_PER_SHARD)
+    }
+
+    fn poll_journal(&mut self) {
+        let new: HashSet<u16> = self
+            .queues
+            .iter()
+            .filter(|(_, queue)| queue.needs_journal_reread)
+            .map(|(shard, _)| *shard)
+            .collect();
+        let is_followed = |shard| self.queues.get(&shard).is_some_and(|queue: &ShardQueue| queue.ready);
+        let polled = match self.journal.poll(is_followed, &new) {
+            Ok(polled) => polled,
+            Err(error) => {
+                // The journal may have been partly consumed, so read it again for all shards.
+                self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = queue.ready);
+                return tracing::warn!(%error, "cannot read the spool's journal; retrying");
+            }
+        };
+        if polled.segment_deleted {
+            let limit = self.list_limit();
+            self.listed -= self
+                .queues
+                .values_mut()
+                .map(|queue| queue.update_moved_entries(&self.spool, limit))
+                .sum::<usize>();
+        }
+        for entry in polled.entries {
+            let Some(queue) = self.queues.get_mut(&entry.shard) else { continue };
+            if !queue.in_flight.contains(&entry.id) && queue.waiting.insert(entry.id, entry).is_none() {
+                self.listed += 1;
+            }
+        }
+        self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = false);
+    }
+}
+
+/// Returns a key that identifies an entry on every node before its report key is known.
+fn crash_key(id: EntryId) -> [u8; 32] {
+    let mut key = [0xff; 32];
+    key[..8].copy_from_slice(&id.receive_ms.to_be_bytes());
+    key[8..16].copy_from_slice(&id.receiver.to_be_bytes());
+    key[16..24].copy_from_slice(&id.sequence.to_be_bytes());
+    key
+}
+
+impl ShardQueue {
+    /// Updates the entries that were moved from a deleted journal segment to their own files. Drops those
+    /// beyond the listing limit and returns their number.
+    fn update_moved_entries(&mut self, spool: &Spool, limit: usize) -> usize {
+        for entry in self.waiting.values_mut() {
+            if let Some(moved) = spool.relocated(entry) {
+                *entry = moved;
+            }
+        }
+        let files = self.waiting.values().filter(|entry| entry.has_file());
+        let rest: Vec<EntryId> = files.skip(limit).map(|entry| entry.id).collect();
+        self.first_unlisted = rest.first().copied().into_iter().chain(self.first_unlisted).min();
+        rest.iter().for_each(|id| drop(self.waiting.remove(id)));
+        rest.len()
+    }
+
+    fn pop_next(&mut self) -> Option<(EntryId, Entry)> {
+        let is_free = |id: &EntryId| self.first_unlisted.is_none_or(|unlisted| *id < unlisted);
+        let is_next = self.waiting.first_key_value().is_some_and(|(id, _)| is_free(id));
+        let next = if is_next { self.waiting.pop_first() } else { None };
+        // The listed entries are exhausted, so the rest must be listed.
+        self.needs_relist |= self.first_unlisted.is_some() && (next.is_none() || self.waiting.is_empty());
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_tentacle::spool::Intake;
+
+    /// Reads until no more reports arrive, and returns their names in order.
+    fn read_all(scanner: &mut Scanner) -> Vec<String> {
+        let (mut names, mut idle) = (Vec::new(), 0);
+        while idle < 3 {
+            scanner.next_list = Instant::now();
+            let found = scanner.read_reports(10_000, &HashSet::new());
+            idle = if found.is_empty() { idle + 1 } else { 0 };
+            names.extend(found.into_iter().map(|parsed| parsed.name));
+        }
+        names
+    }
+
+    #[test]
+    fn reads_files_and_journal_entries_in_order() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::open(folder.path(), elpis_tentacle::spool::Limits::default()).unwrap();
+        let intake = Intake::open(spool.clone(), 1).unwrap();
+        spool.set_readiness(&[(7, 1)].into()).unwrap();
+        let mut scanner = Scanner::new(spool.clone(), Arc::new(CrashTracker::open(folder.path()).unwrap()));
+        scanner.add_shard(7, 1);
+        let accept = |from: usize, to: usize| -> Vec<String> {
+            let names: Vec<String> = (from..to).map(|number| format!("{number}.data")).collect();
+            names.iter().for_each(|name| drop(intake.accept(name, b"<a/>", 7, 10).unwrap()));
+            names
+        };
+        // More files than are listed ahead, followed by no new arrivals.
+        let long = MAX_LISTED_PER_SHARD * 2 + 1;
+        let mut sent = accept(0, long);
+        intake.clean_up(true).unwrap();
+        assert_eq!(read_all(&mut scanner), sent);
+        // Entries that are first seen in the journal and then moved to files, with newer entries behind them.
+        sent = accept(long, 2 * long);
+        scanner.next_list = Instant::now();
+        let mut found: Vec<String> =
+            scanner.read_reports(10, &HashSet::new()).into_iter().map(|parsed| parsed.name).collect();
+        intake.clean_up(true).unwrap();
+        sent.extend(accept(2 * long, 2 * long + 9));
+        found.extend(read_all(&mut scanner));
+        assert_eq!(found, sent);
+        assert_eq!(scanner.listed, 0);
+    }
+}

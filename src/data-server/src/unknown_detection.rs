@@ -1,0 +1,198 @@
+//! Scans the agents incrementally for modules that have had no data for too long.
+
+use crate::agent_cache::{AgentCache, CachedAgent, SERIES_TTL_S};
+use elpis_monitor::{
+    Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, Outcome, agent_no_data_event,
+    auto_disable, detect_unknown, effective_interval,
+};
+
+/// Number of ticks over which a full scan is spread.
+const TICKS_PER_SCAN: usize = 10;
+
+/// The results of unknown detection that affect alerts.
+#[derive(Debug, Default)]
+pub(crate) struct UnknownFindings {
+    /// Modules whose status has changed because samples are missing.
+    pub(crate) changed: Vec<(AgentId, ModuleId)>,
+    /// The events for agents in `auto-disable` mode that must be disabled now.
+    pub(crate) auto_disabled: Vec<Event>,
+}
+
+/// The progress of the current scan.
+#[derive(Debug, Default)]
+pub(crate) struct UnknownDetector {
+    remaining: Vec<AgentId>,
+    agents_per_tick: usize,
+    /// The last time at which this process could not receive data (cluster time, Unix seconds).
+    paused_until: i64,
+}
+
+impl UnknownDetector {
+    /// Records that the process cannot receive data now. Missing data is ignored until a full interval has
+    /// passed again.
+    pub(crate) fn pause(&mut self, now: i64) {
+        self.paused_until = now;
+    }
+
+    /// Scans the next group of agents in active shards. `write` records an outcome and returns the module's
+    /// new state. `monitored_since` returns since when a module of the given shard has been monitored, or
+    /// `None` if missing data must be ignored.
+    pub(crate) fn scan_next(
+        &mut self,
+        cache: &mut AgentCache,
+        is_active: impl Fn(u16) -> bool,
+        monitored_since: impl Fn(u16, &Module) -> Option<i64>,
+        ctx: &Context<'_>,
+        mut write: impl FnMut(&Agent, &Module, Outcome) -> ModuleState,
+    ) -> UnknownFindings {
+        let mut findings = UnknownFindings::default();
+        if self.remaining.is_empty() {
+            self.remaining = cache.agents().map(|cached| cached.agent.id).collect();
+            self.agents_per_tick = self.remaining.len() / TICKS_PER_SCAN + 1;
+        }
+        for _ in 0..self.agents_per_tick {
+            let Some(id) = self.remaining.pop() else { break };
+            let Some(cached) = cache.get_mut(id) else { continue };
+            if !is_active(cached.shard) {
+                continue;
+            }
+            let safe_mode_trigger = cached.safe_mode_trigger();
+            let since = cached.monitored_since.max(self.paused_until);
+            let mut found = Vec::new();
+            for (index, module) in cached.modules.iter_mut().enumerate() {
+                if module
+                    .report_state
+                    .late_series
+                    .as_ref()
+                    .is_some_and(|late| late.last_merged + SERIES_TTL_S < ctx.now)
+                {
+                    module.report_state.late_series = None;
+                }
+                // After a takeover, each module gets one interval to report.
+                let interval_s = i64::from(effective_interval(&cached.agent, &module.settings));
+                let full_module = module.to_module();
+                let monitored_since = monitored_since(cached.shard, &full_module);
+                let is_paused = safe_mode_trigger.is_some_and(|safe| safe != module.id);
+                if is_paused
+                    || monitored_since
+                        .is_none_or(|monitored_since| monitored_since.max(since) + interval_s >= ctx.now)
+                {
+                    continue;
+                }
+                if let Some(outcome) = detect_unknown(&cached.agent, &full_module, &module.state, ctx) {
+                    found.push((index, outcome));
+                }
+            }
+            merge_unknown_events(cached, &mut found, ctx);
+            for (index, outcome) in found {
+                let Some(module) = cached.modules.get_mut(index) else { continue };
+                module.state = write(&cached.agent, &module.to_module(), outcome);
+                findings.changed.push((id, module.id));
+            }
+            // After a takeover, the agent's report may still be waiting in the spool.
+            if since + i64::from(cached.agent.interval_s) < ctx.now {
+                let modules = cached.modules.iter().map(|one| (&*one.settings, one.state.status));
+                findings.auto_disabled.extend(auto_disable(&cached.agent, modules, ctx.now));
+            }
+        }
+        findings
+    }
+}
+
+/// Replaces the unknown events of report-fed modules with a single event if the whole agent has stopped
+/// reporting, even if the modules time out at different times.
+fn merge_unknown_events(cached: &mut CachedAgent, found: &mut [(usize, Outcome)], ctx: &Context<'_>) {
+    let is_report_fed =
+        |index: usize| cached.modules.get(index).is_some_and(|cached| !cached.settings.is_check());
+    let mut found: Vec<_> = found.iter_mut().filter(|(index, _)| is_report_fed(*index)).collect();
+    let is_unknown = |event: &Event| event.event_type == EventType::GoingUnknown;
+    if !cached.is_overdue(ctx.now) || !found.iter().any(|(_, outcome)| outcome.events.iter().any(is_unknown))
+    {
+        return;
+    }
+    let names: Vec<&str> = found
+        .iter()
+        .filter_map(|(index, _)| Some(cached.modules.get(*index)?.settings.name.as_str()))
+        .collect();
+    let event = agent_no_data_event(&cached.agent, &names, ctx);
+    found.iter_mut().for_each(|(_, outcome)| outcome.events.retain(|event| !is_unknown(event)));
+    if cached.no_data_event_at == 0
+        && let Some((_, outcome)) = found.first_mut()
+    {
+        cached.no_data_event_at = ctx.now;
+        outcome.events.push(event);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_monitor::{AgentInfo, AgentOverrides, GlobalSettings, ModuleType, Reading, Status, process};
+    use elpis_store::{LastSamples, LoadedAgent};
+
+    #[test]
+    fn raises_one_event_when_agent_stops_and_one_when_it_resumes() {
+        let agent = Agent {
+            id: AgentId(1),
+            alias: "web".into(),
+            interval_s: 60,
+            last_contact: 1000,
+            ..Agent::default()
+        };
+        let module = |n: u32| {
+            let mut module = Module::with_defaults(agent.id, &format!("m{n}"), ModuleType::GENERIC_DATA);
+            (module.id, module.position) = (ModuleId(n), 0);
+            // One module has its own interval and becomes unknown later.
+            module.interval_s = if n == 3 { 300 } else { 0 };
+            let state = ModuleState {
+                data: "1.00000".into(),
+                utimestamp: 1000,
+                timestamp: 1000,
+                ..ModuleState::default()
+            };
+            let normal = Status::Normal;
+            let state =
+                ModuleState { status: normal, known_status: normal, last_known_status: normal, ..state };
+            (module, state)
+        };
+        let modules = (1..=3).map(module).collect();
+        let (info, overrides) = (AgentInfo::default(), AgentOverrides::default());
+        let mut cache = AgentCache::default();
+        let (seen, alerts) = (LastSamples::default(), Default::default());
+        let (settings, mut detector, mut events) =
+            (GlobalSettings::default(), UnknownDetector::default(), Vec::new());
+        let start = Context { now: 0, local_offset_s: 0, mute: false, settings: &settings };
+        cache.upsert(
+            LoadedAgent { agent, modules, last_samples: seen, next_position: 3, info, overrides, alerts },
+            &start,
+        );
+        for now in [1100, 1121, 1200, 1601, 1700] {
+            let ctx = Context { now, local_offset_s: 0, mute: false, settings: &settings };
+            detector.scan_next(
+                &mut cache,
+                |_| true,
+                |_, _| Some(0),
+                &ctx,
+                |_, _, outcome| {
+                    events.extend(outcome.events.iter().map(|event| (now, event.text.clone())));
+                    outcome.state
+                },
+            );
+        }
+        assert_eq!(events, [(1121, "No data from agent 'web': 2 modules are unknown (m1, m2)".to_owned())]);
+        let cached = cache.get_mut(AgentId(1)).unwrap();
+        assert!(cached.modules.iter().all(|cached| cached.state.status == Status::Unknown));
+
+        let ctx = Context { now: 2000, local_offset_s: 0, mute: false, settings: &settings };
+        assert_eq!(cached.record_report(&ctx).unwrap().text, "Agent 'web' is reporting again");
+        assert!(cached.record_report(&ctx).is_none());
+        let reading = Reading { time: 2000, raw: "1".into(), given_status: None };
+        let before = cached.modules[0].state.clone();
+        let recovery = process(&cached.agent, &cached.modules[0].to_module(), &before, &reading, &ctx);
+        let was_worse = ModuleState { known_status: Status::Critical, ..before.clone() };
+        let unknown_before_gap = ModuleState { last_status_change: 1100, ..before.clone() };
+        assert!(cached.is_covered_by_recovery_event(&before, &recovery, 2000));
+        assert!(!cached.is_covered_by_recovery_event(&was_worse, &recovery, 2000));
+        assert!(!cached.is_covered_by_recovery_event(&unknown_before_gap, &recovery, 2000));
+    }
+}

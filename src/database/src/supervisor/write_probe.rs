@@ -1,0 +1,74 @@
+//! The write probe. While the server is the primary, the supervisor writes a row twice a second to check that
+//! it accepts writes.
+
+use super::Supervisor;
+use crate::probe_writes::{WritePurpose, WriteResult};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Interval between probes. A probe fails after `PROBE_TIMEOUT` unless commits are waiting for an
+/// acknowledgement.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+
+#[derive(Default)]
+pub(super) struct WriteProbe {
+    started: Option<Instant>,
+    completed: Option<Instant>,
+    /// Whether the last probe returned an error.
+    failed: bool,
+}
+
+impl WriteProbe {
+    fn is_pending(&self) -> bool {
+        self.started.is_some() && self.completed.is_none()
+    }
+
+    /// Returns whether the server accepts writes or is merely waiting for an acknowledgement.
+    pub(super) fn is_healthy(&self, waits_for_acknowledgement: bool) -> bool {
+        let late = self.started.is_some_and(|started| started.elapsed() > PROBE_TIMEOUT);
+        waits_for_acknowledgement || !(self.failed || (self.is_pending() && late))
+    }
+}
+
+impl Supervisor {
+    /// Handles the result of a write that was acknowledged or failed.
+    pub(super) fn handle_write_result(&mut self, slot: u16, result: WriteResult) {
+        let Some(WriteResult { purpose, round, outcome }) = self.writer.complete(slot, result) else {
+            return;
+        };
+        if outcome.is_ok() {
+            self.stuck_since = None;
+        }
+        if purpose == WritePurpose::Probe {
+            (self.probe.completed, self.probe.failed) = (Some(Instant::now()), outcome.is_err());
+        }
+        if let Err(error) = outcome {
+            tracing::debug!(%error, ?purpose, "probe write failed");
+            return;
+        }
+        match purpose {
+            WritePurpose::Fence { epoch } if round == self.write_round => self.memory.fenced = Some(epoch),
+            WritePurpose::Heartbeat if round == self.write_round => {
+                self.memory.dropped = self.memory.blocked.clone().unwrap_or_default();
+                self.memory.synced = self.local.semi_master;
+            }
+            _ => {}
+        }
+    }
+
+    /// Starts a probe if one is due and the server is the primary.
+    pub(super) fn run_write_probe(&mut self) {
+        if self.memory.leading.is_none() || self.observed_instance.is_none() {
+            self.probe = WriteProbe::default();
+            return;
+        }
+        let is_pending = self.probe.is_pending();
+        if !is_pending && self.probe.started.is_none_or(|started| started.elapsed() >= PROBE_INTERVAL) {
+            (self.probe.started, self.probe.completed) = (Some(Instant::now()), None);
+            if let Err(error) = self.writer.write(WritePurpose::Probe, 0, &[]) {
+                tracing::warn!(%error, "failed to start the write probe");
+            }
+        }
+    }
+}

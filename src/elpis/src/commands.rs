@@ -1,0 +1,138 @@
+//! Administration commands, which query and change a running cluster through its local sockets.
+
+mod alerts;
+pub(crate) mod backup;
+mod certificate;
+pub(crate) mod cluster;
+pub(crate) mod database;
+mod edit;
+mod history;
+mod housekeeping;
+pub(crate) mod monitor;
+pub(crate) mod recover;
+pub(crate) mod secret;
+pub(crate) mod status;
+mod tentacle;
+mod text_file;
+pub(crate) mod time;
+mod update;
+mod users;
+mod yaml;
+
+use crate::cli::{self, GlobalOptions};
+use crate::locate::ClusterClient;
+use anyhow::Result;
+use std::process::ExitCode;
+
+/// A parsed administration command.
+pub(crate) enum AdminCommand {
+    Node(cli::NodeAction),
+    Cluster(cli::Cluster),
+    Join(cli::Join),
+    Agent(cli::Agent),
+    Module(cli::Module),
+    Check(cli::Check),
+    Event(cli::Event),
+    Problem(cli::Problem),
+    Alert(cli::Alert),
+    Downtime(cli::Downtime),
+    History(cli::History),
+    Group(cli::Group),
+    Settings(Option<cli::SettingsAction>),
+    Config(cli::Config),
+    Audit(cli::Audit),
+    Job(cli::Job),
+    Housekeeping(cli::HousekeepingOptions),
+    User(cli::User),
+    Update(Option<cli::Update>),
+    Certificate(Option<cli::Certificate>),
+    RunHistory(cli::RunHistory),
+    Database(cli::Database),
+    Backup(cli::Backup),
+    TentacleClient(cli::TentacleClient),
+    SupportBundle(cli::SupportBundle),
+}
+
+/// Runs a command, and prints any error to standard error.
+pub(crate) fn main(scope: &GlobalOptions, command: AdminCommand) -> ExitCode {
+    let work = || crate::run::single_thread_runtime()?.block_on(run(scope, command));
+    match work() {
+        Ok(code) => code,
+        Err(e) => {
+            crate::output::print_error(&format!("elpis: {e:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
+    match command {
+        AdminCommand::Node(command) => cluster::node(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Cluster(command) => {
+            cluster::cluster(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Join(join) => cluster::join(&ClusterClient::locate(scope)?, scope, join).await?,
+        AdminCommand::Agent(command) => {
+            monitor::agent(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Module(command) => {
+            monitor::module(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Check(command) => {
+            monitor::check(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Update(command) => update::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Certificate(command) => {
+            certificate::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Group(command) => edit::group(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Settings(command) => {
+            edit::global_settings(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Config(command) => edit::config(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Audit(command) => edit::audit(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Job(command) => monitor::job(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Housekeeping(command) => {
+            housekeeping::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::User(command) => users::user(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Problem(command) => {
+            alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Alert(command) => alerts::alert(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Downtime(command) => {
+            alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::History(command) => {
+            history::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Event(command) => {
+            monitor::event(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::RunHistory(command) => {
+            return monitor::run_history(&ClusterClient::locate(scope)?, scope, command).await;
+        }
+        AdminCommand::Database(cli::Database::Migrate(database_args)) => {
+            database::run_migrate(&database_args, scope.json).await?
+        }
+        AdminCommand::Database(cli::Database::Show) => {
+            database::show(&ClusterClient::locate(scope)?, scope).await?
+        }
+        AdminCommand::Database(cli::Database::Switchover { node }) => {
+            cluster::switchover(&ClusterClient::locate(scope)?, scope, &node).await?;
+        }
+        AdminCommand::Database(cli::Database::Adopt(adopt)) => {
+            recover::adopt(&ClusterClient::locate(scope)?, scope, adopt).await?;
+        }
+        AdminCommand::Database(cli::Database::Retention(retention)) => {
+            monitor::retention(&ClusterClient::locate(scope)?, scope, &retention).await?;
+        }
+        AdminCommand::Database(cli::Database::Purge(purge)) => {
+            database::purge(&ClusterClient::locate(scope)?, scope, &purge).await?;
+        }
+        AdminCommand::Backup(command) => backup::run(scope, command).await?,
+        AdminCommand::TentacleClient(command) => tentacle::run(scope, command).await?,
+        AdminCommand::SupportBundle(options) => crate::bundle::create(scope, &options).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,382 @@
+//! `elpis alert`, `elpis problem` and `elpis downtime`: alert rules, notification channels, acknowledgements
+//! and downtimes.
+
+use super::monitor::{percent_encode, print_list, print_outcome};
+use super::{edit, time};
+use crate::cli::{
+    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, GlobalOptions, Problem,
+};
+use crate::locate::ClusterClient;
+use crate::output::{self, cell};
+use anyhow::{Result, ensure};
+use elpis_node_api::Method;
+use serde_json::{Value, json};
+use std::collections::HashSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Interval at which the delivery status of test notifications is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcommand: Alert) -> Result<()> {
+    let path = |part: &str| format!("/api/v1/alerts/{part}");
+    match subcommand {
+        Alert::Setup { settings } => {
+            let created = cluster
+                .call_api(Method::POST, &path("setup"), Some(&edit::setting_values(&settings)?))
+                .await?;
+            let text = format!(
+                "alerts will be sent to {}; `elpis alert test` sends a test notification",
+                names(&created["ways"])
+            );
+            print_outcome(scope, &created, &text);
+        }
+        Alert::Test { channel, wait } => test_channels(cluster, scope, channel, wait).await?,
+        Alert::Rules => {
+            let rules = cluster.call_api(Method::GET, &path("rules"), None).await?;
+            let columns = [
+                "name",
+                "modules",
+                "agents",
+                "group",
+                "when",
+                "values_in_a_row",
+                "tell",
+                "priority",
+                "disabled",
+            ];
+            print_list(
+                scope,
+                &rules,
+                &columns,
+                "no alert rules yet; `elpis alert setup` creates the default rules",
+            );
+            for rule in rules.as_array().into_iter().flatten().filter(|rule| rule["error"].is_string()) {
+                eprintln!(
+                    "warning: rule {} will never fire; correct its condition: {}",
+                    cell(rule, "name"),
+                    cell(rule, "error")
+                );
+            }
+        }
+        Alert::Rule(AlertRule::Set { name, settings }) => {
+            let path = path(&format!("rules/{}", percent_encode(&name)));
+            let response = cluster
+                .call_api(Method::PUT, &path, Some(&edit::required_setting_values(&settings)?))
+                .await?;
+            edit::print_changes(scope, &response, false);
+        }
+        Alert::Rule(AlertRule::Delete { name }) => {
+            let deleted = cluster
+                .call_api(Method::DELETE, &path(&format!("rules/{}", percent_encode(&name))), None)
+                .await?;
+            print_outcome(scope, &deleted, &format!("rule {name} deleted"));
+        }
+        Alert::Compounds => {
+            let compounds = cluster.call_api(Method::GET, &path("compounds"), None).await?;
+            let if_empty = "no compound alerts; `elpis alert compound set --help` shows how to create one";
+            print_list(scope, &compounds, &["name", "agent", "when", "module"], if_empty);
+        }
+        Alert::Compound(AlertCompound::Set { name, settings }) => {
+            let path = path(&format!("compounds/{}", percent_encode(&name)));
+            let response = cluster
+                .call_api(Method::PUT, &path, Some(&edit::required_setting_values(&settings)?))
+                .await?;
+            edit::print_changes(scope, &response, false);
+        }
+        Alert::Compound(AlertCompound::Delete { name }) => {
+            let deleted = cluster
+                .call_api(Method::DELETE, &path(&format!("compounds/{}", percent_encode(&name))), None)
+                .await?;
+            print_outcome(scope, &deleted, &format!("compound alert {name} deleted"));
+        }
+        Alert::Ways => {
+            let channels = cluster.call_api(Method::GET, &path("ways"), None).await?;
+            print_list(
+                scope,
+                &channels,
+                &["name", "to", "on_call", "service", "otherwise", "hours", "per_minute", "disabled"],
+                "no notification channels yet; `elpis alert setup` creates one",
+            );
+        }
+        Alert::Commands => {
+            let mut commands = cluster.call_api(Method::GET, &path("commands"), None).await?;
+            for command in commands.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
+                command["channels"] = names(&command["channels"]).into();
+            }
+            let columns = ["name", "node", "status", "channels", "error"];
+            print_untruncated_list(scope, &commands, &columns, "no commands are installed on this node");
+        }
+        Alert::Channel(AlertChannel::Set { name, settings }) => {
+            let path = path(&format!("ways/{}", percent_encode(&name)));
+            let response = cluster
+                .call_api(Method::PUT, &path, Some(&edit::required_setting_values(&settings)?))
+                .await?;
+            edit::print_changes(scope, &response, false);
+        }
+        Alert::Channel(AlertChannel::Delete { name }) => {
+            let deleted = cluster
+                .call_api(Method::DELETE, &path(&format!("ways/{}", percent_encode(&name))), None)
+                .await?;
+            print_outcome(scope, &deleted, &format!("channel {name} deleted"));
+        }
+        Alert::Delivery { settings } => {
+            let values = edit::setting_values(&settings)?;
+            match values.as_object().is_some_and(|all| !all.is_empty()) {
+                true => edit::print_changes(
+                    scope,
+                    &cluster.call_api(Method::PATCH, &path("delivery"), Some(&values)).await?,
+                    false,
+                ),
+                false => edit::print_settings(
+                    scope,
+                    &cluster.call_api(Method::GET, &path("delivery"), None).await?,
+                ),
+            }
+        }
+        Alert::Messages { state, limit } => {
+            let state = state.map_or_else(String::new, |state| format!("&state={}", percent_encode(&state)));
+            let notifications =
+                cluster.call_api(Method::GET, &path(&format!("messages?limit={limit}{state}")), None).await?;
+            let columns = ["id", "way", "kind", "agent", "module", "status", "state", "sent", "result"];
+            print_list(scope, &add_display_fields(notifications, scope), &columns, "no notifications yet");
+        }
+        Alert::Notification(subcommand) => {
+            let (id, action, outcome) = match subcommand {
+                AlertNotification::Resend { id } => {
+                    (id, "resend", "will be resent; `elpis alert notification list` shows its status")
+                }
+                AlertNotification::Dismiss { id } => (id, "dismiss", "dismissed"),
+            };
+            let response =
+                cluster.call_api(Method::POST, &path(&format!("messages/{id}/{action}")), None).await?;
+            print_outcome(scope, &response, &format!("notification {id} {outcome}"));
+        }
+        Alert::Status { module } => {
+            let mut alerts =
+                cluster.call_api(Method::GET, &format!("/api/v1/modules/{module}/alerts"), None).await?;
+            for alert in alerts.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
+                alert["since"] = alert["since"].as_i64().map(time::format_utc).into();
+            }
+            let columns = ["rule", "when", "priority", "mode", "fired", "since"];
+            print_list(scope, &alerts, &columns, "no rule applies to this module");
+        }
+        Alert::Mode { module, rule, mode } => {
+            let path = format!("/api/v1/modules/{module}/alerts/{}", percent_encode(&rule));
+            edit::print_changes(
+                scope,
+                &cluster.call_api(Method::PATCH, &path, Some(&json!({ "mode": mode }))).await?,
+                false,
+            );
+        }
+        Alert::Force { module, rule } => {
+            let path = format!("/api/v1/modules/{module}/alerts/{}/force", percent_encode(&rule));
+            let response = cluster.call_api(Method::POST, &path, None).await?;
+            print_outcome(
+                scope,
+                &response,
+                &format!(
+                    "rule {rule} fired; `elpis alert notification list` shows the status of its \
+                 notifications"
+                ),
+            );
+        }
+        Alert::Recipients { module } => {
+            let recipients =
+                cluster.call_api(Method::GET, &format!("/api/v1/modules/{module}/who"), None).await?;
+            print_list(
+                scope,
+                &recipients,
+                &["rule", "when", "way", "after_s"],
+                "no recipients: no rule applies to this module",
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Adds a formatted `sent` time to each notification. In tables, a grouped notification shows its number of
+/// modules.
+fn add_display_fields(mut notifications: Value, scope: &GlobalOptions) -> Value {
+    for notification in notifications.as_array_mut().into_iter().flatten() {
+        notification["sent"] = time::format_utc_ms(notification["sent_ms"].as_i64().unwrap_or(0)).into();
+        if let Some(modules) = notification["modules"].as_u64().filter(|modules| *modules > 1 && !scope.json)
+        {
+            notification["module"] = format!("({modules} modules)").into();
+        }
+    }
+    notifications
+}
+
+/// Prints a table without truncating its cells, because results and errors end with what the user has to do.
+fn print_untruncated_list(scope: &GlobalOptions, rows: &Value, fields: &[&str], if_empty: &str) {
+    if scope.json {
+        return output::print_json(rows);
+    }
+    let cells = |row| fields.iter().map(|field| cell(row, field)).collect();
+    let rows: Vec<Vec<String>> = rows.as_array().into_iter().flatten().map(cells).collect();
+    output::print(&output::table(fields, &rows, if_empty));
+}
+
+fn names(list: &Value) -> String {
+    let names = list.as_array().into_iter().flatten().filter_map(Value::as_str);
+    names.collect::<Vec<_>>().join(", ")
+}
+
+async fn test_channels(
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
+    channel: Option<String>,
+    wait: u32,
+) -> Result<()> {
+    let body = json!({ "way": channel.unwrap_or_default() });
+    let queued = cluster.call_api(Method::POST, "/api/v1/alerts/test", Some(&body)).await?;
+    let deadline = Instant::now() + Duration::from_secs(wait.into());
+    let results = loop {
+        let notifications = cluster.call_api(Method::GET, "/api/v1/alerts/messages?limit=500", None).await?;
+        let is_this_test = |notification: &&Value| {
+            notification["kind"] == "test" && notification["queued_ms"] == queued["queued_ms"]
+        };
+        let current: Vec<Value> =
+            notifications.as_array().into_iter().flatten().filter(is_this_test).cloned().collect();
+        let is_settled = |notification: &Value| {
+            ["sent", "failed", "held"].iter().any(|state| notification["state"] == *state)
+                || notification["result"] != ""
+        };
+        if (!current.is_empty() && current.iter().all(is_settled)) || Instant::now() > deadline {
+            break current;
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    print_untruncated_list(
+        scope,
+        &json!(results),
+        &["way", "state", "result"],
+        "the test notification no longer exists",
+    );
+    let delivered = results.iter().filter(|notification| notification["state"] == "sent").count();
+    ensure!(
+        delivered == results.len() && delivered > 0,
+        "{} of {} test notifications were not delivered; pending ones will be retried",
+        results.len() - delivered,
+        results.len()
+    );
+    Ok(())
+}
+
+/// Reads all pages of the problem list.
+async fn fetch_all_problems(cluster: &ClusterClient) -> Result<Value> {
+    const PAGE_SIZE: usize = 1_000;
+    let (mut problems, mut ids) = (Vec::new(), HashSet::new());
+    for offset in (0..).step_by(PAGE_SIZE) {
+        let page = cluster
+            .call_api(Method::GET, &format!("/api/v1/problems?limit={PAGE_SIZE}&offset={offset}"), None)
+            .await?;
+        let (page, before) = (page.as_array().map_or(&[][..], Vec::as_slice), problems.len());
+        // New problems push others onto the next page, and the console of an earlier release always returns the first one.
+        problems.extend(page.iter().filter(|problem| ids.insert(problem["id"].as_u64())).cloned());
+        if page.len() < PAGE_SIZE || problems.len() == before {
+            break;
+        }
+    }
+    Ok(problems.into())
+}
+
+pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, command: Problem) -> Result<()> {
+    let path = |id: u64| format!("/api/v1/problems/{id}/ack");
+    match command {
+        Problem::List => {
+            let mut problems = fetch_all_problems(cluster).await?;
+            if !scope.json {
+                for entry in problems.as_array_mut().into_iter().flatten() {
+                    entry["timestamp"] = entry["since"].clone();
+                    entry["suppressed_by"] = entry["held_back_by"].clone();
+                    let notified = entry["told"].as_array().and_then(|notified| notified.first());
+                    entry["told"] = notified.map_or(Value::Null, |notified| {
+                        format!("{} ({})", cell(notified, "who"), cell(notified, "result")).into()
+                    });
+                }
+            }
+            let columns = [
+                "id",
+                "status",
+                "agent",
+                "module",
+                "shown",
+                "limit",
+                "priority",
+                "timestamp",
+                "acknowledged_by",
+                "suppressed_by",
+                "told",
+            ];
+            print_list(scope, &problems, &columns, "no problems");
+            // A console of an earlier version does not have this route.
+            if let Ok(health) = cluster.call_api(Method::GET, "/api/v1/health", None).await
+                && health["monitoring"] == false
+            {
+                eprintln!("elpis: warning: this list may be out of date: {}", cell(&health, "reason"));
+            }
+        }
+        Problem::Ack { ids, note, length, until } => {
+            let mut responses = Vec::new();
+            for id in &ids {
+                let body = json!({ "note": note, "for": length, "until": until });
+                responses.push(cluster.call_api(Method::POST, &path(*id), Some(&body)).await?);
+            }
+            let summary = responses.last().map_or_else(String::new, |response| cell(response, "summary"));
+            print_outcome(
+                scope,
+                &json!(responses),
+                &format!("{} acknowledged: {summary}", format_problem_count(ids.len())),
+            );
+        }
+        Problem::Unack { ids } => {
+            let mut responses = Vec::new();
+            for id in &ids {
+                responses.push(cluster.call_api(Method::DELETE, &path(*id), None).await?);
+            }
+            print_outcome(
+                scope,
+                &json!(responses),
+                &format!("{} unacknowledged", format_problem_count(ids.len())),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn format_problem_count(n: usize) -> String {
+    if n == 1 { "1 problem".to_owned() } else { format!("{n} problems") }
+}
+
+pub(super) async fn downtime(
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
+    command: Downtime,
+) -> Result<()> {
+    let path = "/api/v1/downtimes";
+    match command {
+        Downtime::List => {
+            let downtimes = cluster.call_api(Method::GET, path, None).await?;
+            let columns =
+                ["id", "agent", "module", "group", "on", "every", "for", "reason", "user", "summary"];
+            print_list(scope, &downtimes, &columns, "no downtimes are scheduled");
+        }
+        Downtime::Add { agent, module, group, length, from, every, reason } => {
+            let body = json!({
+                "agent": agent, "module": module, "group": group, "for": length, "from": from, "every": every,
+                "reason": reason,
+            });
+            let scheduled = cluster.call_api(Method::POST, path, Some(&body)).await?;
+            let (id, summary) = (&scheduled["id"], cell(&scheduled, "summary"));
+            let text = format!("downtime {id} scheduled {summary}. `elpis downtime end {id}` ends it");
+            print_outcome(scope, &scheduled, &text);
+        }
+        Downtime::End { id } => {
+            let ended = cluster.call_api(Method::DELETE, &format!("{path}/{id}"), None).await?;
+            print_outcome(scope, &ended, &format!("downtime {id} ended"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,165 @@
+//! `elpis database migrate`, `elpis database show`, `elpis database purge`.
+
+use super::{housekeeping, recover, secret, time};
+use crate::cli::{DatabaseArgs, GlobalOptions, Purge};
+use crate::locate::ClusterClient;
+use crate::output;
+use anyhow::{Result, ensure};
+use elpis_monitor::format;
+use elpis_node_api::Method;
+use elpis_store::{Endpoint, Migrated, Secret};
+use serde_json::{Value, json};
+
+pub(super) async fn run_migrate(args: &DatabaseArgs, as_json: bool) -> Result<()> {
+    let migration = migrate(&args.url, &args.user, secret::read(args.password_file.as_deref())?).await?;
+    if as_json {
+        output::print_json(&json!({ "from": migration.from, "to": migration.to }));
+    } else {
+        output::print_line(&match migration.from {
+            Some(from) if from == migration.to => format!("the schema is already at version {from}"),
+            Some(from) => format!("schema migrated from version {from} to {}", migration.to),
+            None => format!("schema created at version {}", migration.to),
+        });
+    }
+    Ok(())
+}
+
+/// Number of tables that are listed, starting with the largest.
+const MAX_LISTED_TABLES: usize = 12;
+
+pub(super) async fn show(cluster: &ClusterClient, scope: &GlobalOptions) -> Result<()> {
+    let diagnostics = cluster.call_api(Method::GET, "/api/v1/database", None).await?;
+    if scope.json {
+        output::print_json(&diagnostics);
+    } else {
+        output::print(&format_diagnostics(&diagnostics));
+    }
+    Ok(())
+}
+
+fn format_diagnostics(diagnostics: &Value) -> String {
+    let bytes = |value: &Value| format::format_size(value.as_f64().unwrap_or_default());
+    let size = |table: &Value| {
+        table["data_bytes"].as_i64().unwrap_or_default() + table["index_bytes"].as_i64().unwrap_or_default()
+    };
+    let mut tables: Vec<&Value> = diagnostics["tables"].as_array().into_iter().flatten().collect();
+    tables.sort_by_key(|table| std::cmp::Reverse(size(table)));
+    let total: i64 = tables.iter().map(|table| size(table)).sum();
+    let mut text = format!("{} in {}\n", bytes(&total.into()), output::cell(diagnostics, "server"));
+    let samples = &diagnostics["samples"];
+    text.push_str(&match samples["rows_a_day"].as_f64() {
+        Some(rows) => {
+            format!("numeric data grows by {rows} rows per day, {}", bytes(&samples["bytes_a_day"]))
+        }
+        None => "the growth of numeric data will be known after one day".to_owned(),
+    });
+    if let Some(saved) = samples["saved"].as_f64() {
+        text.push_str(&format!("; {:.0} % of the samples were unchanged and needed no row", saved * 100.0));
+    }
+    text.push('\n');
+    if let Some(at) = samples["next_purge"].as_i64() {
+        text.push_str(&format!("the oldest month will be deleted at {}\n", time::format_utc(at)));
+    }
+    for disk in diagnostics["disks"].as_array().into_iter().flatten() {
+        let time_left =
+            disk["days_left"].as_i64().map_or_else(String::new, |days| format!(", {days} days until full"));
+        text.push_str(&format!(
+            "{}: {} free{time_left}\n",
+            output::cell(disk, "node"),
+            bytes(&disk["free_bytes"])
+        ));
+    }
+    let row = |table: &&Value| {
+        vec![output::cell(table, "name"), bytes(&size(table).into()), output::cell(table, "rows")]
+    };
+    let rows: Vec<Vec<String>> = tables.iter().take(MAX_LISTED_TABLES).map(row).collect();
+    text.push_str(&output::table(&["table", "size", "approx. rows"], &rows, "no tables"));
+    text
+}
+
+/// Shows what would be deleted, prompts for confirmation, starts the purge and waits for it to finish.
+pub(super) async fn purge(cluster: &ClusterClient, scope: &GlobalOptions, purge: &Purge) -> Result<()> {
+    let request_body = |dry_run: bool| {
+        json!({
+            "agent": purge.agent.as_deref().unwrap_or_default(), "group": purge.group.as_deref().unwrap_or_default(),
+            "type": purge.module_type.as_deref().unwrap_or_default(), "older_than": purge.older_than, "dry_run": dry_run,
+        })
+    };
+    let path = "/api/v1/database/purge";
+    let mut response = cluster.call_api(Method::POST, path, Some(&request_body(true))).await?;
+    let kinds: Vec<&str> =
+        response["kinds"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let criteria = format!("older than {} days, for {}", purge.older_than, output::cell(&response, "of"));
+    let is_empty = kinds.is_empty();
+    let description = if is_empty { "nothing".to_owned() } else { kinds.join(", ") };
+    if !scope.json {
+        output::print_line(&output::sanitize(&format!("{description} {criteria}")));
+    }
+    if !purge.dry_run && !is_empty {
+        if !purge.yes {
+            let rows: u64 =
+                ["numbers", "texts", "events"].iter().filter_map(|kind| response[kind].as_u64()).sum();
+            let input = recover::prompt_line(&format!("type {rows} to delete them: "), "--yes")?;
+            ensure!(input == rows.to_string(), "nothing was deleted: the confirmation did not match {rows}");
+        }
+        response = cluster.call_api(Method::POST, path, Some(&request_body(false))).await?;
+        let jobs = housekeeping::wait_for_jobs(cluster, &["purge"]).await?;
+        let failed = jobs.iter().find(|job| job["state"] != "done");
+        let result = jobs.first().map_or_else(String::new, |job| output::cell(job, "result"));
+        ensure!(
+            failed.is_none(),
+            "the purge is incomplete: {}. The purge job will retry automatically",
+            output::sanitize(&result)
+        );
+        response["result"] = json!(result);
+        if !scope.json {
+            output::print_line(&output::sanitize(&format!("purge: {result}")));
+        }
+    }
+    if scope.json {
+        output::print_json(&response);
+    }
+    Ok(())
+}
+
+/// Creates the schema or migrates it to the current version.
+pub(crate) async fn migrate(url: &str, user: &str, password: String) -> Result<Migrated> {
+    let password = Secret::new(password);
+    let endpoint = Endpoint { epoch: 0, url: url.to_owned(), user: user.to_owned(), password };
+    Ok(elpis_store::migrate(&endpoint).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shows_growth_only_when_known() {
+        let table = |name: &str, bytes: i64| json!({ "name": name, "rows": 7, "data_bytes": bytes, "index_bytes": 0 });
+        let mut diagnostics = json!({
+            "server": "11.8", "tables": [table("small", 2048), table("large", 3 << 20)],
+            "disks": [{ "node": "n1", "free_bytes": 5_i64 << 30, "days_left": null }],
+            "samples": { "rows_a_day": null, "bytes_a_day": null, "saved": null, "next_purge": null },
+        });
+        let without_history = format_diagnostics(&diagnostics);
+        assert!(
+            without_history.starts_with(
+                "3.0 MiB in 11.8\nthe growth of numeric data will be known after one day\nn1: 5.0 GiB \
+                 free\n"
+            ),
+            "{without_history}"
+        );
+        assert!(without_history.find("large") < without_history.find("small"), "{without_history}");
+        diagnostics["samples"] =
+            json!({ "rows_a_day": 1000.0, "bytes_a_day": 51200.0, "saved": 0.72, "next_purge": 86_400 });
+        diagnostics["disks"][0]["days_left"] = 12.into();
+        let text = format_diagnostics(&diagnostics);
+        for part in [
+            "numeric data grows by 1000 rows per day, 50 KiB; 72 % of the samples",
+            "the oldest month will be deleted at 1970-01-02",
+            "n1: 5.0 GiB free, 12 days until full",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
+}

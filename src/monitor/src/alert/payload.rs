@@ -1,0 +1,233 @@
+//! The payload of a notification: a snapshot taken when the alert fired.
+
+use super::{AlertFields, Rule, Subject, expand, resolve_fields};
+use crate::{Status, format_with_precision};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The content of a notification. Stored as JSON (`tmessage.news`): fields may be added but never changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AlertPayload {
+    /// The agent's display name.
+    pub agent: String,
+    /// The module's name.
+    pub module: String,
+    /// The module's status.
+    pub status: Status,
+    /// The formatted value, with its unit.
+    pub value: String,
+    /// The unformatted value.
+    pub data: String,
+    /// The threshold that caused the status, such as `critical at ≥ 90 %`; empty = none.
+    #[serde(rename = "limit")]
+    pub threshold: String,
+    /// Time of the last status change, in Unix seconds.
+    pub since: i64,
+    /// The rule's name.
+    pub rule: String,
+    /// Number of firings so far.
+    pub fired: u32,
+    /// The rule's custom text, with macros expanded; empty = the default text.
+    pub text: String,
+    /// When the problem began, in Unix seconds; the same in its trigger and its resolve. 0 in rows written by
+    /// earlier releases.
+    pub began: i64,
+    /// Why the last check or sample failed, as the console shows it; empty if it did not.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The rule's condition if it tests the value rather than the status, such as `above 90`. The status may
+    /// then be normal.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub condition: String,
+    /// The rule's priority: `critical`, `warning`, `normal`, `informational` or `maintenance`. Empty in rows of earlier
+    /// releases.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub priority: String,
+    /// The rule's description.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// In a resolve: why the problem ended if the module did not recover, such as `the module was deleted`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub resolution: String,
+    /// Whether an operator forced the alert. No problem exists, and the resolve follows immediately.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub forced: bool,
+    /// Whether the module is (in a resolve: was) unknown because its whole agent stopped reporting.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub agent_silent: bool,
+    /// Macro values that are not stored in another field.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "more")]
+    pub extra_macros: BTreeMap<String, String>,
+}
+
+/// Maximum characters of the value, the reason and each custom text.
+const MAX_TEXT_CHARS: usize = 2_000;
+/// Maximum characters of each other macro value.
+const MAX_MACRO_CHARS: usize = 200;
+/// Decimal places of a value in a macro.
+const DECIMALS: usize = 3;
+
+impl AlertPayload {
+    /// Builds the payload of a rule's notification about a module. `previous` is the previous value, if
+    /// known.
+    pub(super) fn new(
+        rule: &Rule,
+        subject: &Subject<'_>,
+        previous: Option<&str>,
+        fired: u32,
+        is_resolve: bool,
+    ) -> AlertPayload {
+        let Subject { agent, module, state, .. } = subject;
+        let condition = &rule.template.condition;
+        let truncate_to = |text: &str, max: usize| text.chars().take(max).collect::<String>();
+        let mut macros = macros(rule, subject, previous, fired);
+        macros
+            .values_mut()
+            .filter(|value| value.len() > MAX_MACRO_CHARS)
+            .for_each(|value| *value = truncate_to(value, MAX_MACRO_CHARS));
+        macros.insert("_alert_description_".to_owned(), rule.description.clone());
+        let fields =
+            resolve_fields(&AlertFields::default(), &rule.template.fields, is_resolve).into_iter().zip(1..=3);
+        let fields = fields
+            .map(|(text, n)| (format!("_field{n}_"), truncate_to(&expand(&text, &macros), MAX_TEXT_CHARS)));
+        let fields: Vec<(String, String)> = fields.collect();
+        macros.extend(fields);
+        let reason = condition.error_for(&state.data).unwrap_or_else(|| state.last_error.clone());
+        let mut payload = AlertPayload {
+            agent: agent.alias.clone(),
+            module: module.name.clone(),
+            status: state.status,
+            value: module.format_value(&state.data),
+            data: truncate_to(&state.data, MAX_TEXT_CHARS),
+            threshold: module.describe_threshold(state.status),
+            since: state.last_status_change,
+            rule: rule.template.name.clone(),
+            fired,
+            text: truncate_to(
+                &expand(if is_resolve { &rule.recovery_text } else { &rule.text }, &macros),
+                MAX_TEXT_CHARS,
+            ),
+            reason: truncate_to(&reason, MAX_TEXT_CHARS),
+            condition: if condition.tests_status() { String::new() } else { condition.format() },
+            priority: rule.priority_name().to_owned(),
+            description: rule.description.clone(),
+            ..AlertPayload::default()
+        };
+        for (name, _) in payload.field_macros() {
+            macros.remove(name);
+        }
+        payload.extra_macros = macros;
+        payload
+    }
+
+    /// Returns the bounds of the threshold, for drawing it. Empty for percentage-change and text thresholds.
+    pub fn threshold_bounds(&self) -> Vec<f64> {
+        let state = self.status.as_str();
+        let end = |end: &str| -> Option<f64> {
+            self.extra_macros.get(&format!("_{state}_threshold_{end}_"))?.parse().ok()
+        };
+        match (end("min"), end("max")) {
+            _ if self.threshold.is_empty()
+                || self.threshold.contains("at once")
+                || self.threshold.contains("contains") =>
+            {
+                Vec::new()
+            }
+            (Some(min), Some(max)) if max > min => {
+                [min, max].into_iter().filter(|bound| bound.is_finite()).collect()
+            }
+            (Some(min), _) if min.is_finite() => vec![min],
+            _ => Vec::new(),
+        }
+    }
+
+    fn field_macros(&self) -> [(&'static str, String); 8] {
+        [
+            ("_agent_", self.agent.clone()),
+            ("_agentalias_", self.agent.clone()),
+            ("_module_", self.module.clone()),
+            ("_modulestatus_", self.status.as_str().to_owned()),
+            ("_data_", format_with_precision(&self.data, DECIMALS)),
+            ("_alert_name_", self.rule.clone()),
+            ("_alert_description_", self.description.clone()),
+            ("_alert_times_fired_", self.fired.to_string()),
+        ]
+    }
+
+    /// Returns all macro values, for expansion when the notification is sent.
+    pub fn macros(&self) -> BTreeMap<String, String> {
+        let from_fields = self.field_macros().into_iter().map(|(name, value)| (name.to_owned(), value));
+        self.extra_macros.clone().into_iter().chain(from_fields).collect()
+    }
+}
+
+/// Returns the macros of the agent, the module and the rule.
+fn macros(
+    rule: &Rule,
+    subject: &Subject<'_>,
+    previous: Option<&str>,
+    fired: u32,
+) -> BTreeMap<String, String> {
+    let Subject { agent, id, module, state } = subject;
+    let check = module.check.as_ref();
+    let priority = rule.template.priority;
+    let list = [
+        ("_agent_", agent.alias.clone()),
+        ("_agentname_", agent.name.clone()),
+        ("_agentalias_", agent.alias.clone()),
+        ("_agentcustomid_", agent.custom_id.clone()),
+        ("_agentdescription_", agent.comments.clone()),
+        ("_address_", agent.address.clone()),
+        ("_id_agent_", agent.id.to_string()),
+        ("_id_group_", agent.group.to_string()),
+        ("_module_", module.name.clone()),
+        ("_modulecustomid_", module.custom_id.clone()),
+        ("_moduledescription_", module.description.clone()),
+        ("_modulestatus_", state.status.as_str().to_owned()),
+        ("_id_module_", id.to_string()),
+        ("_data_", format_with_precision(&state.data, DECIMALS)),
+        ("_dataunit_", module.unit.clone()),
+        ("_prevdata_", previous.map_or_else(String::new, |data| format_with_precision(data, DECIMALS))),
+        ("_timestamp_", state.timestamp.to_string()),
+        ("_interval_", crate::effective_interval(agent, module).to_string()),
+        ("_target_ip_", check.map_or_else(String::new, |check| check.target.clone())),
+        ("_target_port_", check.map_or_else(String::new, |check| check.port.to_string())),
+        ("_alert_name_", rule.template.name.clone()),
+        ("_alert_threshold_", rule.template.limits.period_s.to_string()),
+        ("_alert_times_fired_", fired.to_string()),
+        ("_alert_priority_", (priority as u8).to_string()),
+        ("_alert_text_severity_", format!("{priority:?}")),
+        ("_warning_threshold_min_", module.warning.min.to_string()),
+        ("_warning_threshold_max_", module.warning.max.to_string()),
+        ("_critical_threshold_min_", module.critical.min.to_string()),
+        ("_critical_threshold_max_", module.critical.max.to_string()),
+    ];
+    list.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Agent, AgentId, Module, ModuleId, ModuleState, ModuleType};
+
+    #[test]
+    fn the_stored_payload_has_all_macros_and_the_rules_fields() {
+        let agent = Agent { alias: "db-2".into(), address: "10.0.0.2".into(), ..Agent::default() };
+        let module = Module::with_defaults(AgentId(1), "disk /", ModuleType::GENERIC_DATA);
+        let state = ModuleState { data: "95.50000".into(), ..ModuleState::default() };
+        let subject = Subject { agent: &agent, id: ModuleId(7), module: &module, state: &state };
+        let mut rule =
+            Rule { description: "Free some space".into(), text: "_field2_!".into(), ..Rule::default() };
+        rule.template.fields.fired = vec!["storage".into(), "_module_ is at _data_".into()];
+
+        let stored = serde_json::to_string(&AlertPayload::new(&rule, &subject, None, 2, false)).unwrap();
+        let payload: AlertPayload = serde_json::from_str(&stored).unwrap();
+        assert_eq!((payload.text.as_str(), payload.priority.as_str()), ("disk / is at 95.5!", "critical"));
+        let restored = payload.macros();
+        assert!(macros(&rule, &subject, None, 2).iter().all(|(name, value)| restored[name] == *value));
+        let expanded = expand("_field1_, _field3_, _id_module_, _alert_description_", &restored);
+        assert_eq!(expanded, "storage, , 7, Free some space");
+    }
+}

@@ -1,0 +1,239 @@
+//! Parses and formats threshold ranges: `90..`, `..10`, `10..20`, `!10..20`, `none` (docs/monitoring.md).
+
+use crate::{RangeBound, Threshold, parse_threshold_bound};
+
+const OFF: &str = "none";
+
+impl Threshold {
+    /// Parses a threshold for a module with this unit. If `is_text` is set, the module has text values and
+    /// the threshold is a pattern.
+    ///
+    /// # Errors
+    /// If the input is invalid or ambiguous. The message suggests valid syntax.
+    pub fn parse(input: &str, unit: &str, is_text: bool) -> Result<Threshold, String> {
+        let text = input.trim();
+        if text.is_empty() || text.eq_ignore_ascii_case(OFF) {
+            return Ok(Threshold::default());
+        }
+        if is_text {
+            return parse_pattern(text);
+        }
+        let (inverse, bare) = match text.strip_prefix('!') {
+            Some(rest) => (true, rest.trim()),
+            None => (false, text),
+        };
+        if let Some(change) = parse_percentage_change(bare).filter(|_| !inverse) {
+            return change;
+        }
+        let number = |input: &str, end| parse_threshold_bound(input, end, unit);
+        let parsed = if let Some((low, high)) = bare.split_once("..") {
+            match (low.trim(), high.trim()) {
+                ("", "") => return Err(format!("{input:?} has no bound; use 90.. or ..10")),
+                (low, "") => Threshold::at_least(number(low, RangeBound::Lower)?),
+                ("", high) => Threshold::below(number(high, RangeBound::Upper)?),
+                (low, high) => {
+                    Threshold::between(number(low, RangeBound::Lower)?, number(high, RangeBound::Upper)?)?
+                }
+            }
+        } else if let Some(low) = bare.strip_prefix(">=").or_else(|| bare.strip_prefix('≥')) {
+            Threshold::at_least(number(low, RangeBound::Lower)?)
+        } else if let Some(high) = bare.strip_prefix('<').filter(|rest| !rest.starts_with('=')) {
+            Threshold::below(number(high, RangeBound::Upper)?)
+        } else {
+            return Err(syntax_error(input, bare, unit));
+        };
+        Ok(Threshold { inverse: parsed.inverse != inverse, ..parsed })
+    }
+
+    /// Returns a threshold for values of at least `min`.
+    fn at_least(min: f64) -> Threshold {
+        Threshold { min, max: if min > 0.0 { 0.0 } else { min - 1.0 }, ..Threshold::default() }
+    }
+
+    /// Returns a threshold for values below `max`.
+    fn below(max: f64) -> Threshold {
+        Threshold { inverse: true, ..Threshold::at_least(max) }
+    }
+
+    fn between(min: f64, max: f64) -> Result<Threshold, String> {
+        if min < max {
+            return Ok(Threshold { min, max, ..Threshold::default() });
+        }
+        Err(format!("the upper bound {max} is not above the lower bound {min}; put the lower number first"))
+    }
+
+    /// Formats the threshold in the syntax that [`Threshold::parse`] accepts.
+    pub fn format(&self) -> String {
+        let pattern = self.text.as_str();
+        let not = if self.inverse { "!" } else { "" };
+        if !pattern.is_empty() {
+            let plain = !pattern.starts_with(['!', '/']) && !pattern.eq_ignore_ascii_case(OFF);
+            let plain = plain && pattern.trim() == pattern;
+            return if plain { format!("{not}{pattern}") } else { format!("{not}/{pattern}/") };
+        }
+        if self.percentage {
+            let part = |sign: char, n: f64| if n == 0.0 { String::new() } else { format!("{sign}{n}%") };
+            let both = part('-', self.min) + &part('+', self.max);
+            return if both.is_empty() { OFF.to_owned() } else { both };
+        }
+        match (self.min, self.max) {
+            (min, max) if min == max => OFF.to_owned(),
+            (min, max) if max > min => format!("{not}{min}..{max}"),
+            (min, _) if self.inverse => format!("..{min}"),
+            (min, _) => format!("{min}.."),
+        }
+    }
+
+    /// Describes the threshold as a phrase that follows "critical" or "warning"; empty = off.
+    /// `AlertPayload::threshold_bounds` looks for "contains" and "at once" in this text.
+    pub fn describe(&self, unit: &str) -> String {
+        let pattern = self.text.as_str();
+        if !pattern.is_empty() {
+            let verb = if self.inverse { "unless it contains" } else { "if it contains" };
+            return format!("{verb} {pattern}");
+        }
+        let number = |n: f64| if unit.is_empty() { n.to_string() } else { format!("{n}\u{a0}{unit}") };
+        if self.percentage {
+            let part =
+                |word: &str, n: f64| (n != 0.0).then(|| format!("when it {word} by {n}\u{a0}% at once"));
+            let parts: Vec<String> =
+                [part("falls", self.min), part("rises", self.max)].into_iter().flatten().collect();
+            return parts.join(" or ");
+        }
+        match (self.min, self.max) {
+            (min, max) if min == max => String::new(),
+            (min, max) if max > min && self.inverse => {
+                format!("at < {} or ≥ {}", number(min), number(max))
+            }
+            (min, max) if max > min => format!("at ≥ {} and < {}", number(min), number(max)),
+            (min, _) if self.inverse => format!("below {}", number(min)),
+            (min, _) => format!("at ≥ {}", number(min)),
+        }
+    }
+
+    /// Returns whether a pattern or a range is set.
+    pub fn is_enabled(&self) -> bool {
+        !self.text.as_str().is_empty() || self.min != self.max
+    }
+}
+
+fn parse_pattern(text: &str) -> Result<Threshold, String> {
+    let (inverse, bare) = match text.strip_prefix('!') {
+        Some(rest) => (true, rest),
+        None => (false, text),
+    };
+    let inner =
+        bare.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')).filter(|inner| !inner.is_empty());
+    let threshold =
+        Threshold { text: inner.unwrap_or(bare).to_owned().into(), inverse, ..Threshold::default() };
+    match threshold.text.compile_error() {
+        Some(why) => Err(why.to_owned()),
+        None => Ok(threshold),
+    }
+}
+
+/// Parses `-20%`, `+30%` or `-20%+30%`: a change relative to the previous value. Returns `None` if the text
+/// has another form.
+fn parse_percentage_change(text: &str) -> Option<Result<Threshold, String>> {
+    if !text.starts_with(['+', '-']) || !text.ends_with('%') || text.contains("..") {
+        return None;
+    }
+    let mut threshold = Threshold { percentage: true, ..Threshold::default() };
+    for part in text.split_inclusive('%') {
+        let part = part.trim_start_matches([',', ' ']);
+        let number = part.get(1..).and_then(|rest| crate::parse_number(rest.trim_end_matches('%')));
+        let (Some(number), Some(sign)) = (number.filter(|n| *n > 0.0), part.chars().next()) else {
+            let why = format!(
+                "{text:?} is not a valid percentage change; use +30% for an increase, -20% for a decrease, \
+             or -20%+30%"
+            );
+            return Some(Err(why));
+        };
+        *(if sign == '-' { &mut threshold.min } else { &mut threshold.max }) = number;
+    }
+    Some(Ok(threshold))
+}
+
+fn syntax_error(input: &str, bare: &str, unit: &str) -> String {
+    if bare.contains(':') {
+        return format!(
+            "{input:?} contains a colon, but monitoring plugin ranges have the opposite meaning and \
+             are not supported; use 90.. for 90 or more, or ..10 for below 10"
+        );
+    }
+    let number = bare.trim_start_matches(['>', '<', '=']);
+    match parse_threshold_bound(number, RangeBound::Lower, unit) {
+        Ok(n) => {
+            format!("{input:?} is ambiguous; use {n}.. for {n} or more, or ..{n} for below {n}")
+        }
+        Err(_) => format!(
+            "{input:?} is not a valid range; use 90.. (90 or more), ..10 (below 10), 10..20, !10..20 \
+             or none"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_formats_and_describes_ranges() {
+        for (input, formatted, description) in [
+            ("90..", "90..", "at ≥ 90\u{a0}%"),
+            ("90%..", "90..", "at ≥ 90\u{a0}%"),
+            (">= 90", "90..", "at ≥ 90\u{a0}%"),
+            ("0..", "0..", "at ≥ 0\u{a0}%"),
+            ("-5..", "-5..", "at ≥ -5\u{a0}%"),
+            ("..10", "..10", "below 10\u{a0}%"),
+            ("< 10,5", "..10.5", "below 10.5\u{a0}%"),
+            ("10..20", "10..20", "at ≥ 10\u{a0}% and < 20\u{a0}%"),
+            ("!10 .. 20", "!10..20", "at < 10\u{a0}% or ≥ 20\u{a0}%"),
+            ("!90..", "..90", "below 90\u{a0}%"),
+            ("!..10", "10..", "at ≥ 10\u{a0}%"),
+            ("None", "none", ""),
+            ("", "none", ""),
+            ("+30%", "+30%", "when it rises by 30\u{a0}% at once"),
+            (
+                "-20%+30%",
+                "-20%+30%",
+                "when it falls by 20\u{a0}% at once or when it rises by 30\u{a0}% at once",
+            ),
+        ] {
+            let threshold = Threshold::parse(input, "%", false).unwrap();
+            assert_eq!(
+                (threshold.format().as_str(), threshold.describe("%").as_str()),
+                (formatted, description),
+                "{input}"
+            );
+            assert_eq!(Threshold::parse(&threshold.format(), "%", false).unwrap(), threshold, "{input}");
+        }
+    }
+
+    #[test]
+    fn invalid_range_error_suggests_syntax() {
+        for (input, part) in [
+            ("90", "90.. for 90 or more"),
+            ("> 90", "90.. for 90 or more"),
+            ("90:", "colon"),
+            ("20..10", "put the lower number first"),
+            ("..", "no bound"),
+            ("high", "is not a valid range"),
+            ("9O..", "not a number"),
+            ("+x%", "is not a valid percentage change"),
+        ] {
+            let why = Threshold::parse(input, "", false).unwrap_err();
+            assert!(why.contains(part), "{input}: {why}");
+        }
+    }
+
+    #[test]
+    fn text_module_thresholds_are_patterns() {
+        for input in ["ERROR", "!^OK", "/!x/", "/none/", "//var//", "5..", "a b"] {
+            let threshold = Threshold::parse(input, "", true).unwrap();
+            assert_eq!(threshold.format(), input);
+        }
+        assert!(!Threshold::parse("none", "", true).unwrap().is_enabled());
+        assert!(Threshold::parse("(", "", true).unwrap_err().contains("is invalid"));
+    }
+}

@@ -1,0 +1,409 @@
+//! Commands that create, change, delete and test notification channels.
+
+use super::{Applied, AuditAction, AuditChange, Command, notifications, rotation, rules};
+use crate::agent_info::is_schema_outdated;
+use crate::alerts::{
+    NotificationChannel, NotificationKind, bump_revision, enqueue_notifications, load_channel_options,
+    parse_channel,
+};
+use crate::batch::TxAbort;
+use crate::statements::statements;
+use crate::{NewNotification, Secret, StoreError};
+use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window};
+use elpis_monitor::channel::{SERVICES, Target, redact_target, validate_channel_name};
+use elpis_monitor::setting::{
+    FieldType, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
+};
+use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
+use elpis_monitor::{AgentId, ModuleId, SettingValues};
+use sqlx::mysql::MySqlConnection;
+
+statements! {
+    LOCK_CHANNELS = "SELECT id, name, target, service, secret, otherwise, disabled FROM talert_actions ORDER BY name FOR UPDATE";
+    INSERT_CHANNEL = "INSERT INTO talert_actions (name) VALUES (?)";
+    UPDATE_CHANNEL = "UPDATE talert_actions SET target=?, service=?, secret=?, otherwise=?, disabled=? WHERE id=?";
+    DELETE_CHANNEL = "DELETE FROM talert_actions WHERE id=?";
+    SET_LIMITS = "INSERT INTO talert_action_limits (id_alert_action, per_minute, hours) VALUES (?,?,?) \
+        ON DUPLICATE KEY UPDATE per_minute=VALUES(per_minute), hours=VALUES(hours)";
+    DELETE_LIMITS = "DELETE FROM talert_action_limits WHERE id_alert_action=?";
+    ADD_INTERVAL = "INSERT INTO talert_action_intervals (id_alert_action, action_threshold) VALUES (?,?)";
+    DELETE_INTERVAL = "DELETE FROM talert_action_intervals WHERE id_alert_action=?";
+    SET_EXPECT = "INSERT INTO tdelivery (token, value) VALUES (CONCAT('expect:', ?), ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+}
+
+const MAX_MIN_INTERVAL_S: u32 = 30 * 86_400;
+
+/// A channel's editable settings, with its fallback referenced by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChannelSettings {
+    /// The stored channel.
+    pub channel: NotificationChannel,
+    /// Name of the fallback channel, which is used when this channel fails; empty = none.
+    pub fallback: String,
+}
+
+/// Settings of notification channels.
+pub static CHANNEL_SETTINGS: &[Setting<ChannelSettings>] = &[
+    setting!(
+        "to",
+        "To",
+        FieldType::Text,
+        "Email addresses separated by commas; the URL of a webhook or a service such as Slack; syslog://HOST; snmp://HOST or \
+         snmp://USER@HOST; command: NAME ARGUMENT…; sms: NUMBER via NAME; or an on-call rotation such as weekly: Kim, Robin",
+        |w| w.channel.target.clone(),
+        // The target is validated together with the service and the key.
+        |w, input| w.channel.target = parse_line(input, 2000)?
+    ),
+    setting!(
+        "service",
+        "Type",
+        FieldType::Choice(SERVICES),
+        "The service behind the URL: auto = detect it from the URL; json = a generic webhook; jira = Jira Service Management",
+        |w| if w.channel.service.is_empty() { "auto".to_owned() } else { w.channel.service.clone() },
+        |w, input| match input.trim().to_lowercase().as_str() {
+            "" => {}
+            service if SERVICES.contains(&service) => w.channel.service = service.to_owned(),
+            other =>
+                return Err(format!(
+                    "{other:?} is not a known channel type; the types are {}",
+                    SERVICES.join(", ")
+                )),
+        }
+    ),
+    setting!(
+        "secret",
+        "Key",
+        FieldType::Secret,
+        "PagerDuty: the routing key; Jira and Opsgenie: the API key; Telegram: the chat ID; ntfy and SMS: the access token; \
+         json: the signing key; SNMP: the community, or the user's password",
+        |w| w.channel.secret.expose().to_owned(),
+        |w, input| w.channel.secret = Secret::new(parse_line(input, 500)?)
+    ),
+    setting!(
+        "expect",
+        "Expected response",
+        ..=200,
+        "Text that a successful HTTP response must contain, for SMS gateways and webhooks that report errors with status 200",
+        |w| w.channel.expect
+    ),
+    setting!(
+        "otherwise",
+        "Fallback channel",
+        ..=100,
+        "Channel that receives the notifications that this channel could not deliver within five \
+         minutes; empty = none",
+        |w| w.fallback
+    ),
+    setting!(
+        "hours",
+        "Active hours",
+        FieldType::Text,
+        "When the channel may be used, such as 08:00-22:00. Notifications outside these hours are \
+         delayed and sent as one. Empty = always",
+        |w| w.channel.hours.clone(),
+        |w, input| {
+            let mut window = Window::default();
+            window.set_hours(input)?;
+            w.channel.hours = window.format_hours();
+        }
+    ),
+    setting!(
+        "per_minute",
+        "Notifications per minute",
+        0..=1000,
+        "Notifications above this limit are grouped into one. 0 = no limit. Does not apply to \
+         commands, PagerDuty, Jira and Opsgenie",
+        |w| w.channel.per_minute
+    ),
+    setting!(
+        "min_interval",
+        "Minimum interval",
+        FieldType::Duration,
+        "The shortest time between two triggers of the same rule and module, such as 15 min; 0 = none",
+        |w| format_duration(w.channel.min_interval_s),
+        |w, input| w.channel.min_interval_s =
+            parse_duration_in(input, Unit::Seconds, 0..=MAX_MIN_INTERVAL_S)?
+    ),
+    setting!(
+        "disabled",
+        "Disabled",
+        FieldType::Boolean,
+        "No notifications are sent through this channel",
+        |w| format_bool(w.channel.disabled),
+        |w, input| w.channel.disabled = parse_bool(input)?
+    ),
+];
+
+fn validate(channel: &NotificationChannel) -> Result<(), String> {
+    match Target::validate(&channel.target, &channel.service, channel.secret.expose())? {
+        Target::Webhook(_) | Target::Sms(SmsTarget { gateway: SmsGateway::Http(_), .. }) => Ok(()),
+        _ if channel.expect.is_empty() => Ok(()),
+        _ => Err("expect: only channels that send HTTP requests have a response to check; leave it empty"
+            .to_owned()),
+    }
+}
+
+/// Writes the settings outside `talert_actions` that differ from `before`.
+async fn save_options(
+    c: &mut MySqlConnection,
+    id: u32,
+    before: &NotificationChannel,
+    after: &NotificationChannel,
+) -> Result<(), TxAbort> {
+    if before.expect != after.expect {
+        sqlx::query(SET_EXPECT).bind(id).bind(&after.expect).execute(&mut *c).await?;
+    }
+    if before.min_interval_s != after.min_interval_s {
+        sqlx::query(DELETE_INTERVAL).bind(id).execute(&mut *c).await?;
+        if after.min_interval_s > 0 {
+            sqlx::query(ADD_INTERVAL).bind(id).bind(after.min_interval_s).execute(&mut *c).await?;
+        }
+        // The data servers apply the interval, and read it with the rules.
+        bump_revision(c).await?;
+    }
+    Ok(())
+}
+
+/// Returns the names of the members if the target is an on-call rotation, and otherwise an empty list.
+fn rotation_members(to: &str) -> Vec<String> {
+    Rotation::from_stored(to).and_then(Result::ok).map(|rotation| rotation.members).unwrap_or_default()
+}
+
+/// Redacts changes for the audit log, which every user may read, because a URL often contains a secret.
+pub(super) fn redact_changes(changed: Vec<SettingChange>) -> Vec<SettingChange> {
+    let redact = |SettingChange { name, values: (before, after) }| SettingChange {
+        name,
+        values: (redact_target(&before), redact_target(&after)),
+    };
+    changed.into_iter().map(redact).collect()
+}
+
+pub(super) async fn lock_channels(c: &mut MySqlConnection) -> Result<Vec<NotificationChannel>, sqlx::Error> {
+    let mut channels: Vec<NotificationChannel> = sqlx::query(LOCK_CHANNELS)
+        .fetch_all(&mut *c)
+        .await?
+        .iter()
+        .map(parse_channel)
+        .collect::<Result<_, _>>()?;
+    load_channel_options(c, &mut channels).await?;
+    Ok(channels)
+}
+
+/// Finds a channel by name, ignoring case.
+pub(super) fn find_channel<'a>(
+    channels: &'a [NotificationChannel],
+    name: &str,
+) -> Result<&'a NotificationChannel, StoreError> {
+    let found = channels.iter().find(|channel| channel.name.to_lowercase() == name.trim().to_lowercase());
+    found.ok_or_else(|| {
+        let names: Vec<&str> = channels.iter().map(|channel| channel.name.as_str()).collect();
+        let existing_names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        StoreError::NotFound(format!("notification channel {name:?}; existing channels: {existing_names}"))
+    })
+}
+
+impl NotificationChannel {
+    /// Returns the channel's editable settings. `channels` holds all channels.
+    pub fn settings(&self, channels: &[NotificationChannel]) -> ChannelSettings {
+        let fallback = channels.iter().find(|one| one.id == self.fallback);
+        ChannelSettings {
+            channel: self.clone(),
+            fallback: fallback.map_or_else(String::new, |one| one.name.clone()),
+        }
+    }
+}
+
+/// Creates a channel, or updates the existing one with this name.
+#[derive(Clone, Debug)]
+pub struct PutChannel {
+    /// Channel name.
+    pub name: String,
+    /// The settings to apply.
+    pub values: SettingValues,
+}
+
+impl Command for PutChannel {
+    /// The channel's ID.
+    type Output = u32;
+    const DESCRIPTION: &'static str = "changing a notification channel";
+
+    fn check(&self) -> Result<(), StoreError> {
+        let is_valid_name =
+            parse_line(&self.name, 100).is_ok_and(|name| !name.is_empty() && !name.contains(','));
+        let invalid_name = || {
+            format!("{:?} is not a valid channel name: use 1 to 100 characters, without commas", self.name)
+        };
+        if is_valid_name { Ok(()) } else { Err(StoreError::Invalid(invalid_name())) }
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
+        let name = self.name.trim();
+        let channels = lock_channels(c).await?;
+        let existing = find_channel(&channels, name).ok();
+        let mut after = existing.map(|channel| channel.settings(&channels)).unwrap_or_default();
+        let zone = crate::timezone::read(c).await?;
+        let changed = rotation::keep_shift(&self.values, existing, now, &zone)
+            .and_then(|values| apply_changes(CHANNEL_SETTINGS, &mut after, &values))
+            .map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
+        if after.channel.target.is_empty() {
+            return Err(StoreError::Invalid(format!(
+                "channel {name}: specify where to send notifications (`to`)"
+            ))
+            .into());
+        }
+        // Validate only a changed target, so that an invalid channel saved by an earlier release can still be
+        // disabled or given a fallback.
+        let has_new_target =
+            changed.iter().any(|one| ["to", "service", "secret", "expect"].contains(&one.name));
+        if has_new_target {
+            validate(&after.channel).map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
+        }
+        if existing.is_none() {
+            validate_channel_name(name).map_err(StoreError::Invalid)?;
+        }
+        after.channel.fallback = match after.fallback.as_str() {
+            "" => 0,
+            other => find_channel(&channels, other)?.id,
+        };
+        let members = rotation_members(&after.channel.target);
+        let is_this_channel = |one: &String| one.to_lowercase() == name.to_lowercase();
+        if let Some(parent_rotation) = channels.iter().find(|channel| {
+            !members.is_empty() && rotation_members(&channel.target).iter().any(is_this_channel)
+        }) {
+            let text = format!(
+                "channel {name}: it is a member of the on-call rotation {}, so it cannot be a rotation \
+                 itself",
+                parent_rotation.name
+            );
+            return Err(StoreError::Invalid(text).into());
+        }
+        for one in members {
+            let member = find_channel(&channels, &one)?;
+            if !rotation_members(&member.target).is_empty()
+                || Some(member.id) == existing.map(|channel| channel.id)
+            {
+                let text = format!(
+                    "channel {name}: {one} is itself an on-call rotation; members must be channels \
+                     that are notified directly"
+                );
+                return Err(StoreError::Invalid(text).into());
+            }
+        }
+        if existing.is_some() && changed.is_empty() {
+            return Ok(Applied { output: after.channel.id, affected: Vec::new() });
+        }
+        let (id, action) = match existing {
+            Some(channel) => (channel.id, AuditAction::Changed),
+            None => {
+                let inserted = sqlx::query(INSERT_CHANNEL).bind(name).execute(&mut *c).await?;
+                (u32::try_from(inserted.last_insert_id()).unwrap_or(0), AuditAction::Added)
+            }
+        };
+        if after.channel.fallback == id {
+            return Err(StoreError::Invalid(format!("channel {name}: it cannot be its own fallback")).into());
+        }
+        let NotificationChannel { target: to, service, secret, fallback, disabled, .. } = &after.channel;
+        let query =
+            sqlx::query(UPDATE_CHANNEL).bind(to).bind(if service.is_empty() { "auto" } else { service });
+        let query = query.bind(secret.expose()).bind(fallback).bind(u8::from(*disabled)).bind(id);
+        query.execute(&mut *c).await?;
+        let NotificationChannel { per_minute, hours, .. } = &after.channel;
+        if changed.iter().any(|one| one.name == "hours" || one.name == "per_minute") {
+            sqlx::query(SET_LIMITS).bind(id).bind(per_minute).bind(hours).execute(&mut *c).await?;
+        }
+        save_options(c, id, existing.unwrap_or(&NotificationChannel::default()), &after.channel).await?;
+        if existing.is_some_and(|before| has_new_target || (before.disabled && !after.channel.disabled)) {
+            let updated_channels = lock_channels(c).await?;
+            notifications::resume_delivery(c, &updated_channels, |channel| channel.id == id, now).await?;
+        }
+        let summary = rotation::summary(&after.channel, &channels, now, &zone);
+        Ok(Applied::single(
+            id,
+            AuditChange::new(action, "way", id, name)
+                .with_changes(redact_changes(changed))
+                .with_summary(summary),
+        ))
+    }
+}
+
+/// Deletes a channel that no rule or other channel uses.
+#[derive(Clone, Debug)]
+pub struct DeleteChannel(pub String);
+
+impl Command for DeleteChannel {
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting a notification channel";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let channels = lock_channels(c).await?;
+        let channel = find_channel(&channels, &self.0)?;
+        let users = rules::rules_using_channel(c, channel.id).await?;
+        let others = channels.iter().filter(|one| one.fallback == channel.id).map(|one| one.name.clone());
+        let is_this_channel = |one: &String| one.to_lowercase() == channel.name.to_lowercase();
+        let rotations =
+            channels.iter().filter(|one| rotation_members(&one.target).iter().any(is_this_channel));
+        let others = others.chain(rotations.map(|one| one.name.clone()));
+        let users: Vec<String> = users.into_iter().chain(others).collect();
+        if !users.is_empty() {
+            let text =
+                format!("channel {} was not deleted: it is used by {}", channel.name, users.join(", "));
+            return Err(StoreError::Conflict(text).into());
+        }
+        sqlx::query(DELETE_CHANNEL).bind(channel.id).execute(&mut *c).await?;
+        save_options(c, channel.id, channel, &NotificationChannel::default()).await?;
+        if let Err(error) = sqlx::query(DELETE_LIMITS).bind(channel.id).execute(&mut *c).await
+            && !is_schema_outdated(&error)
+        {
+            return Err(error.into());
+        }
+        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "way", channel.id, &channel.name)))
+    }
+}
+
+/// Sends a test notification through one channel, or through all enabled channels.
+#[derive(Clone, Debug)]
+pub struct TestChannels {
+    /// Channel name; empty = all enabled channels.
+    pub channel: String,
+    /// Cluster time in Unix milliseconds, which also identifies the test notifications.
+    pub now_ms: i64,
+}
+
+impl Command for TestChannels {
+    /// Names of the channels.
+    type Output = Vec<String>;
+    const DESCRIPTION: &'static str = "sending a test notification";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<Vec<String>>, TxAbort> {
+        let channels = lock_channels(c).await?;
+        let chosen: Vec<&NotificationChannel> = match self.channel.trim() {
+            "" => channels.iter().filter(|channel| !channel.disabled).collect(),
+            name => vec![find_channel(&channels, name)?],
+        };
+        if chosen.is_empty() {
+            let text = "notification channel to test; create one with `elpis alert setup --email ADDRESS \
+                 --smtp-server smtp://HOST:PORT`";
+            return Err(StoreError::NotFound(text.to_owned()).into());
+        }
+        let test_notification = |channel: &&NotificationChannel| NewNotification {
+            module: ModuleId(0),
+            agent: AgentId(0),
+            rule: 0,
+            channel: channel.id,
+            kind: NotificationKind::Test,
+            reference: self.now_ms,
+            firings: 0,
+            queued_ms: self.now_ms,
+            group_wait_s: 0,
+            delay_s: 0,
+            payload: AlertPayload::default(),
+        };
+        let test_notifications: Vec<NewNotification> = chosen.iter().map(test_notification).collect();
+        enqueue_notifications(c, &test_notifications).await?;
+        let affected = chosen
+            .iter()
+            .map(|channel| AuditChange::new(AuditAction::Run, "way", channel.id, &channel.name))
+            .collect();
+        Ok(Applied { output: chosen.iter().map(|channel| channel.name.clone()).collect(), affected })
+    }
+}

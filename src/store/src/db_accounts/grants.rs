@@ -1,0 +1,92 @@
+//! Table privileges for each role: exactly those that its statements need. `tests/access.rs` runs each role's
+//! statements under such an account, and revokes each privilege in turn to check that a statement then fails.
+
+use super::DbRole;
+
+/// Each table with the privileges of the data server, network server, worker and console, in that order: S =
+/// select, I = insert, U = update, D = delete, P = manage partitions.
+const TABLE_PRIVILEGES: &[(&str, [&str; 4])] = &[
+    ("_sqlx_migrations", ["", "", "", "S"]),
+    ("cluster_fence", ["SIU", "SIU", "SIU", "SIU"]),
+    ("tagent", ["SIU", "SU", "SU", "SIUD"]),
+    ("tagent_contact", ["SIU", "SIU", "SD", "SD"]),
+    ("tagent_count", ["SIU", "SIU", "SUD", "SIUD"]),
+    ("tagent_creation", ["SIUD", "", "", ""]),
+    ("tagent_data", ["SIUD", "SIU", "SIDP", "S"]),
+    ("tagent_data_inc", ["SIU", "SIU", "SD", "S"]),
+    ("tagent_data_string", ["SIUD", "SIU", "SD", "S"]),
+    ("tagent_info", ["SIU", "", "SD", "S"]),
+    ("tagent_own", ["S", "", "SD", "SIU"]),
+    ("tagent_module", ["SIU", "SU", "SD", "SIU"]),
+    ("talert_action_intervals", ["S", "", "S", "SID"]),
+    ("talert_action_limits", ["", "", "S", "SIUD"]),
+    ("talert_actions", ["", "", "S", "SIUD"]),
+    ("talert_compound", ["S", "", "", "SID"]),
+    ("talert_compound_elements", ["S", "", "", "SID"]),
+    ("talert_state", ["SIU", "", "SD", ""]),
+    ("talert_template_fields", ["S", "", "S", "SID"]),
+    ("talert_template_modules", ["SIU", "", "SD", "SIUD"]),
+    ("talert_templates", ["S", "", "S", "SIUD"]),
+    ("taudit", ["", "", "SD", "SIU"]),
+    ("tchange", ["SI", "S", "SD", "I"]),
+    ("tconfig", ["S", "S", "S", "SIU"]),
+    ("tconfig_os", ["", "", "", "S"]),
+    ("tdelivery", ["", "", "S", "SIU"]),
+    ("tevent", ["SIU", "SIU", "SID", "SIU"]),
+    ("tevent_note", ["", "", "SD", "SI"]),
+    ("tgroup", ["S", "", "S", "SIUD"]),
+    ("tjob", ["", "", "SIU", "SU"]),
+    ("tjob_memory", ["", "", "SIU", "S"]),
+    ("tlimit_hit", ["SIUD", "", "S", ""]),
+    ("tmessage", ["I", "", "SIUD", "SIU"]),
+    ("tmodule_state", ["SIU", "SIU", "SD", "SIUD"]),
+    ("tplanned_downtime", ["S", "", "S", "SID"]),
+    ("tproblem", ["SD", "", "SD", "SIUD"]),
+    ("treport_crash", ["SID", "", "", ""]),
+    ("treport_done", ["SID", "", "SD", ""]),
+    ("trun_ledger", ["SI", "I", "SD", "S"]),
+    ("trun_schedule", ["I", "", "SD", "SI"]),
+    ("tserver", ["", "", "SIUD", "S"]),
+    ("tserver_state", ["", "", "SIUD", "S"]),
+    ("tsession", ["", "", "", "SIUD"]),
+    ("tuser", ["", "", "", "SIU"]),
+];
+
+fn letters(role: DbRole) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let column = DbRole::ALL.into_iter().position(|one| one == role);
+    TABLE_PRIVILEGES
+        .iter()
+        .map(move |(table, letters)| {
+            (*table, column.and_then(|index| letters.get(index)).copied().unwrap_or_default())
+        })
+        .filter(|(_, letters)| !letters.is_empty())
+}
+
+fn sql_privileges(letter: char) -> &'static [&'static str] {
+    match letter {
+        'S' => &["SELECT"],
+        'I' => &["INSERT"],
+        'U' => &["UPDATE"],
+        'D' => &["DELETE"],
+        'P' => &["ALTER", "CREATE", "DROP"],
+        _ => &[],
+    }
+}
+
+/// Returns each table that the role uses, with its privileges as a comma-separated SQL list.
+pub(super) fn for_role(role: DbRole) -> impl Iterator<Item = (&'static str, String)> {
+    letters(role).map(|(table, letters)| {
+        let all: Vec<&str> = letters.chars().flat_map(sql_privileges).copied().collect();
+        (table, all.join(", "))
+    })
+}
+
+/// Returns the role's privileges as individual (table, privilege) pairs.
+#[cfg(feature = "testdb")]
+pub(crate) fn privileges(role: DbRole) -> Vec<(&'static str, &'static str)> {
+    letters(role)
+        .flat_map(|(table, letters)| {
+            letters.chars().flat_map(sql_privileges).map(move |privilege| (table, *privilege))
+        })
+        .collect()
+}

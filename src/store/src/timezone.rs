@@ -1,0 +1,33 @@
+//! The time zone for local times: the cluster's, or the machine's if none is configured.
+
+use crate::load::{SETTINGS, settings};
+use crate::pool::run;
+use crate::{Store, StoreError};
+use elpis_monitor::GlobalSettings;
+use elpis_monitor::time::offset_at;
+use jiff::tz::TimeZone;
+use sqlx::mysql::MySqlConnection;
+
+/// Returns the time zone for local times.
+pub fn zone(settings: &GlobalSettings) -> TimeZone {
+    let configured = Some(settings.timezone.as_str()).filter(|name| !name.is_empty());
+    configured.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system)
+}
+
+/// Returns the offset of local time from UTC at a Unix time, in seconds.
+pub fn local_offset_s(settings: &GlobalSettings, now: i64) -> i64 {
+    offset_at(&zone(settings), now)
+}
+
+/// Reads the cluster's time zone within a transaction.
+pub(crate) async fn read(c: &mut MySqlConnection) -> Result<TimeZone, sqlx::Error> {
+    Ok(zone(&settings(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?)))
+}
+
+impl Store {
+    /// Returns the cluster's time zone.
+    pub async fn time_zone(&self) -> Result<TimeZone, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the time zone", |c| Ok(read(c).await?))
+    }
+}

@@ -1,0 +1,254 @@
+//! Selection of the certificate that a TLS port presents: the operator's custom certificate, or the machine's
+//! default one.
+
+use crate::custom_cert::{self, CertBundle, CertInfo, FILE_MODE};
+use crate::{TlsError, crypto_provider, file_error};
+use elpis_node_api::atomic_file::{remove, write_atomic};
+use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
+use rustls::{RootCertStore, ServerConfig};
+use std::fmt;
+use std::io::{Error, ErrorKind, Result as IoResult};
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Interval at which the custom certificate file is checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Generates a self-signed certificate and key (PEM, mode 0600) if either is missing. It is valid for the
+/// node's name, loopback and the listen address.
+///
+/// # Errors
+/// If they cannot be generated or written.
+pub fn ensure_self_signed(certificate: &Path, key: &Path, node: &str, listen: IpAddr) -> IoResult<()> {
+    if certificate.is_file() && key.is_file() {
+        return Ok(());
+    }
+    let mut names = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
+    let is_name = node.len() <= 63 && node.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    names.extend(Some(node.to_owned()).filter(|name| is_name && !name.is_empty()));
+    names.extend(Some(listen.to_string()).filter(|ip| !listen.is_unspecified() && !names.contains(ip)));
+    let generated = rcgen::generate_simple_self_signed(names).map_err(Error::other)?;
+    // Write the key first, so that a certificate never exists without its key.
+    write_atomic(key, generated.signing_key.serialize_pem().as_bytes(), 0o600)?;
+    write_atomic(certificate, generated.cert.pem().as_bytes(), 0o600)
+}
+
+/// Returns the details of the certificate that a port with these files would present, for use by other
+/// processes. Returns `None` if there is no certificate yet.
+#[must_use]
+pub fn read_cert_info(certificate: &Path, custom: &Path) -> Option<CertInfo> {
+    let custom = custom_cert::read(custom).ok().and_then(|pem| custom_cert::parse(&pem).ok());
+    match custom {
+        Some(bundle) => Some(bundle.info),
+        None => CertInfo::from_der(crate::read_certificates(certificate).ok()?.first()?).ok(),
+    }
+}
+
+/// Inode, modification time and size, which identify one version of a file.
+type FileStamp = (u64, i64, i64, u64);
+
+struct ActiveCert {
+    stamp: Option<FileStamp>,
+    bundle: CertBundle,
+    /// Whether the custom certificate is in use.
+    is_custom: bool,
+    /// The reason why the custom certificate file is not in use.
+    last_error: Option<String>,
+    /// Whether the error is in the file's content, rather than in accessing the file.
+    is_invalid: bool,
+}
+
+/// Resolves the server certificate, and reloads the custom certificate file while the port is open.
+pub struct CertResolver {
+    default_cert: CertBundle,
+    custom: Option<PathBuf>,
+    active: RwLock<ActiveCert>,
+    /// Serializes reloads and changes, so that a slow reload cannot overwrite the result of a newer one.
+    reload_lock: Mutex<()>,
+}
+
+impl fmt::Debug for CertResolver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CertResolver").field("custom", &self.custom).finish_non_exhaustive()
+    }
+}
+
+impl CertResolver {
+    /// Loads the machine's default `certificate` and `key` (PEM). `custom` is the path of the custom
+    /// certificate file, which need not exist.
+    ///
+    /// # Errors
+    /// If the default certificate or key cannot be used.
+    pub fn open(
+        certificate: &Path,
+        key: &Path,
+        custom: Option<PathBuf>,
+    ) -> Result<Arc<CertResolver>, TlsError> {
+        let mut pem = custom_cert::read(certificate).map_err(|error| file_error(certificate, &error))?;
+        pem.push(b'\n');
+        pem.extend(custom_cert::read(key).map_err(|error| file_error(key, &error))?);
+        let default_cert = custom_cert::parse(&pem).map_err(|why| file_error(certificate, &why))?;
+        let active = ActiveCert {
+            stamp: None,
+            bundle: default_cert.clone(),
+            is_custom: false,
+            last_error: None,
+            is_invalid: false,
+        };
+        let resolver = Arc::new(CertResolver {
+            default_cert,
+            custom,
+            active: RwLock::new(active),
+            reload_lock: Mutex::default(),
+        });
+        resolver.reload();
+        Ok(resolver)
+    }
+
+    /// Reloads the custom certificate file if it has changed. While it is unreadable or invalid, the previous
+    /// certificate stays in use.
+    pub fn reload(&self) {
+        let Some(path) = &self.custom else { return };
+        let _guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let stamp = match std::fs::metadata(path) {
+            Ok(file) => Some((file.ino(), file.mtime(), file.mtime_nsec(), file.len())),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return self.record_failure(path, &error.to_string(), None),
+        };
+        if self.active().stamp == stamp {
+            // The file is unchanged. Clear a temporary access error, but keep an error in its content.
+            let mut active = self.active.write().unwrap_or_else(PoisonError::into_inner);
+            active.last_error = active.last_error.take().filter(|_| active.is_invalid);
+            return;
+        }
+        let (bundle, custom) = match stamp.map(|_| custom_cert::read(path)) {
+            None => (self.default_cert.clone(), false),
+            // Pass no stamp, so that the next reload retries.
+            Some(Err(error)) => return self.record_failure(path, &error.to_string(), None),
+            Some(Ok(pem)) => match custom_cert::parse(&pem) {
+                Ok(bundle) => (bundle, true),
+                Err(why) => return self.record_failure(path, &why, stamp),
+            },
+        };
+        tracing::info!(sha256 = bundle.info.sha256, custom, "loaded the certificate");
+        *self.active.write().unwrap_or_else(PoisonError::into_inner) =
+            ActiveCert { stamp, bundle, is_custom: custom, last_error: None, is_invalid: false };
+    }
+
+    /// Records a failed reload. `stamp` identifies an invalid file that need not be read again.
+    fn record_failure(&self, path: &Path, why: &str, stamp: Option<FileStamp>) {
+        let mut active = self.active.write().unwrap_or_else(PoisonError::into_inner);
+        active.is_invalid = stamp.is_some();
+        active.stamp = stamp.or(active.stamp);
+        if active.last_error.as_deref() != Some(why) {
+            tracing::warn!(path = %path.display(), why, "cannot use the custom certificate; keeping the previous one");
+            active.last_error = Some(why.to_owned());
+        }
+    }
+
+    /// Stores a certificate that has passed [`custom_cert::check`], and presents it from now on.
+    ///
+    /// # Errors
+    /// If the file cannot be written, or the port does not support a custom certificate.
+    pub fn install(&self, pem: &[u8]) -> IoResult<()> {
+        self.change(|path| {
+            if let Some(folder) = path.parent() {
+                std::fs::create_dir_all(folder)?;
+            }
+            write_atomic(path, pem, FILE_MODE)
+        })
+    }
+
+    /// Removes the custom certificate and presents the default one again.
+    ///
+    /// # Errors
+    /// If the file cannot be removed, or the port does not support a custom certificate.
+    pub fn reset(&self) -> IoResult<()> {
+        self.change(|path| if path.exists() { remove(path) } else { Ok(()) })
+    }
+
+    fn change(&self, work: impl FnOnce(&Path) -> IoResult<()>) -> IoResult<()> {
+        let Some(path) = &self.custom else {
+            return Err(Error::other("this port does not support a custom certificate"));
+        };
+        let guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        work(path)?;
+        drop(guard);
+        self.reload();
+        Ok(())
+    }
+
+    fn active(&self) -> RwLockReadGuard<'_, ActiveCert> {
+        self.active.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reloads the custom certificate periodically until `stop` is cancelled.
+    pub async fn watch(self: Arc<CertResolver>, stop: CancellationToken) {
+        while stop.run_until_cancelled(tokio::time::sleep(RELOAD_INTERVAL)).await.is_some() {
+            let resolver = self.clone();
+            // A reload does blocking file I/O.
+            if tokio::task::spawn_blocking(move || resolver.reload()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns the details of the current certificate, and whether it is the custom one.
+    #[must_use]
+    pub fn info(&self) -> (CertInfo, bool) {
+        let active = self.active();
+        (active.bundle.info.clone(), active.is_custom)
+    }
+
+    /// Returns the reason why the custom certificate file is not in use, if there is one.
+    #[must_use]
+    pub fn last_error(&self) -> Option<String> {
+        self.active().last_error.clone()
+    }
+
+    /// Returns the current certificate chain as PEM.
+    #[must_use]
+    pub fn pem(&self) -> String {
+        self.active().bundle.chain.clone()
+    }
+
+    /// Returns a server configuration for TLS 1.2 and 1.3. If `clients` is a PEM file of authorities, clients
+    /// must present a certificate issued by one of them; otherwise they need none.
+    ///
+    /// # Errors
+    /// If the authorities cannot be read, or rustls rejects the configuration.
+    pub fn server_config(
+        self: &Arc<CertResolver>,
+        clients: Option<&Path>,
+        alpn: &[&[u8]],
+    ) -> Result<ServerConfig, TlsError> {
+        let builder =
+            ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions()?;
+        let builder = match clients {
+            None => builder.with_no_client_auth(),
+            Some(path) => {
+                let mut roots = RootCertStore::empty();
+                for certificate in crate::read_certificates(path)? {
+                    roots.add(certificate)?;
+                }
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
+                builder.with_client_cert_verifier(verifier.build().map_err(|error| file_error(path, &error))?)
+            }
+        };
+        let mut config = builder.with_cert_resolver(self.clone());
+        config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
+        Ok(config)
+    }
+}
+
+impl ResolvesServerCert for CertResolver {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.active().bundle.key.clone())
+    }
+}

@@ -1,0 +1,37 @@
+//! Tracks errors that prevent this node from running jobs. If one persists, the master reassigns the jobs to
+//! another node.
+
+use elpis_node_api::Progress;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+#[derive(Debug)]
+pub(crate) struct WorkerHealth {
+    progress: Progress,
+    errors: Mutex<BTreeMap<&'static str, String>>,
+}
+
+impl WorkerHealth {
+    pub(crate) fn new(progress: Progress) -> WorkerHealth {
+        WorkerHealth { progress, errors: Mutex::default() }
+    }
+
+    /// Sets the current error of a component, or clears it with `None`.
+    pub(crate) fn set(&self, part: &'static str, why: Option<String>) {
+        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        if errors.get(part) == why.as_ref() {
+            return;
+        }
+        match why {
+            Some(why) => {
+                tracing::warn!(part, %why, "cannot run jobs on this node");
+                errors.insert(part, why);
+            }
+            None => {
+                tracing::info!(part, "jobs can run on this node again");
+                errors.remove(part);
+            }
+        }
+        self.progress.set_health_error(errors.values().next().cloned().unwrap_or_default());
+    }
+}
