@@ -217,6 +217,7 @@ async fn credentials_and_options_in_a_url_are_used() {
         (text(&json["ack_url"]), text(&json["take"]), &json["problems"][0]["began"]),
         (ACK_URL, ACK_URL, &json!(1_795_000_000))
     );
+    assert!(json["problems"][0]["resolved"] == false && json["problems"][0]["is_over"] == false, "{json}");
 
     sent(send(&channel(&recorder.url("/ntfy/ops/?auth=QUJD"), "ntfy", ""), &disk_full()).await);
     assert_eq!(

@@ -4,11 +4,13 @@ use crate::{Cause, Item, Notification};
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
+/// Builds the body. `take` and `is_over` are the former names of `ack_url` and `resolved`.
 pub(crate) fn payload(notification: &Notification) -> Value {
     let problem = |item: &Item| {
         let news = &item.news;
+        let is_resolved = item.cause == Cause::Recovered;
         json!({
-            "problem": item.problem, "is_over": item.cause == Cause::Recovered, "state": news.status.as_str(),
+            "problem": item.problem, "resolved": is_resolved, "is_over": is_resolved, "state": news.status.as_str(),
             "agent": news.agent, "module": news.module, "id": item.module,
             "value": news.data, "shown": news.value, "limit": news.threshold, "since": news.since, "rule": news.rule,
             "began": item.began(), "reason": news.reason, "condition": news.condition, "priority": news.priority,
