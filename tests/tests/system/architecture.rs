@@ -8,6 +8,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-node-api", &[]),
     ("elpis-regex", &[]),
     ("elpis-monitor", &["elpis-regex"]),
+    ("elpis-api", &["elpis-monitor"]),
     ("elpis-tls", &["elpis-node-api"]),
     ("elpis-tentacle", &["elpis-node-api", "elpis-tls"]),
     ("elpis-cluster-core", &["elpis-node-api"]),
@@ -50,6 +51,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-console",
         &[
+            "elpis-api",
             "elpis-command-runner",
             "elpis-node-api",
             "elpis-monitor",
@@ -61,6 +63,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis",
         &[
+            "elpis-api",
             "elpis-node-api",
             "elpis-monitor",
             "elpis-tls",
@@ -96,6 +99,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("lettre", &["elpis-notify"]),
     ("maud", &["elpis-console"]),
     ("ratatui", &["elpis-appliance", "elpis"]),
+    ("schemars", &["elpis-api"]),
     ("systemd", &["elpis"]),
 ];
 

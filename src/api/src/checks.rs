@@ -1,0 +1,98 @@
+//! Network checks and their run history.
+
+use crate::time::TimeInput;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A network check.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Check {
+    /// Module ID.
+    pub id: u32,
+    /// Name of the check's agent.
+    pub agent: String,
+    /// Check name.
+    pub name: String,
+    /// Module type, such as `remote_icmp`.
+    #[serde(rename = "type")]
+    pub module_type: String,
+    /// The host, and the port if the check has one.
+    pub target: String,
+    /// Interval between runs, in seconds.
+    pub interval: u32,
+    /// Current status.
+    pub status: String,
+}
+
+/// A request to add a check.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddCheckRequest {
+    /// Check definition, such as ping 10.0.0.1 or tcp mail:25.
+    pub check: String,
+    /// Agent to add the check to, created if necessary. Defaults to an agent named after the target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent: Option<String>,
+    /// Name of the check. Defaults to the check definition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Interval between runs, in seconds or as a duration such as 5m. Defaults to the agent's interval.
+    #[serde(default, skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub interval_s: TimeInput,
+}
+
+/// A check that was added or already existed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AddedCheck {
+    /// Module ID.
+    pub id: u32,
+    /// Name of the check's agent.
+    pub agent: String,
+    /// Check name.
+    pub name: String,
+    /// False if the check already existed and nothing was changed.
+    pub new: bool,
+}
+
+/// A request to add several checks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BulkAddRequest {
+    /// List of checks, each with the same fields as a single check.
+    pub checks: Vec<AddCheckRequest>,
+}
+
+/// The result of adding several checks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AddedChecks {
+    /// Number of requested checks that now exist.
+    pub added: usize,
+    /// Number of those that were created.
+    pub new: usize,
+}
+
+/// The check runs that were due in a time range.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunHistoryReport {
+    /// Start of the range in Unix seconds, inclusive.
+    pub from: i64,
+    /// End of the range in Unix seconds, exclusive.
+    pub to: i64,
+    /// Number of runs that were due: recorded plus missed.
+    pub due: u64,
+    /// Number of recorded runs, including forced ones.
+    pub recorded: u64,
+    /// Number of scheduled runs that were not recorded.
+    pub missed: u64,
+    /// Number of scheduled runs that were recorded more than once.
+    pub recorded_twice: u64,
+    /// Longest time between two recorded runs of a check with a missed run in between, in milliseconds.
+    pub longest_gap_ms: i64,
+    /// Number of runs by node.
+    pub by_node: BTreeMap<String, u64>,
+}

@@ -1,0 +1,75 @@
+//! Types that several features share.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The result of a command that changes objects.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Changes {
+    /// Number of changed objects.
+    pub changed: usize,
+    /// The first 100 changed objects.
+    pub objects: Vec<ChangedObject>,
+    /// ID of the audit entry with which to undo the change; null if it cannot be undone. Absent after a dry
+    /// run, and if the change was applied in batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo: Option<Option<u64>>,
+}
+
+/// The result of a command that changes all objects that match a selection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BulkChanges {
+    /// The changes.
+    #[serde(flatten)]
+    pub changes: Changes,
+    /// Number of selected objects, including those that were not changed.
+    pub matched: usize,
+}
+
+/// The result of a command that may leave something paused or on hold.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ChangesWithNotice {
+    /// The changes.
+    #[serde(flatten)]
+    pub changes: Changes,
+    /// What is still paused or on hold, and what to do about it.
+    pub notice: Option<String>,
+}
+
+/// An object that a command created, changed, deleted or ran.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ChangedObject {
+    /// Object type, such as `module`, `agent`, `group`, `user` or `rule`.
+    pub kind: String,
+    /// Object ID; 0 = it has none.
+    pub id: u32,
+    /// Object name.
+    pub name: String,
+    /// Name of the agent that the object belongs to.
+    #[serde(rename = "of", skip_serializing_if = "String::is_empty")]
+    pub agent: String,
+    /// What the command did: `added`, `changed`, `deleted` or `run`.
+    #[serde(rename = "act")]
+    pub action: String,
+    /// Changed settings, each as name, old value and new value.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<(String, String, String)>,
+    /// Settings that became overrides, which the agent's reports no longer change.
+    #[serde(rename = "kept", skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<String>,
+    /// How the object's times and schedules were interpreted.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub summary: String,
+}
+
+/// The result of deleting an object that has a name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Deleted {
+    /// Name of the deleted object.
+    pub deleted: String,
+}

@@ -1,0 +1,157 @@
+//! The size of the main database, retention and manual purges.
+
+use crate::time::TimeInput;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The database's version, size and growth.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DatabaseInfo {
+    /// Server version.
+    pub server: String,
+    /// Latest applied migration; null if the console may not read it.
+    pub schema: Option<i64>,
+    /// The tables.
+    pub tables: Vec<TableSize>,
+    /// Growth of the numeric samples.
+    pub samples: SampleGrowth,
+    /// The disks of the nodes that hold a database replica.
+    pub disks: Vec<Disk>,
+}
+
+/// The size of a table.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TableSize {
+    /// Table name.
+    pub name: String,
+    /// Approximate number of rows.
+    pub rows: i64,
+    /// Size of the rows, in bytes.
+    pub data_bytes: i64,
+    /// Size of the indexes, in bytes.
+    pub index_bytes: i64,
+}
+
+/// The growth of the numeric samples. Measured values are null until there is enough data.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SampleGrowth {
+    /// Time of the oldest sample, in Unix seconds.
+    pub oldest: Option<i64>,
+    /// Rows stored per day.
+    #[serde(rename = "rows_a_day")]
+    pub rows_per_day: Option<f64>,
+    /// Bytes stored per day.
+    #[serde(rename = "bytes_a_day")]
+    pub bytes_per_day: Option<f64>,
+    /// Samples expected per day, from the modules' intervals.
+    #[serde(rename = "due_a_day")]
+    pub expected_per_day: f64,
+    /// Fraction of the samples that were unchanged and needed no row.
+    pub saved: Option<f64>,
+    /// When retention deletes the oldest month, in Unix seconds.
+    pub next_purge: Option<i64>,
+}
+
+/// The disk of a node that holds a database replica.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Disk {
+    /// Node name.
+    pub node: String,
+    /// Free space, in bytes.
+    pub free_bytes: u64,
+    /// Days until the disk is full; null if not known yet or if it will never fill up.
+    pub days_left: Option<i64>,
+}
+
+/// A request to change retention. Values without a unit are days, or hours for the downsampling interval.
+/// Omitted values are left unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RetentionRequest {
+    /// Retention of numeric samples; 0 = forever.
+    #[serde(skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub samples: TimeInput,
+    /// Retention of text samples; 0 = forever.
+    #[serde(skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub texts: TimeInput,
+    /// Retention of events; 0 = forever.
+    #[serde(skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub events: TimeInput,
+    /// Age after which numeric samples are downsampled; 0 = never.
+    #[serde(skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub compact_after: TimeInput,
+    /// Downsampling interval, in hours; each interval keeps its minimum, maximum and average.
+    #[serde(skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub compact_step: TimeInput,
+}
+
+/// The retention periods.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Retention {
+    /// Retention of numeric samples, in days; 0 = forever.
+    pub samples: u32,
+    /// Retention of text samples, in days; 0 = forever.
+    pub texts: u32,
+    /// Retention of events, in days; 0 = forever.
+    pub events: u32,
+    /// Age in days at which numeric samples are downsampled; 0 = never.
+    pub compact_after: u32,
+    /// Downsampling interval, in hours.
+    pub compact_step: u32,
+    /// Which data is on hold and therefore exempt from retention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
+}
+
+/// A request to delete old data of selected modules.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(extend("required" = ["older_than"]))]
+pub struct PurgeRequest {
+    /// Select by agent: its name, or an ID such as id:12.
+    pub agent: String,
+    /// Select the agents in this group.
+    pub group: String,
+    /// Select modules of this type, such as remote_icmp.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Minimum age of the data to delete, in days or as a duration such as 2 weeks.
+    #[serde(skip_serializing_if = "TimeInput::is_empty")]
+    #[schemars(extend("x-duration" = true))]
+    pub older_than: TimeInput,
+    /// Count the data that would be deleted without deleting it.
+    pub dry_run: bool,
+}
+
+/// The data that a purge deletes, or would delete.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PurgeSummary {
+    /// Description of the selected modules.
+    #[serde(rename = "of")]
+    pub selection: String,
+    /// Minimum age of the data, in days.
+    pub older_than: u32,
+    /// Number of numeric samples.
+    pub numbers: u64,
+    /// Number of text samples.
+    pub texts: u64,
+    /// Number of events.
+    pub events: u64,
+    /// The counts that are not zero, as text.
+    #[serde(rename = "kinds")]
+    pub descriptions: Vec<String>,
+    /// Whether the purge was started.
+    #[serde(rename = "begins")]
+    pub started: bool,
+}

@@ -1,0 +1,37 @@
+//! The request and response types of the HTTP API, shared by the console and the CLI. Their doc comments become the
+//! descriptions in the OpenAPI document.
+//!
+//! - The JSON is a released interface: add fields, but never rename or remove one. Where a Rust name differs from
+//!   the released name, `serde(rename)` keeps the latter.
+//! - An `Option` in a response is sent as `null`, unless it has `skip_serializing_if`.
+//! - Responses use `serde(default)` and carry states as strings, so that a client can read those of other releases.
+//! - Requests keep values such as times and settings unparsed, so that the console can report a precise error.
+//! - Bodies that consist only of settings have no type here. They are maps, described by the settings tables.
+
+#![warn(missing_docs)]
+
+pub mod agents;
+pub mod alerts;
+pub mod audit;
+pub mod certificates;
+pub mod checks;
+pub mod cluster;
+pub mod common;
+pub mod config;
+pub mod database;
+pub mod downtimes;
+pub mod emergency;
+pub mod events;
+pub mod groups;
+pub mod history;
+pub mod jobs;
+pub mod modules;
+pub mod problems;
+pub mod restore;
+pub mod schema;
+mod secret;
+pub mod settings;
+pub mod time;
+pub mod users;
+
+pub use secret::SecretString;

@@ -1,0 +1,20 @@
+//! The general settings.
+
+use elpis_monitor::SettingValues;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The general settings, except secrets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GeneralSettings {
+    /// The settings.
+    #[serde(flatten)]
+    pub settings: SettingValues,
+    /// Whether a password for agents is set: `yes` or `no`.
+    pub agents_password_is_set: String,
+    /// Whether an S3 secret key is set: `yes` or `no`.
+    pub s3_secret_key_is_set: String,
+    /// Whether an SFTP key is set: `yes` or `no`.
+    pub sftp_key_is_set: String,
+}

@@ -1,0 +1,122 @@
+//! Console users, their passwords and their sessions.
+
+use crate::SecretString;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A console user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct User {
+    /// User name.
+    pub name: String,
+    /// Display name.
+    pub full_name: String,
+    /// `reader` or `admin`.
+    pub role: String,
+    /// Time of the last sign-in, in Unix seconds; 0 = never.
+    pub last_sign_in: i64,
+}
+
+/// A request to add a user.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddUserRequest {
+    /// User name.
+    pub name: String,
+    /// reader = read-only viewer (default), admin = full access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = ["reader", "admin"]))]
+    pub role: Option<String>,
+    /// Display name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub full_name: String,
+    /// Initial password. If omitted, one is generated and must be changed at the first sign-in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretString>,
+}
+
+/// A user that was added.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AddedUser {
+    /// User name.
+    pub user: String,
+    /// `reader` or `admin`.
+    pub role: String,
+    /// The password, if it was generated. It is shown only this once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretString>,
+}
+
+/// A request to change a user's role.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetRoleRequest {
+    /// reader = read-only viewer, admin = full access.
+    #[schemars(extend("enum" = ["reader", "admin"]))]
+    pub role: String,
+}
+
+/// The result of changing a user's role.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UserRole {
+    /// User name.
+    pub user: String,
+    /// The new role.
+    pub role: String,
+}
+
+/// A request to change your own password.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangePasswordRequest {
+    /// Current password.
+    pub current: SecretString,
+    /// New password.
+    pub new: SecretString,
+}
+
+/// The result of changing your own password.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ChangedPassword {
+    /// User name.
+    #[serde(rename = "changed")]
+    pub user: String,
+}
+
+/// A request to reset a lost password.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResetPasswordRequest {
+    /// New password. If omitted, one is generated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretString>,
+}
+
+/// The result of resetting a password.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResetPassword {
+    /// User name.
+    pub user: String,
+    /// The password, if it was generated. It is shown only this once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretString>,
+}
+
+/// The caller's session.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Session {
+    /// User name.
+    pub user: String,
+    /// `reader` or `admin`.
+    pub role: String,
+    /// The token for the X-CSRF-Token header.
+    pub csrf: SecretString,
+    /// Whether the password was generated and must be changed first.
+    pub must_change_password: bool,
+}
