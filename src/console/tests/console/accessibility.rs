@@ -71,7 +71,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     let base = format!("https://{}", world.listen);
     driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
-    driver.wait_text("Survival").await;
+    driver.wait_text("Fault tolerance").await;
     let mut pages: Vec<String> = PAGES.iter().map(|page| (*page).to_owned()).collect();
     pages.push(format!("/p/{}", world.db.rows("SELECT token FROM tmessage WHERE id=1").await.unwrap()[0]));
     let mut findings = Vec::new();
@@ -81,7 +81,8 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
             driver.set_color_scheme(theme).await;
             for path in &pages {
                 driver.goto(&format!("{base}{path}")).await;
-                let loaded_text = if path.starts_with("/p/") { "has it" } else { "Times are UTC" };
+                let loaded_text =
+                    if path.starts_with("/p/") { "Already acknowledged" } else { "Times are in UTC" };
                 driver.wait_text(loaded_text).await;
                 let label = format!("{path} {theme} {width}");
                 let overflow_px =

@@ -68,14 +68,18 @@ async fn notification_link_acknowledges_the_problem_once() {
     // The client is not signed in.
     let mut web = WebClient::open(&world).await;
     let page = web.get(&link).await;
-    assert!(page.status == 200 && page.text.contains("I take care of it"), "{}", page.text);
+    assert!(page.status == 200 && page.text.contains(">Acknowledge</button>"), "{}", page.text);
     assert_eq!(
         world.db.rows("SELECT COUNT(*) FROM tproblem").await.unwrap(),
         ["0"],
         "a GET must not acknowledge the problem, because email clients prefetch links"
     );
     let acknowledged = web.post(&link, "").await;
-    assert!(acknowledged.status == 200 && acknowledged.text.contains("Mail has it"), "{}", acknowledged.text);
+    assert!(
+        acknowledged.status == 200 && acknowledged.text.contains("Acknowledged by Mail"),
+        "{}",
+        acknowledged.text
+    );
     assert_eq!(world.db.rows("SELECT id_agent_module, id_user FROM tproblem").await.unwrap(), ["20|Mail"]);
     let audit = world.db.rows("SELECT id_user, operation FROM taudit WHERE means='link'").await.unwrap();
     assert_eq!(audit, ["Mail|problem ack"]);
@@ -91,7 +95,7 @@ async fn notification_link_acknowledges_the_problem_once() {
         );
     }
     // This notification is for a problem that has been resolved.
-    assert!(web.get(&other).await.text.contains("It is over"));
+    assert!(web.get(&other).await.text.contains("All problems in this notification have been resolved"));
     // The link grants nothing else: other pages still redirect to the sign-in page.
     assert_eq!(web.get("/modules/20").await.status, 303);
 }
@@ -109,7 +113,7 @@ async fn creates_and_deletes_channels_and_rules_via_pages() {
             "/settings/rule",
             "name=Disks&was.modules=&modules=disk*&was.tell=&tell=Robin&order=save",
             404,
-            "there are: Kim",
+            "existing channels: Kim",
         ),
         ("/settings/rule", "name=Disks&was.modules=&modules=disk*&was.tell=&tell=Kim&order=save", 303, ""),
         ("/settings/way", "name=Kim&order=delete", 409, "it is used by Disks"),
@@ -150,9 +154,9 @@ async fn resends_or_dismisses_notifications_that_failed_or_need_review() {
     assert_eq!(review("3/dismiss").await.0, 200);
     assert!(states().await[2].starts_with("3|dropped|"));
     for (path, status, expected) in [
-        ("3/resend", 400, "is dropped: only one that failed or is held"),
-        ("99/resend", 404, "message 99"),
-        ("x/dismiss", 400, "no id of a message"),
+        ("3/resend", 400, "has the state dropped; only a notification that failed or needs review"),
+        ("99/resend", 404, "notification 99"),
+        ("x/dismiss", 400, "is not a valid notification ID"),
     ] {
         let response = review(path).await;
         assert!(response.0 == status && response.1.contains(expected), "{path}: {response:?}");
@@ -193,7 +197,7 @@ async fn shows_who_is_on_call() {
     let (first, until) = on_call(&mut web).await;
     assert!(["Kim", "Robin"].contains(&first.as_str()), "{first}");
     assert!((1..=86_400).contains(&(until - world.now())), "{until}");
-    assert!(web.get("/settings/alerts").await.text.contains(&format!("now {first}")));
+    assert!(web.get("/settings/alerts").await.text.contains(&format!("on call: {first}")));
     assert_eq!(
         socket_request(
             &world.api_socket(),
@@ -219,7 +223,7 @@ async fn compound_alert_created_via_api_appears_on_pages() {
     let (status, text) = call("PUT", "/Both", condition).await;
     assert_eq!(status, 200, "{text}");
     let invalid = call("PUT", "/Both", r#"{"when": "CPU load and"}"#).await;
-    assert!(invalid.0 == 400 && invalid.1.contains("lacks a name"), "{invalid:?}");
+    assert!(invalid.0 == 400 && invalid.1.contains("a name is missing"), "{invalid:?}");
     let all: Value = serde_json::from_str(&call("GET", "", "").await.1).unwrap();
     assert!(all[0]["when"].as_str().unwrap().starts_with("CPU load and Swap used on "), "{all}");
     let mut web = WebClient::signed_in(&world).await;

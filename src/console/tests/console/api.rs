@@ -93,7 +93,7 @@ async fn errors_explain_how_to_fix_the_request() {
     let world = World::start().await;
     let socket = world.api_socket();
     for (method, path, body, status, expected) in [
-        ("POST", "/api/v1/checks", json!({"check": "pong a"}), 400, "no kind of check"),
+        ("POST", "/api/v1/checks", json!({"check": "pong a"}), 400, "unknown check type"),
         ("POST", "/api/v1/checks", json!({"chek": "ping a"}), 400, "unknown field"),
         (
             "POST",
@@ -105,9 +105,9 @@ async fn errors_explain_how_to_fix_the_request() {
         ("DELETE", "/api/v1/modules/999", Value::Null, 404, "no module"),
         ("DELETE", "/api/v1/modules/x", Value::Null, 400, "elpis module list"),
         ("DELETE", "/api/v1/agents/nobody", Value::Null, 404, "elpis agent list"),
-        ("GET", "/api/v1/modules?agent=nobody", Value::Null, 404, "no agent"),
+        ("GET", "/api/v1/modules?agent=nobody", Value::Null, 404, "agent nobody not found"),
         ("GET", "/api/v1/ledger?from=5&to=4", Value::Null, 400, "before it begins"),
-        ("GET", "/api/v2/x", Value::Null, 404, "nothing at this path"),
+        ("GET", "/api/v2/x", Value::Null, 404, "unknown API path"),
     ] {
         let (actual_status, response) = call(&socket, method, path, body).await;
         let error = response["error"].as_str().unwrap();

@@ -30,21 +30,21 @@ async fn first_sign_in_forces_a_password_change() {
     let base = format!("https://{}", world.listen);
     driver.goto(&format!("{base}/cluster")).await;
     driver.sign_in(&password).await;
-    driver.wait_text("Choose a password of your own").await;
+    driver.wait_text("Change your password.").await;
     driver.screenshot("1-must-change").await;
     // Neither a URL nor a keyboard shortcut bypasses the password change.
     driver.goto(&format!("{base}/agents")).await;
-    driver.wait_text("Choose a password of your own").await;
+    driver.wait_text("Change your password.").await;
     driver.send_keys("go").await;
-    driver.wait_text("Choose a password of your own").await;
+    driver.wait_text("Change your password.").await;
     driver.fill("input[name=current]", &password).await;
     driver.fill("input[name=new]", "correct-horse").await;
     driver.fill("input[name=again]", "correct-horse").await;
     driver.click("button.main").await;
-    driver.wait_text("have ended").await;
+    driver.wait_text("have been signed out").await;
     driver.screenshot("2-changed").await;
     driver.send_keys("gc").await;
-    driver.wait_text("gives out leases").await;
+    driver.wait_text("grants leases").await;
     assert_eq!(
         driver.console_errors().await,
         Vec::<String>::new(),
@@ -64,7 +64,7 @@ async fn signed_in_user_sees_a_node_failure_live() {
     driver.wait_text("Sign in to this cluster").await;
     driver.screenshot("1-sign-in").await;
     driver.sign_in(&password).await;
-    driver.wait_text("gives out leases").await;
+    driver.wait_text("grants leases").await;
     driver.screenshot("2-cluster").await;
 
     // Node n3 fails, and the page updates automatically.
@@ -75,7 +75,7 @@ async fn signed_in_user_sees_a_node_failure_live() {
         status["nodes"][2]["shards"] = json!(0);
         status["nodes"][2]["services"] = json!({});
         status["can_lose"] = json!(0);
-        status["reason"] = json!("2 of 3 voters live, 2 are needed");
+        status["reason"] = json!("2 of 3 voters online, 2 required");
         let older = status["failovers"][0].clone();
         status["failovers"] = json!([
             {"node": "n3", "at": world.now() * 1000 - 4000, "detected_ms": 1012, "reassigned_ms": 1071,
@@ -84,12 +84,12 @@ async fn signed_in_user_sees_a_node_failure_live() {
         ]);
     }
     driver.wait_text("1390 ms").await;
-    driver.wait_text("2 of 3 voters live").await;
-    driver.wait_in("#pill", "can lose 0 nodes").await;
+    driver.wait_text("2 of 3 voters online").await;
+    driver.wait_in("#pill", "tolerates 0 node failures").await;
     driver.screenshot("3-cluster-node-lost").await;
 
     driver.goto(&base).await;
-    driver.wait_text("Survival").await;
+    driver.wait_text("Fault tolerance").await;
     driver.screenshot("4-problems").await;
     // Values update without a reload.
     world.db.execute("UPDATE tmodule_state SET data='91.70000', status=1, last_status_change=utimestamp WHERE id_agent_module=20").await.unwrap();
@@ -122,7 +122,7 @@ async fn signed_in_user_sees_a_node_failure_live() {
         ("10-events-dark", "/events"),
     ] {
         driver.goto(&format!("{base}{path}")).await;
-        driver.wait_text("Times are UTC").await;
+        driver.wait_text("Times are in UTC").await;
         driver.screenshot(name).await;
     }
     driver.click(".menu summary").await;
@@ -134,14 +134,14 @@ async fn signed_in_user_sees_a_node_failure_live() {
         ("14-events", "/events"),
     ] {
         driver.goto(&format!("{base}{path}")).await;
-        driver.wait_text("Times are UTC").await;
+        driver.wait_text("Times are in UTC").await;
         driver.screenshot(name).await;
     }
     // Keyboard shortcuts navigate between pages.
     driver.send_keys("c").await;
     driver.wait_text("Severity").await;
     driver.send_keys("gp").await;
-    driver.wait_text("Survival").await;
+    driver.wait_text("Fault tolerance").await;
     assert_eq!(
         driver.console_errors().await,
         Vec::<String>::new(),

@@ -66,7 +66,7 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
         let (path, denied_before) = (fill_path(op.path), denied_count().await);
         let response = web.send(op.method, &path, "{}", &[("x-csrf-token", &token)]).await;
         assert!(
-            response.status == 403 && response.text.contains("change nothing"),
+            response.status == 403 && response.text.contains("has read-only access"),
             "{}: {} {}",
             op.name,
             response.status,
@@ -129,13 +129,13 @@ async fn changes_and_undoes_settings_via_pages() {
     let mut web = WebClient::signed_in(&world).await;
     let token = csrf_token(&mut web).await;
     let page = web.get(&format!("/modules/{id}")).await.text;
-    for part in ["Save limits", "Values in a row", "data-try=", "No value has come yet"] {
+    for part in ["Save thresholds", "Consecutive samples", "data-try=", "No data received yet"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let path = format!("/modules/{id}/settings");
     let invalid = web.post(&path, &encode_form(&token, &[("critical", "none", "90")])).await;
     assert!(
-        invalid.status == 400 && invalid.text.contains("90.. for 90 and more"),
+        invalid.status == 400 && invalid.text.contains("90.. for 90 or more"),
         "{} {}",
         invalid.status,
         invalid.text
@@ -160,7 +160,7 @@ async fn changes_and_undoes_settings_via_pages() {
     // Another user changed the value first: the conflict is reported, so no change is lost silently.
     let conflict = web.post(&path, &encode_form(&token, &[("interval", "0", "30")])).await;
     assert!(
-        conflict.status == 409 && conflict.text.contains("changed meanwhile"),
+        conflict.status == 409 && conflict.text.contains("changed in the meantime"),
         "{} {}",
         conflict.status,
         conflict.text
@@ -225,7 +225,7 @@ async fn changes_and_undoes_settings_via_pages() {
         assert!(
             rejected.status == 400
                 && rejected.text.contains("<html")
-                && rejected.text.contains("question mark"),
+                && rejected.text.contains("invalid query string"),
             "{path}: {}",
             rejected.text
         );
@@ -252,7 +252,7 @@ async fn general_settings_set_via_page_reach_the_tentacle_server() {
     let token = csrf_token(&mut web).await;
     let invalid =
         web.post("/settings/general", &encode_form(&token, &[("timezone", "", "Berlin/Mitte")])).await;
-    assert!(invalid.status == 400 && invalid.text.contains("there is no time zone"), "{}", invalid.text);
+    assert!(invalid.status == 400 && invalid.text.contains("unknown time zone"), "{}", invalid.text);
     let list = [("timezone", "", "Europe/Berlin"), ("agents_password", "", "s3cret")];
     let saved = web.post("/settings/general", &encode_form(&token, &list)).await;
     assert_eq!(
@@ -293,7 +293,7 @@ async fn manages_groups_and_users_and_applies_a_configuration() {
     let duplicate = web.post("/settings/groups", &format!("csrf={token}&order=add&name=Shop&parent=")).await;
     assert!(duplicate.status == 409 && duplicate.text.contains("already"), "{}", duplicate.text);
     let user = web.post("/settings/users", &format!("csrf={token}&order=add&name=sasha&role=admin")).await;
-    assert!(user.status == 200 && user.text.contains("It is shown this once"), "{}", user.text);
+    assert!(user.status == 200 && user.text.contains("It is shown only once"), "{}", user.text);
 
     let file = json!({"version": 1, "groups": [{"name": "Shop"}], "agents": [{
         "name": "web-1", "group": "Shop", "interval": 60,
@@ -328,7 +328,7 @@ async fn manages_groups_and_users_and_applies_a_configuration() {
         api(&world, "POST", "/api/v1/config", json!({"version": 1, "agents": [{"name": "x", "colour": 1}]}))
             .await;
     assert!(
-        status == 400 && rejected["error"].as_str().unwrap().contains("there is no setting \"colour\""),
+        status == 400 && rejected["error"].as_str().unwrap().contains("unknown setting \"colour\""),
         "{rejected}"
     );
 }

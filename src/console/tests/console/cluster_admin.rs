@@ -13,16 +13,20 @@ async fn forwards_actions_to_the_node_daemon_and_shows_the_result() {
     let world = World::start().await;
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/orders").await;
-    assert!(page.text.contains("database's primary") && page.text.contains("value=\"n3\""), "{}", page.text);
+    assert!(
+        page.text.contains("Make a node the primary database") && page.text.contains("value=\"n3\""),
+        "{}",
+        page.text
+    );
     assert!(web.get("/cluster").await.text.contains("/cluster/orders"));
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
     for (action, node, status, part) in [
-        ("add-node", "", 200, "elpis join, with: n1:7946 six words"),
-        ("drain", "n2", 200, "n2 gives its work away"),
+        ("add-node", "", 200, "elpis join, and enter: n1:7946 six words"),
+        ("drain", "n2", 200, "n2 is being drained"),
         ("drain", "n9", 404, "no such node"),
-        ("drain", "", 400, "Which node"),
-        ("reboot", "n2", 404, "no order"),
+        ("drain", "", 400, "Specify the name of the node"),
+        ("reboot", "n2", 404, "unknown action"),
     ] {
         let response = web.post("/cluster/orders", &format!("csrf={csrf}&order={action}&node={node}")).await;
         let is_expected = response.status == status && response.text.contains(part);
@@ -36,7 +40,7 @@ async fn forwards_actions_to_the_node_daemon_and_shows_the_result() {
 
     // Changing the roles of a node.
     for (roles, status, part) in
-        [("console", 200, "n2 has these roles"), ("none", 422, "nobody would run checks")]
+        [("console", 200, "The roles of n2 were set"), ("none", 422, "no checks would run")]
     {
         let form = format!("csrf={csrf}&order=roles&node=n2&roles={roles}");
         let response = web.post("/cluster/orders", &form).await;
@@ -47,7 +51,11 @@ async fn forwards_actions_to_the_node_daemon_and_shows_the_result() {
     }
     let body = json!({ "node": "n2" }).to_string();
     let api_response = web.send("POST", "/api/v1/cluster/roles", &body, &[("x-csrf-token", &csrf)]).await;
-    assert!(api_response.status == 400 && api_response.text.contains("Which roles"), "{}", api_response.text);
+    assert!(
+        api_response.status == 400 && api_response.text.contains("Specify the roles"),
+        "{}",
+        api_response.text
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,19 +91,19 @@ async fn closes_the_port_while_the_console_role_is_disabled() {
 async fn shows_a_waiting_machine_and_adds_it_by_join_code() {
     let world = World::start().await;
     let mut web = WebClient::signed_in(&world).await;
-    assert!(!web.get("/cluster").await.text.contains("waits to be let in"));
+    assert!(!web.get("/cluster").await.text.contains("is waiting to join"));
     // A name that the node daemon did not sanitize must be escaped, not rendered as HTML.
     world.status.lock().unwrap()["waiting"] = json!([
         { "name": "wren<b>", "address": "10.0.0.7:7946" },
         { "name": "kite", "address": "10.0.0.8:7946", "live": true },
     ]);
-    let page = web.wait_for("/cluster", "waits to be let in").await;
-    assert_eq!(page.matches("forgets all at a restart: install it first").count(), 1, "{page}");
+    let page = web.wait_for("/cluster", "is waiting to join").await;
+    assert_eq!(page.matches("loses all data on restart. Install it first").count(), 1, "{page}");
     for part in ["wren&lt;b&gt;", "/cluster/accept?address=10.0.0.7:7946"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let page = web.get("/cluster/accept?address=10.0.0.7:7946").await.text;
-    assert!(page.contains("value=\"10.0.0.7:7946\"") && page.contains("Accept"), "{page}");
+    assert!(page.contains("value=\"10.0.0.7:7946\"") && page.contains("Add node"), "{page}");
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
 
@@ -111,7 +119,7 @@ async fn shows_a_waiting_machine_and_adds_it_by_join_code() {
     assert!(invalid.text.contains("value=\"10.0.0.7:7946\"") && !invalid.text.contains("secret"));
     let accepted = web.post("/cluster/accept", &form(&csrf, "right+words")).await;
     assert_eq!((accepted.status, accepted.header("location")), (303, "/cluster"));
-    web.wait_for("/cluster", "is asked for its words").await;
+    web.wait_for("/cluster", "is verifying the join code").await;
 
     let body = json!({ "address": "10.0.0.8", "words": "right" }).to_string();
     assert_eq!(web.send("POST", "/api/v1/cluster/accept", &body, &[]).await.status, 403);
@@ -123,7 +131,7 @@ async fn shows_a_waiting_machine_and_adds_it_by_join_code() {
     let response: serde_json::Value = serde_json::from_str(&response).unwrap();
     assert_eq!(response["waiting"][1], json!({ "name": "kite", "address": "10.0.0.8:7946", "live": true }));
     world.status.lock().unwrap()["accept"]["error"] = json!("its clock is 900 s behind");
-    let page = web.wait_for("/cluster", "not let in").await;
+    let page = web.wait_for("/cluster", "join failed").await;
     assert!(page.contains("900 s behind"), "{page}");
 }
 
@@ -161,7 +169,7 @@ async fn installs_and_resets_a_custom_certificate() {
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/certificate").await;
     assert!(
-        page.text.contains(&default_fingerprint) && page.text.contains("the machine's own"),
+        page.text.contains(&default_fingerprint) && page.text.contains("default (generated by this node)"),
         "{}",
         page.text
     );
@@ -169,7 +177,7 @@ async fn installs_and_resets_a_custom_certificate() {
         page.text.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
     let encoded: String = pem.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let rejected = web.post("/cluster/certificate", &format!("csrf={csrf}&pem={}", &encoded[..600])).await;
-    assert!(rejected.status == 422 && rejected.text.contains("not taken: "), "{}", rejected.text);
+    assert!(rejected.status == 422 && rejected.text.contains("certificate rejected: "), "{}", rejected.text);
     assert!(!rejected.text.contains("PRIVATE KEY"), "the response must not echo the submitted key");
     assert_eq!(web.post("/cluster/certificate", &format!("csrf=0&pem={encoded}")).await.status, 403);
     assert_eq!(served_fingerprint().await, default_fingerprint);
@@ -249,7 +257,7 @@ async fn reuses_the_stored_certificate_of_a_lost_node() {
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/certificate").await;
     assert!(
-        page.text.contains("Use it here: that of lost") && !page.text.contains("PRIVATE KEY"),
+        page.text.contains("Use on this node: certificate of lost") && !page.text.contains("PRIVATE KEY"),
         "{}",
         page.text
     );
@@ -261,7 +269,7 @@ async fn reuses_the_stored_certificate_of_a_lost_node() {
     );
     let (status, response) = api("POST", "/api/v1/certificate", json!({ "kept": "nobody" })).await;
     assert!(
-        status == 404 && response["error"].as_str().unwrap().contains("no other certificate of nobody"),
+        status == 404 && response["error"].as_str().unwrap().contains("no other certificate for nobody"),
         "{response}"
     );
     let (status, response) = api("POST", "/api/v1/certificate", json!({ "kept": "lost" })).await;
@@ -277,7 +285,7 @@ async fn emergency_login_code_is_shown_once_and_can_be_redeemed() {
     let world = World::start().await;
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/emergency").await;
-    assert!(page.text.contains("no way in"), "{}", page.text);
+    assert!(page.text.contains("emergency login is disabled"), "{}", page.text);
     let csrf = page.text.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
     assert_eq!(web.post("/cluster/emergency", "csrf=0&order=make").await.status, 403);
     let action = format!("csrf={csrf}&order=make");
@@ -292,7 +300,7 @@ async fn emergency_login_code_is_shown_once_and_can_be_redeemed() {
         .unwrap();
     let reloaded = web.get("/cluster/emergency").await;
     assert!(
-        reloaded.text.contains("There is a code since") && !reloaded.text.contains(code),
+        reloaded.text.contains("The current code was generated on") && !reloaded.text.contains(code),
         "{}",
         reloaded.text
     );
@@ -318,9 +326,11 @@ async fn uploads_an_image_and_starts_an_update_via_page_and_api() {
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
     let page = web.get("/cluster/update").await.text;
-    for part in
-        ["Version <strong>2</strong>: n1, n2, about 6 minutes", "cannot lose a node", "Monitoring may pause"]
-    {
+    for part in [
+        "Version <strong>2</strong>: n1, n2, about 6 minutes",
+        "cannot tolerate a node failure",
+        "Allow monitoring to pause",
+    ] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let form = |token: &str, file: &str| {
@@ -333,8 +343,8 @@ async fn uploads_an_image_and_starts_an_update_via_page_and_api() {
     let image = "I".repeat(3 << 20);
     for (token, file, status, expected) in [
         (csrf.as_str(), image.as_str(), 303, ""),
-        (csrf.as_str(), "nothing", 422, "it is no image of Elpis"),
-        ("0", image.as_str(), 403, "this form is too old"),
+        (csrf.as_str(), "nothing", 422, "not an Elpis image"),
+        ("0", image.as_str(), 403, "this form has expired"),
     ] {
         let response = web.send("POST", "/cluster/update/image", &form(token, file), &multipart).await;
         assert!(
@@ -346,13 +356,21 @@ async fn uploads_an_image_and_starts_an_update_via_page_and_api() {
     }
     let action = |name: &str| format!("csrf={csrf}&order={name}");
     let rejected = web.post("/cluster/update/order", &action("start")).await;
-    assert!(rejected.status == 422 && rejected.text.contains("cannot lose a node now"), "{}", rejected.text);
+    assert!(
+        rejected.status == 422 && rejected.text.contains("cannot tolerate a node failure now"),
+        "{}",
+        rejected.text
+    );
     assert_eq!(
         web.post("/cluster/update/order", &format!("{}&with_pause=1", action("start"))).await.status,
         303
     );
     let rejected = web.post("/cluster/update/order", &action("stop")).await;
-    assert!(rejected.status == 422 && rejected.text.contains("no update goes on"), "{}", rejected.text);
+    assert!(
+        rejected.status == 422 && rejected.text.contains("no update is in progress"),
+        "{}",
+        rejected.text
+    );
     assert_eq!(web.post("/cluster/update/order", "csrf=0&order=start").await.status, 403);
     assert_eq!(web.post("/cluster/update/order", &action("pause")).await.status, 404);
 
@@ -362,7 +380,7 @@ async fn uploads_an_image_and_starts_an_update_via_page_and_api() {
     assert_eq!(web.send("PUT", "/api/v1/update/image", "I", &[]).await.status, 403);
     let rejected = web.send("POST", "/api/v1/update/pause", "", &token).await;
     assert!(
-        rejected.status == 404 && rejected.text.contains("there are fetch, start and stop"),
+        rejected.status == 404 && rejected.text.contains("use fetch, start or stop"),
         "{}",
         rejected.text
     );
@@ -379,9 +397,9 @@ async fn uploads_an_image_and_starts_an_update_via_page_and_api() {
     tokio::spawn(async move { axum::serve(listener, files).await });
     for (path, status, expected) in [
         ("elpis-2.iso", 200, "\"bytes\":3145728"),
-        ("other", 422, "it is no image of Elpis"),
-        ("none", 422, "no image was fetched: 127.0.0.1 answers 404 Not Found"),
-        ("torn", 502, "its server broke off half way"),
+        ("other", 422, "not an Elpis image"),
+        ("none", 422, "cannot download the image: 127.0.0.1 responded with 404 Not Found"),
+        ("torn", 502, "the transfer was interrupted"),
     ] {
         let url = format!("{{\"url\":\"{base_url}/{path}\"}}");
         let response = web.send("POST", "/api/v1/update/fetch", &url, &token).await;
@@ -400,7 +418,11 @@ async fn uploads_an_image_and_starts_an_update_via_page_and_api() {
         assert!(status == 200 || response.text.contains(expected), "{}", response.text);
     }
     let invalid = web.send("POST", "/api/v1/update/fetch", "{\"url\":\"file:///etc/passwd\"}", &token).await;
-    assert!(invalid.status == 422 && invalid.text.contains("is no address as https://"), "{}", invalid.text);
+    assert!(
+        invalid.status == 422 && invalid.text.contains("expected a URL such as https://"),
+        "{}",
+        invalid.text
+    );
     assert_eq!(web.post("/cluster/update/fetch", &format!("csrf=0&url={base_url}")).await.status, 403);
     // Without a URL, the machine's configured update URL is used.
     assert!(web.get("/cluster/update").await.text.contains("value=\"http://127.0.0.1:1/elpis.iso\""));
@@ -446,15 +468,19 @@ async fn adds_a_check_and_changes_retention_via_pages() {
 
     assert!(web.get("/cluster/keep").await.text.contains("value=\"45\""));
     let done = web.post("/cluster/keep", &format!("csrf={csrf}&samples=45&texts=2&events=0")).await;
-    assert!(done.status == 200 && done.text.contains("Chosen"), "{} {}", done.status, done.text);
+    assert!(done.status == 200 && done.text.contains("Saved. Expired data"), "{} {}", done.status, done.text);
     let empty = web.post("/cluster/keep", &format!("csrf={csrf}&samples=&texts=3&events=0")).await;
-    assert!(empty.status == 400 && empty.text.contains("is no number of days"), "{}", empty.text);
+    assert!(empty.status == 400 && empty.text.contains("retention must not be empty"), "{}", empty.text);
     let retention = json!({ "samples": 45, "texts": 2, "events": 0, "compact_after": 30, "compact_step": 1 });
     let response = web.get("/api/v1/keep").await.text;
     assert_eq!(serde_json::from_str::<serde_json::Value>(&response).unwrap(), retention);
     let token = [("x-csrf-token", csrf.as_str())];
     let too_long = web.send("POST", "/api/v1/keep", &json!({ "texts": 99_999 }).to_string(), &token).await;
-    assert!(too_long.status == 400 && too_long.text.contains("0 keeps for ever"), "{}", too_long.text);
+    assert!(
+        too_long.status == 400 && too_long.text.contains("use 0 to keep data forever"),
+        "{}",
+        too_long.text
+    );
     let partial = web.send("POST", "/api/v1/keep", &json!({ "events": 9 }).to_string(), &token).await;
     assert_eq!(
         serde_json::from_str::<serde_json::Value>(&partial.text).unwrap(),

@@ -32,10 +32,16 @@ async fn configures_tests_and_disables_a_history_database() {
 
     let config = json!({ "url": url, "password": "never shown", "days": 9 });
     let (code, response) = call("PATCH", path, &config).await;
-    assert!(code == 400 && response["error"].as_str().unwrap().contains("refuses the account"), "{response}");
+    assert!(
+        code == 400 && response["error"].as_str().unwrap().contains("rejected the account"),
+        "{response}"
+    );
     let config = json!({ "url": url, "days": 9 });
     let (code, response) = call("PATCH", path, &config).await;
-    assert!(code == 400 && response["error"].as_str().unwrap().contains("(--same-host)"), "{response}");
+    assert!(
+        code == 400 && response["error"].as_str().unwrap().contains("confirm with --same-host"),
+        "{response}"
+    );
     let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &config).await;
     assert_eq!(code, 200, "{response}");
     let initial = status().await;
@@ -78,7 +84,7 @@ async fn configures_tests_and_disables_a_history_database() {
     world.db.execute("UPDATE tconfig SET value='0' WHERE token='history_db_enabled'").await.unwrap();
     let reenable = json!({ "days": 9 });
     let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &reenable).await;
-    assert!(code == 409 && response["error"].as_str().unwrap().contains("(--take-over)"), "{response}");
+    assert!(code == 409 && response["error"].as_str().unwrap().contains("use --take-over"), "{response}");
     assert_eq!(status().await["moves"], false);
     let (code, response) = call("PATCH", "/api/v1/history?same_host=yes&take_over=yes", &reenable).await;
     assert_eq!(
@@ -97,18 +103,26 @@ async fn configures_tests_and_disables_a_history_database() {
     let other = TestDb::empty().await.unwrap();
     let config = json!({ "url": other.endpoint().url.replace("mysql://", "mysql://root@") });
     let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &config).await;
-    assert!(code == 409 && response["error"].as_str().unwrap().contains("1 samples lie in"), "{response}");
+    assert!(
+        code == 409 && response["error"].as_str().unwrap().contains("1 samples are stored in"),
+        "{response}"
+    );
     assert_eq!(status().await["url"], initial["url"]);
 
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/settings/history").await.text;
-    for part in
-        ["How far it is", "Events only there", "answers", "root@localhost:3306", "Switch off", "value=\"9\""]
-    {
+    for part in [
+        "Progress",
+        "Events only in the history database",
+        "<dd>available</dd>",
+        "root@localhost:3306",
+        "Stop archiving",
+        "value=\"9\"",
+    ] {
         assert!(page.contains(part), "{part}: {page}");
     }
-    assert!(web.get("/settings/keep").await.text.contains("Numbers and events move to the"));
-    assert!(web.get("/settings").await.text.contains("numbers move there after 9 days"));
+    assert!(web.get("/settings/keep").await.text.contains("Numeric data and events are archived to the"));
+    assert!(web.get("/settings").await.text.contains("numeric data is archived after 9 days"));
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = format!("csrf={}", session["csrf"].as_str().unwrap());
     let done = web.post("/settings/history", &format!("{csrf}&days=8&was.days=9")).await;
@@ -150,7 +164,7 @@ async fn configures_tests_and_disables_a_history_database() {
     let config = "INSERT INTO tconfig (token, value) VALUES ('history_db_host', '127.0.0.1'), ('history_db_port', '1'), \
         ('history_db_name', 'x'), ('history_db_id', 'gone') ON DUPLICATE KEY UPDATE value=VALUES(value)";
     world.db.execute(config).await.unwrap();
-    let warning = "History can't be reached.";
+    let warning = "The history database is unreachable.";
     let page = web.get(&format!("/modules/{id}?span=2592000")).await;
     assert!(page.status == 200 && page.text.contains(warning), "{}", page.text);
     assert!(
@@ -208,8 +222,8 @@ async fn archived_events_are_searchable_but_read_only() {
     assert_eq!((is_archived(901), is_archived(902)), (json!(true), json!(false)), "{list}");
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/events").await.text;
-    assert!(page.contains("long ago") && page.contains("Mark lately") && !page.contains("Mark long ago"));
+    assert!(page.contains("long ago") && page.contains("Select lately") && !page.contains("Select long ago"));
     let (code, error) =
         socket_request(&socket, "POST", "/api/v1/events/901", r#"{"state": "validated"}"#).await;
-    assert!(code == 404 && error.contains("have moved to the history"), "{error}");
+    assert!(code == 404 && error.contains("archived to the history"), "{error}");
 }

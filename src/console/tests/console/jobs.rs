@@ -17,7 +17,7 @@ async fn lists_a_job_and_requests_a_run() {
     assert_eq!(call("GET", "/api/v1/jobs").await, (200, json!([])));
     let (status, response) = call("POST", "/api/v1/jobs/purge/run").await;
     assert!(
-        status == 404 && response["error"].as_str().unwrap().contains("no worker has taken a job yet"),
+        status == 404 && response["error"].as_str().unwrap().contains("no worker has registered a job yet"),
         "{response}"
     );
 
@@ -38,12 +38,15 @@ async fn lists_a_job_and_requests_a_run() {
         (&json!(1500), &json!("no <room>"), &json!(0))
     );
     let (status, response) = call("POST", "/api/v1/jobs/backup/run").await;
-    assert_eq!((status, &response["error"]), (404, &json!("there is no job backup; jobs are purge")));
+    assert_eq!(
+        (status, &response["error"]),
+        (404, &json!("there is no job backup; the available jobs are purge"))
+    );
     assert_eq!(call("POST", "/api/v1/jobs/purge/run").await, (200, json!({ "run": "purge" })));
     assert!(store.job(&job).await.unwrap().requested_at > 0);
     let audit =
         world.db.rows("SELECT operation, refused, summary FROM taudit ORDER BY id_audit").await.unwrap();
-    assert_eq!(audit.last().unwrap(), "job run|0|job purge told to run");
+    assert_eq!(audit.last().unwrap(), "job run|0|job purge triggered");
 
     // The run consumes the pending request, and the page submits a new one.
     store.begin_job(&job, world.now()).await.unwrap();
@@ -61,7 +64,7 @@ async fn lists_a_job_and_requests_a_run() {
     let done = web.post("/cluster/jobs/purge/run", &form).await;
     assert_eq!((done.status, done.header("location")), (303, "/cluster/jobs?done=job"));
     assert!(store.job(&job).await.unwrap().requested_at > 0);
-    assert!(web.get("/cluster/jobs?done=job").await.text.contains("The job begins in a few seconds."));
+    assert!(web.get("/cluster/jobs?done=job").await.text.contains("The job will start in a few seconds."));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,7 +73,7 @@ async fn reports_database_storage_usage() {
     fixtures::fill(&world, 12).await;
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/storage").await.text;
-    for part in ["tagent_data", "Goes next", "How long data is kept"] {
+    for part in ["tagent_data", "Next deletion", ">Retention</a>"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let response: Value = serde_json::from_str(&web.get("/api/v1/database").await.text).unwrap();
@@ -88,12 +91,12 @@ async fn lists_configures_tests_and_requests_backups() {
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = format!("csrf={}", session["csrf"].as_str().unwrap());
     let page = web.get("/cluster/backups").await.text;
-    assert!(page.contains("None are made yet") && !page.contains("Back up now"), "{page}");
+    assert!(page.contains("Backups are not configured") && !page.contains("Back up now"), "{page}");
     fixtures::fill(&world, 12).await;
     let page = web.get("/cluster/backups").await.text;
     for part in [
         "20251231-230000",
-        "counts as none",
+        "does not count",
         "no room on the disk",
         "Back up now",
         "restore 20251230-230000 --from s3://site/elpis",
@@ -108,7 +111,7 @@ async fn lists_configures_tests_and_requests_backups() {
         .post("/cluster/backups", &form.replace("/gone", "gone").replace("s3://site/elpis", "/gone"))
         .await;
     assert!(
-        invalid.status == 400 && invalid.text.contains("is no absolute path"),
+        invalid.status == 400 && invalid.text.contains("is not a valid backup destination"),
         "{} {}",
         invalid.status,
         invalid.text

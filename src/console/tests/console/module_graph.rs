@@ -57,11 +57,11 @@ async fn api_returns_history_as_a_time_series() {
     for (query, status, expected) in [
         ("points=5001", 400, "1 to 5000"),
         ("points=0", 400, "1 to 5000"),
-        ("from=10&to=10", 400, "has to be before the end"),
+        ("from=10&to=10", 400, "must be before the end"),
         ("from=1", 400, "longer than five years"),
         ("from=soon", 400, "is not a time"),
         ("from=1798318800000", 400, "looks like milliseconds"),
-        ("format=xls", 400, "there are json and csv"),
+        ("format=xls", 400, "use json or csv"),
     ] {
         let response = web.get(&path(query.to_owned())).await;
         assert!(
@@ -72,7 +72,7 @@ async fn api_returns_history_as_a_time_series() {
         );
     }
     let missing = web.get("/api/v1/modules/77777/data").await;
-    assert!(missing.status == 404 && missing.text.contains("there is no module 77777"), "{}", missing.text);
+    assert!(missing.status == 404 && missing.text.contains("module 77777 not found"), "{}", missing.text);
     assert_eq!(WebClient::open(&world).await.get("/api/v1/modules/20/data").await.status, 401);
 }
 
@@ -123,7 +123,7 @@ async fn graph_page_shows_all_selected_layers() {
         "it is &lt;b&gt;full",
         "Alert: kim was told",
         "class=\"band\"",
-        "Values as a table",
+        "Data table",
         "href=\"?span=157680000\"",
     ] {
         assert!(plain.contains(part), "{part} not found in {plain}");
@@ -139,9 +139,9 @@ async fn graph_page_shows_all_selected_layers() {
         "class=\"p95\"",
         "curve before",
         "curve with-1",
-        "a week before",
-        "Memory used of",
-        "95 % of the time at most 22",
+        "1 week earlier",
+        "Memory used on",
+        "95th percentile: 22",
     ] {
         assert!(page.contains(part), "{part} not found in {page}");
     }
@@ -161,11 +161,11 @@ async fn graph_page_shows_all_selected_layers() {
     assert!(file.text.starts_with("<svg xmlns=") && file.text.contains("with-1"), "{}", file.text);
     world.db.execute("UPDATE tagent_module SET id_type_module=3 WHERE id_agent_module=22").await.unwrap();
     for (path, status, expected) in [
-        ("/modules/20?with=22", 400, "Swap used holds text"),
-        ("/modules/20?with=77777", 404, "there is no module 77777"),
-        ("/modules/20?with=1,2,3,4,5,6,7,8,9", 400, "too many for one picture"),
-        ("/modules/20/graph.svg?span=x", 400, "is no time range"),
-        ("/modules/77777/graph.svg", 404, "there is no module"),
+        ("/modules/20?with=22", 400, "Swap used is a text module"),
+        ("/modules/20?with=77777", 404, "module 77777 not found"),
+        ("/modules/20?with=1,2,3,4,5,6,7,8,9", 400, "too many for one graph"),
+        ("/modules/20/graph.svg?span=x", 400, "Invalid time range"),
+        ("/modules/77777/graph.svg", 404, "module 77777 not found"),
     ] {
         let page = web.get(path).await;
         assert!(
@@ -191,7 +191,7 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
     let base = format!("https://{}", world.listen);
     driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
-    driver.wait_text("Survival").await;
+    driver.wait_text("Fault tolerance").await;
     for (width, height) in [(1440, 1000), (390, 844)] {
         driver.set_viewport(width, height).await;
         for theme in ["light", "dark"] {
@@ -202,7 +202,7 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
                 ("all", "span=604800&p95=on&before=on&with=21,22,23"),
             ] {
                 driver.goto(&format!("{base}/modules/20?{query}")).await;
-                driver.wait_text("Times are UTC").await;
+                driver.wait_text("Times are in UTC").await;
                 let overflow_px =
                     driver.run("return document.documentElement.scrollWidth - innerWidth").await;
                 assert!(
@@ -220,7 +220,7 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
     driver.set_viewport(1440, 1000).await;
     driver.screenshot("1440-other-time").await;
     driver.goto(&format!("{base}/modules/20?span=604800&p95=on")).await;
-    driver.wait_text("Times are UTC").await;
+    driver.wait_text("Times are in UTC").await;
     // Returns the type, width and color count of the saved image. A blank image has one color, and an
     // unstyled one has two or three.
     let save = "const done = arguments[arguments.length - 1], make = URL.createObjectURL; URL.createObjectURL = (file) => { \
@@ -251,7 +251,7 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
             },
         )
         .await;
-    driver.wait_text("Times are UTC").await;
+    driver.wait_text("Times are in UTC").await;
     assert_eq!(
         driver.console_errors().await,
         Vec::<String>::new(),

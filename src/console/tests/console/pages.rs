@@ -37,7 +37,7 @@ async fn pages_and_api_require_sign_in() {
 
     let wrong_password = web.post("/sign-in", "name=admin&password=wrong&next=%2F").await;
     assert!(
-        wrong_password.status == 401 && wrong_password.text.contains("Name or password is wrong"),
+        wrong_password.status == 401 && wrong_password.text.contains("Incorrect user name or password"),
         "{}",
         wrong_password.status
     );
@@ -94,7 +94,7 @@ async fn generated_password_only_allows_a_password_change() {
     }
     let account = web.get("/account").await.text;
     assert!(
-        account.contains("Choose a password of your own")
+        account.contains("Change your password")
             && !account.contains("href=\"/agents\"")
             && !account.contains("Bearer"),
         "{account}"
@@ -131,7 +131,7 @@ async fn generated_password_only_allows_a_password_change() {
         assert_eq!(web.get(path).await.status, 200, "{path}");
     }
     let account = web.get("/account").await.text;
-    assert!(!account.contains("Choose a password") && account.contains(&bearer), "{account}");
+    assert!(!account.contains("Change your password") && account.contains(&bearer), "{account}");
     // A user can sign out without changing the password.
     let (_, text) =
         node::socket_request(&world.api_socket(), "POST", "/api/v1/users/admin/password", "{}").await;
@@ -155,10 +155,14 @@ async fn password_is_changed_by_its_user_and_reset_via_the_local_socket() {
         format!("csrf={csrf}&current={current}&new={new}&again={confirmation}")
     };
     for (form, status, part) in [
-        (form("wrong", "correct-horse", "correct-horse"), 403, "current password is wrong"),
+        (form("wrong", "correct-horse", "correct-horse"), 403, "current password is incorrect"),
         (form(&initial_password, "short", "short"), 400, "at least 12"),
-        (form(&initial_password, "correct-horse", "correct-house"), 400, "differ"),
-        (form(&initial_password, &initial_password, &initial_password), 400, "the one that you have"),
+        (form(&initial_password, "correct-horse", "correct-house"), 400, "do not match"),
+        (
+            form(&initial_password, &initial_password, &initial_password),
+            400,
+            "must be different from the current one",
+        ),
     ] {
         let response = web.post("/account", &form).await;
         assert!(
@@ -171,7 +175,7 @@ async fn password_is_changed_by_its_user_and_reset_via_the_local_socket() {
     assert_eq!(web.post("/account", "csrf=0&current=a&new=b&again=b").await.status, 403);
     let done = web.post("/account", &form(&initial_password, "correct-horse", "correct-horse")).await;
     assert_eq!((done.status, done.header("location")), (303, "/account?changed=1"), "{}", done.text);
-    assert!(web.get("/account?changed=1").await.text.contains("have ended"));
+    assert!(web.get("/account?changed=1").await.text.contains("have been signed out"));
     assert_eq!(other.get("/").await.status, 303, "the other session should have ended");
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     while file.exists() {
@@ -263,20 +267,20 @@ async fn every_page_shows_the_current_state() {
     assert!(web.get("/agents").await.text.contains("No agents yet"));
     fixtures::fill(&world, 50).await;
     for (path, parts) in [
-        ("/", &["warning", "can lose 1 node", "CPU load", "Servers", "Survival"][..]),
+        ("/", &["warning", "tolerates 1 node failure", "CPU load", "Servers", "Fault tolerance"][..]),
         (
             "/cluster",
             &["data-node=\"n3\"", "detected ", "1104 ms", "first result ", "1512 ms", "voter", "all 4 up"],
         ),
         ("/agents", &["web-005", "10.0.5.15", "Databases"]),
         ("/agents?q=db-0", &["db-001"]),
-        ("/agents/1", &["CPU load", "Latest events", "db-001.site.example"]),
+        ("/agents/1", &["CPU load", "Recent events", "db-001.site.example"]),
         (
             "/modules/20?span=86400",
-            &["<svg", "polyline", "class=\"band\"", "zone warning", "Values as a table", "data-at="],
+            &["<svg", "polyline", "class=\"band\"", "zone warning", "Data table", "data-at="],
         ),
         ("/events", &["going to CRITICAL", "Older"]),
-        ("/events?agent=2", &["Events of app-002"]),
+        ("/events?agent=2", &["Events for app-002"]),
     ] {
         let page = web.get(path).await;
         assert_eq!(page.status, 200, "{path}: {}", page.text);
@@ -309,8 +313,8 @@ async fn every_page_shows_the_current_state() {
     *world.lease.lock().unwrap() = false;
     web.wait_for("/", "Read-only.").await;
     *world.status.lock().unwrap() =
-        json!({"version": 1, "state": "no-cluster", "reason": "this node belongs to no cluster"});
-    web.wait_for("/cluster", "no cluster").await;
+        json!({"version": 1, "state": "no-cluster", "reason": "this node is not part of a cluster"});
+    web.wait_for("/cluster", "not part of a cluster").await;
 }
 
 /// Measures the server-side response time with 100,000 modules. The performance target applies to the p95.

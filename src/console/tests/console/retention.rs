@@ -34,11 +34,11 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
         "{response}"
     );
     for (request, status, part) in [
-        (json!({ "older_than": 10 }), 400, "say whose data"),
-        (json!({ "agent": "nobody", "older_than": 10 }), 404, "no agent nobody"),
-        (json!({ "group": "nobody", "older_than": 10 }), 404, "no group nobody"),
-        (json!({ "type": "nothing", "older_than": 10 }), 400, "no module type nothing"),
-        (json!({ "agent": "old <b>" }), 400, "0 days are not possible"),
+        (json!({ "older_than": 10 }), 400, "specify an agent, a group or a module type"),
+        (json!({ "agent": "nobody", "older_than": 10 }), 404, "agent nobody not found"),
+        (json!({ "group": "nobody", "older_than": 10 }), 404, "group nobody not found"),
+        (json!({ "type": "nothing", "older_than": 10 }), 400, "unknown module type nothing"),
+        (json!({ "agent": "old <b>" }), 400, "invalid age of 0 days"),
     ] {
         let (actual_status, response) = call("POST", path, request).await;
         assert!(
@@ -51,7 +51,7 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
     // On the page, the user must first confirm by typing the row count.
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/settings/keep").await.text;
-    for part in ["Thin out numbers", "Delete earlier", "ICMP round trip"] {
+    for part in ["Downsample numeric data", "Purge data", "ICMP round trip"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
@@ -60,7 +60,7 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
     let preview = web.post("/settings/purge", &form).await;
     assert!(preview.status == 200 && preview.text.contains("old &lt;b&gt;"), "{}", preview.text);
     assert!(
-        preview.text.contains("31 numbers") && preview.text.contains("Type 31 to confirm"),
+        preview.text.contains("31 numeric samples") && preview.text.contains("Type 31 to confirm"),
         "{}",
         preview.text
     );

@@ -203,7 +203,7 @@ fn routes(daemon: MockDaemon) -> Router {
         .route("/v1/cluster/roles", post(set_roles))
         .route("/v1/update/image", put(upload_image).layer(DefaultBodyLimit::disable()))
         .route("/v1/update/start", post(start))
-        .route("/v1/update/stop", post(async || error_response("no update goes on")))
+        .route("/v1/update/stop", post(async || error_response("no update is in progress")))
         .with_state(daemon)
 }
 
@@ -234,7 +234,7 @@ async fn set_roles(body: Bytes) -> (StatusCode, Json<Value>) {
         request if request == json!({ "node": "n2", "roles": "console" }) => {
             (StatusCode::OK, Json(json!({})))
         }
-        _ => error_response("nobody would run checks"),
+        _ => error_response("no checks would run"),
     }
 }
 
@@ -242,7 +242,7 @@ async fn set_roles(body: Bytes) -> (StatusCode, Json<Value>) {
 async fn accept(State(daemon): State<MockDaemon>, body: Bytes) -> (StatusCode, Json<Value>) {
     let request: Value = serde_json::from_slice(&body).unwrap();
     if !request["words"].as_str().unwrap().starts_with("right") {
-        return error_response("a join code has six words, this one has 1");
+        return error_response("a join code has six words, but this one has 1");
     }
     let progress = json!({ "address": request["address"], "name": "", "step": "prove", "seconds": 0.1, "done": false, "error": "" });
     daemon.status.lock().unwrap()["accept"] = progress;
@@ -257,7 +257,7 @@ fn error_response(message: &str) -> (StatusCode, Json<Value>) {
 async fn upload_image(body: Bytes) -> (StatusCode, Json<Value>) {
     match body.first() {
         Some(b'I') => (StatusCode::OK, Json(json!({ "version": "2", "sha256": "ab", "bytes": body.len() }))),
-        _ => error_response("the image is not taken: it is no image of Elpis"),
+        _ => error_response("the image was rejected: not an Elpis image"),
     }
 }
 
@@ -265,9 +265,12 @@ async fn start(body: Bytes) -> (StatusCode, Json<Value>) {
     let request: Value = serde_json::from_slice(&body).unwrap();
     let (dry_run, pause) = (request["dry"] == true, request["with_pause"] == true);
     if !dry_run && !pause {
-        return error_response("the cluster cannot lose a node now; `--with-pause` allows that");
+        return error_response(
+            "the cluster cannot tolerate a node failure now; use `--with-pause` to allow this",
+        );
     }
-    let blockers = json!(["the cluster cannot lose a node now; `--with-pause` allows that"]);
+    let blockers =
+        json!(["the cluster cannot tolerate a node failure now; use `--with-pause` to allow this"]);
     let plan = json!({ "version": "2", "nodes": ["n1", "n2"], "seconds": 360, "against": blockers, "begun": !dry_run });
     (StatusCode::OK, Json(plan))
 }
