@@ -46,6 +46,8 @@ mod run_history;
 mod samples;
 mod self_monitoring;
 mod server;
+#[cfg(feature = "testdb")]
+mod statement_catalog;
 mod statements;
 mod states;
 mod storage;

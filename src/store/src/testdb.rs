@@ -167,13 +167,13 @@ impl TestDb {
 
 /// Returns the name and SQL text of every statement in the crate, for the test that prepares them.
 pub fn statements() -> Vec<(String, String)> {
-    crate::statements::all()
+    crate::statement_catalog::all()
 }
 
 /// Returns a role's statements, and its privileges as (table, privilege).
 #[allow(clippy::type_complexity)] // two plain lists
 pub fn role(role: DbRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
-    (crate::statements::for_role(role), crate::db_accounts::privileges(role))
+    (crate::statement_catalog::for_role(role), crate::db_accounts::privileges(role))
 }
 
 /// Formats a row. The text protocol returns every value as text.

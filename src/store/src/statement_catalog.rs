@@ -1,0 +1,142 @@
+//! Lists every SQL statement by the database role that runs it, so that tests can prepare each one against a
+//! migrated database with that role's privileges.
+
+use crate::DbRole;
+
+/// Returns the name and SQL text of every statement in the crate.
+pub(crate) fn all() -> Vec<(String, String)> {
+    let mut all: Vec<_> = DbRole::ALL.into_iter().flat_map(for_role).collect();
+    all.sort();
+    all.dedup();
+    all
+}
+
+/// Returns the statements that a role executes.
+pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
+    use crate::{
+        agent_info, agent_overrides, alerts, audit, batch::write, certificates, changes, command, compact,
+        create, diagnostics, downgrade, fence, history, intake, jobs, load, module_events, purge, read,
+        retention, run_history, samples, self_monitoring, server, storage, users,
+    };
+    // Network servers of version 0.1.0, which still run during an update, write check results. They need none
+    // of the statements that only reports require.
+    let is_report_only = |name: &str| matches!(name, "RESCHEDULE" | "RECORD_CHANGES" | "MODULES");
+    let results: Vec<_> =
+        write::STATEMENTS.iter().copied().filter(|(name, _)| !is_report_only(name)).collect();
+    type Texts<'a> = Vec<&'a [(&'a str, &'a str)]>;
+    let (fixed, built): (Texts<'_>, Vec<Vec<String>>) = match role {
+        DbRole::Data => (
+            vec![
+                write::STATEMENTS,
+                changes::STATEMENTS,
+                create::STATEMENTS,
+                fence::STATEMENTS,
+                intake::STATEMENTS,
+                downgrade::STATEMENTS,
+                &[("GROUPS", read::GROUPS), ("RECORDED", run_history::FLUSH_EXISTS)],
+                alerts::test_sql::CASCADE,
+                alerts::test_sql::COMPOUND,
+                alerts::test_sql::RULES,
+            ],
+            vec![
+                alerts::test_sql::for_results(),
+                write::sql_texts(),
+                load::sql_texts(),
+                load::report_statements(),
+                intake::sql_texts(),
+                create::sql_texts(),
+            ],
+        ),
+        DbRole::Network => (
+            vec![&results, changes::STATEMENTS, fence::STATEMENTS],
+            vec![write::result_statements(), load::sql_texts()],
+        ),
+        DbRole::Worker => (
+            vec![
+                fence::STATEMENTS,
+                jobs::STATEMENTS,
+                purge::STATEMENTS,
+                purge::manual::job::STATEMENTS,
+                compact::STATEMENTS,
+                &[
+                    ("CHOSEN", compact::READ_SETTINGS),
+                    ("MONTHS", purge::MONTHS),
+                    ("LIMITS", retention::READ_RETENTION),
+                    ("DELIVERY", command::READ_DELIVERY),
+                    ("HEARTBEAT_IS_PAUSED", command::HEARTBEAT_IS_PAUSED),
+                    ("COUNT_RESTORED", command::COUNT_RESTORED),
+                    ("NOTIFICATION_ORIGINS", command::NOTIFICATION_ORIGINS),
+                    ("HISTORY_SETTINGS", command::READ_HISTORY_SETTINGS),
+                    ("HISTORY_PASSWORD", command::READ_HISTORY_PASSWORD),
+                ],
+                alerts::test_sql::OUTBOX,
+                alerts::test_sql::RESOLVES,
+                alerts::test_sql::RULES,
+                self_monitoring::STATEMENTS,
+                &[("LIMIT_HITS", intake::LIMIT_HITS)],
+                server::STATEMENTS,
+            ],
+            vec![
+                write::job_statements(),
+                history::test_statements(),
+                compact::sql_texts(),
+                alerts::test_sql::for_notifications(),
+                server::sql_texts(),
+            ],
+        ),
+        DbRole::Console => (
+            [
+                command::STATEMENTS,
+                &[
+                    users::STATEMENTS,
+                    alerts::test_sql::MESSAGES,
+                    alerts::test_sql::RULES,
+                    alerts::test_sql::COMPOUND,
+                    &[("CHOSEN", compact::READ_SETTINGS)],
+                    compact::OF_SETTINGS,
+                    &[
+                        ("RAISE", alerts::BUMP_REVISION),
+                        ("WAYS", alerts::CHANNELS),
+                        ("LIMITS", alerts::CHANNEL_LIMITS),
+                    ],
+                    audit::STATEMENTS,
+                    certificates::STATEMENTS,
+                    &[("RESCHEDULE", write::RESCHEDULE)],
+                    create::STATEMENTS,
+                    diagnostics::STATEMENTS,
+                    fence::STATEMENTS,
+                    module_events::STATEMENTS,
+                    history::OF_READERS,
+                    agent_info::STATEMENTS,
+                    &[("JOBS", jobs::ALL_JOBS)],
+                    retention::STATEMENTS,
+                    run_history::STATEMENTS,
+                    agent_overrides::STATEMENTS,
+                    purge::manual::STATEMENTS,
+                    samples::STATEMENTS,
+                    read::OF_EVENTS,
+                    read::OF_MODULE_ALERTS,
+                    read::OF_PROBLEMS,
+                    read::STATEMENTS,
+                    &[
+                        ("SERVERS", server::SERVERS),
+                        ("SERVER_STATES", server::SERVER_STATES),
+                        ("OTHER_MODULES", self_monitoring::OTHER_MODULES),
+                    ],
+                    storage::STATEMENTS,
+                ],
+            ]
+            .concat(),
+            vec![
+                create::sql_texts(),
+                read::sql_texts(),
+                write::operator_statements(),
+                alerts::test_sql::for_operators(),
+                command::test_statements(),
+                agent_overrides::operator_statements(),
+            ],
+        ),
+    };
+    let fixed = fixed.into_iter().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned()));
+    fixed.chain(built.into_iter().flatten().map(|sql| (sql.chars().take(60).collect(), sql))).collect()
+}
