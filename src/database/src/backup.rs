@@ -27,6 +27,7 @@ mod destination;
 #[cfg(test)]
 #[path = "../../console/tests/console/support/free_port.rs"]
 mod free_port;
+mod local_node;
 #[cfg(test)]
 mod minio;
 mod pause;
@@ -35,6 +36,7 @@ mod replay;
 mod restore;
 mod retention;
 mod s3;
+mod schedule;
 mod sftp;
 #[cfg(test)]
 mod sshd;
@@ -46,6 +48,7 @@ pub use catalog::{BackupEntry, Manifest, TableChecksum, discard, find, list, pru
 pub use chain::{Gtid, Segment, SegmentChain};
 pub use create::{BackupOrigin, check_is_replica, check_writable, clear_staging, create};
 pub use destination::Destination;
+pub use local_node::{back_up, cluster_key, recipients};
 pub use pause::PausedJobs;
 pub use remote::RemoteConfig;
 pub use replay::RecoveryTarget;
@@ -54,6 +57,7 @@ pub use restore::{
     DatabaseSummary, discard_staged, is_staged, outbound, recipient, remote_config, restore, summarize,
     time_zone,
 };
+pub use schedule::run_scheduled;
 pub use verify::verify;
 
 use crate::{Error, disk};

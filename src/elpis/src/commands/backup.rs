@@ -1,9 +1,9 @@
 //! `elpis backup`: creates, lists, verifies and restores backups, working directly on the database of a local
 //! node.
 
-mod scheduled;
+mod runner;
 
-pub(crate) use scheduled::backup_runner;
+pub(crate) use runner::backup_runner;
 
 use super::{edit, recover, secret, time};
 use crate::cli::{self, GlobalOptions};
@@ -13,8 +13,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use elpis_cluster::daemon::Status;
 use elpis_cluster::identity::Identity;
 use elpis_database::backup::{
-    self, BackupEntry, BackupOrigin, Destination as Shelf, PausedJobs, Recipient, RecoveryTarget,
-    RemoteConfig, SecretKey,
+    self, BackupEntry, BackupOrigin, Destination, PausedJobs, Recipient, RecoveryTarget, RemoteConfig,
+    SecretKey,
 };
 use elpis_monitor::GlobalSettings;
 use elpis_monitor::time::{Direction, format_time, parse_time, zone_name};
@@ -55,8 +55,6 @@ const MAX_KEY_FILE_BYTES: u64 = 16 * 1024;
 /// Time allowed for the restored database to become available.
 const RESTORE_READY_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Time allowed for a newly set backup key to reach this node's replica.
-const KEY_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(scope: &GlobalOptions, command: cli::Backup) -> Result<()> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -72,9 +70,10 @@ async fn execute(scope: &GlobalOptions, command: cli::Backup) -> Result<()> {
     match command {
         cli::Backup::Key { out, public, replace } => set_key(scope, out, public, replace).await,
         cli::Backup::Due { data, to, every, look: test_only } => {
-            output::print_line(&serde_json::to_string(
-                &scheduled::run_scheduled(&data, &to, every, test_only).await?,
-            )?);
+            let destination = open_destination(&to, &cli::RemoteCredentials::default(), Some(&data)).await?;
+            let state =
+                backup::run_scheduled(&data, &destination, &to, every, test_only).await.flatten_error()?;
+            output::print_line(&serde_json::to_string(&state)?);
             Ok(())
         }
         cli::Backup::Now { to, credentials, no_verify } => {
@@ -86,7 +85,7 @@ async fn execute(scope: &GlobalOptions, command: cli::Backup) -> Result<()> {
                 None => configured_destination(&ClusterClient::locate(scope)?).await?,
             };
             let mut node = None;
-            if Shelf::is_remote(&from) && credentials.is_empty() {
+            if Destination::is_remote(&from) && credentials.is_empty() {
                 let nodes = selected_nodes(&ClusterClient::locate(scope)?, scope)?;
                 let (_, data_dir) = nodes
                     .into_iter()
@@ -182,7 +181,7 @@ fn pause_notices(paused: PausedJobs) -> Vec<String> {
 
 /// Archives the most recent changes, which are still in the binary logs if a cluster restores one of its own
 /// backups.
-async fn archive_recent_changes(data_dir: &Path, from: &Shelf, entry: &mut BackupEntry) -> Result<()> {
+async fn archive_recent_changes(data_dir: &Path, from: &Destination, entry: &mut BackupEntry) -> Result<()> {
     let is_own_backup = Identity::open(data_dir)?
         .enrollment
         .is_some_and(|membership| membership.cluster == entry.manifest.uuid);
@@ -195,7 +194,7 @@ async fn archive_recent_changes(data_dir: &Path, from: &Shelf, entry: &mut Backu
         .iter()
         .find(|candidate| candidate.verified_at.is_some() && candidate.manifest.uuid == entry.manifest.uuid);
     if newest.is_some_and(|newest| newest.id == entry.id) {
-        let (public_keys, _) = recipients(data_dir).await?;
+        let public_keys = backup::recipients(data_dir).await.flatten_error()?;
         match backup::archive_binlogs(data_dir, entry, &public_keys, None).await.flatten_error()? {
             backup::ArchiveStatus::UpToDate => {}
             backup::ArchiveStatus::Behind => {
@@ -219,9 +218,9 @@ async fn open_destination(
     location: &Path,
     credentials: &cli::RemoteCredentials,
     node: Option<&Path>,
-) -> Result<Shelf> {
+) -> Result<Destination> {
     let access = match node {
-        _ if !Shelf::is_remote(location) => RemoteConfig::default(),
+        _ if !Destination::is_remote(location) => RemoteConfig::default(),
         Some(node) if credentials.is_empty() => backup::remote_config(node).await.flatten_error()?,
         _ => RemoteConfig {
             endpoint: credentials.s3_endpoint.clone().unwrap_or_default(),
@@ -236,7 +235,7 @@ async fn open_destination(
             outbound: outbound_settings(node).await,
         },
     };
-    Shelf::parse(location, &access).flatten_error()
+    Destination::parse(location, &access).flatten_error()
 }
 
 /// Returns the cluster's certificate authorities and proxy. A restore must also work without a database, so
@@ -415,41 +414,11 @@ async fn backup_now(
     Ok(())
 }
 
-/// Returns the public keys that backups are encrypted to (the operator's, then the cluster's), and the
-/// cluster's private key.
-async fn recipients(data_dir: &Path) -> Result<([Recipient; 2], SecretKey)> {
-    let started = Instant::now();
-    let public = loop {
-        match backup::recipient(data_dir).await.flatten_error()? {
-            Some(public) => break public,
-            None if started.elapsed() < KEY_REPLICATION_TIMEOUT => sleep(POLL_INTERVAL / 5).await,
-            None => bail!(
-                "there is no key yet to decrypt backups if the cluster is lost; create it once with: \
-                 elpis backup key --out FILE"
-            ),
-        }
-    };
-    let identity = Identity::open(data_dir)?;
-    let cluster_key =
-        identity.cluster_key().context("this node is not in a cluster, or its cluster.key is missing")?;
-    let cluster_key = SecretKey::from_bytes(cluster_key.backup_key());
-    Ok(([public, cluster_key.recipient()?], cluster_key))
-}
-
 /// Backs up the database of the node with the given data directory.
-async fn back_up(data_dir: &Path, to: &Shelf, verify: bool) -> Result<BackupEntry> {
-    let (public_keys, cluster_key) = recipients(data_dir).await?;
-    let socket = data_dir.join("run/node.sock");
-    let status: Status = elpis_node_api::request(&socket, Method::GET, "/v1/status", None::<&()>).await?;
-    let this_node = status.nodes.iter().find(|node| Some(node.id) == status.node);
-    let about = BackupOrigin {
-        cluster: status.cluster.clone().unwrap_or_default(),
-        uuid: status.uuid.clone().unwrap_or_default(),
-        node: this_node.map_or_else(String::new, |node| node.name.clone()),
-        elpis_version: env!("CARGO_PKG_VERSION").to_owned(),
-    };
-    let mut entry = backup::create(data_dir, to, &about, &public_keys).await.flatten_error()?;
+async fn back_up(data_dir: &Path, to: &Destination, verify: bool) -> Result<BackupEntry> {
+    let mut entry = backup::back_up(data_dir, to).await.flatten_error()?;
     if verify {
+        let cluster_key = backup::cluster_key(data_dir).flatten_error()?;
         let verified = backup::verify(&mut entry, &[cluster_key], data_dir).await.flatten_error();
         verified.with_context(|| {
             format!(
@@ -483,7 +452,7 @@ fn print_entry(scope: &GlobalOptions, entry: &BackupEntry, text: &str) {
     if scope.json { output::print_json(&entry_json(entry)) } else { output::print_line(text) }
 }
 
-async fn list(scope: &GlobalOptions, from: &Shelf) -> Result<()> {
+async fn list(scope: &GlobalOptions, from: &Destination) -> Result<()> {
     let (entries, damaged) = backup::list(from).await.flatten_error()?;
     damaged.iter().for_each(|text| eprintln!("elpis: {}", output::sanitize(text)));
     if scope.json {
@@ -508,7 +477,7 @@ async fn list(scope: &GlobalOptions, from: &Shelf) -> Result<()> {
     };
     let rows: Vec<_> = entries.iter().map(cells).collect();
     output::print(&output::table(
-        &["id", "made", "until", "size", "cluster", "node", "verified"],
+        &["id", "created", "until", "size", "cluster", "node", "verified"],
         &rows,
         "no backups",
     ));

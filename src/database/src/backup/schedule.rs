@@ -1,17 +1,13 @@
-//! Scheduled backups, which the node daemon runs in a child process at the request of the `backup` job.
+//! The backup schedule: each run of the `backup` job archives binary logs, creates a backup if one is due, and
+//! deletes expired ones.
 
-use super::{FlattenError, back_up, decryption_keys, format_mib, open_destination, recipients};
-use crate::cli;
-use crate::commands::time;
-use anyhow::{Context, Result, ensure};
-use elpis_cluster::daemon::backup::BackupRunner;
-use elpis_cluster::identity::Identity;
-use elpis_database::backup::{self, ArchiveStatus, BackupEntry, Destination as Shelf, Gtid};
+use super::local_node::{back_up, cluster_key, open_identity, recipients};
+use super::{ArchiveStatus, BackupEntry, Destination, Gtid};
+use crate::Error;
 use elpis_node_api::atomic_file::write_atomic;
-use elpis_node_api::{BackupInfo, BackupRequest, BackupState};
+use elpis_node_api::{BackupInfo, BackupState};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
 
 /// File in a node's data directory that records the destination of the node's last backup.
 const LAST_DESTINATION_FILE: &str = "backup-folder";
@@ -20,52 +16,6 @@ const EARLY_START_SECS: i64 = 300;
 /// Seconds after which a backup is replaced if no binary logs could be archived after it. The delay exists
 /// because the next backup may have the same problem.
 const GAP_RETRY_SECS: i64 = 3600;
-
-/// Returns the callback with which the node daemon runs backups. Each runs in its own process, at a lower
-/// priority than the services.
-pub(crate) fn backup_runner(data: PathBuf) -> BackupRunner {
-    let cleanup_dir = data.clone();
-    std::thread::spawn(move || backup::clear_staging(&cleanup_dir));
-    BackupRunner::new(move |request| {
-        let data = data.clone();
-        async move {
-            let result = run_in_child_process(&data, &request).await;
-            result.unwrap_or_else(|error| BackupState {
-                failed: format!("{error:#}"),
-                ..BackupState::default()
-            })
-        }
-    })
-}
-
-/// Sends SIGTERM to the child process on drop, so that a cancelled backup removes its partial output.
-struct TerminateOnDrop(Option<u32>);
-
-impl Drop for TerminateOnDrop {
-    fn drop(&mut self) {
-        if let Some(pid) = self.0.and_then(|pid| i32::try_from(pid).ok()) {
-            let _ =
-                nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGTERM);
-        }
-    }
-}
-
-async fn run_in_child_process(data: &Path, request: &BackupRequest) -> Result<BackupState> {
-    let mut command = tokio::process::Command::new(elpis_database::find_program("nice").flatten_error()?);
-    command.args(["-n", "10"]).arg(std::env::current_exe()?).args(["backup", "due", "--data"]).arg(data);
-    command.args(["--to", &request.folder, "--every", &request.every_s.to_string()]);
-    command.args(request.test_only.then_some("--look"));
-    command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = command.spawn()?;
-    let mut guard = TerminateOnDrop(child.id());
-    let output = child.wait_with_output().await;
-    guard.0 = None;
-    let output = output?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let why = stderr.trim().lines().last().unwrap_or("the backup process exited without an error message");
-    ensure!(output.status.success(), "{}", why.trim_start_matches("elpis: "));
-    Ok(serde_json::from_slice(&output.stdout)?)
-}
 
 /// Number of recent backups whose binary log archive is extended up to the next backup. Several manual
 /// backups can be created between two runs of the job.
@@ -80,20 +30,20 @@ fn needs_archiving(entry: &BackupEntry, next: Option<Option<Gtid>>) -> bool {
 
 /// Archives the binary logs written since the last run next to the newest backup, and completes the archive
 /// of each older backup up to its successor.
-async fn archive_binlogs(data: &Path, entries: &mut [BackupEntry]) -> Result<()> {
+async fn archive_binlogs(data: &Path, entries: &mut [BackupEntry]) -> Result<(), Error> {
     let verified = entries.iter_mut().filter(|entry| entry.verified_at.is_some());
     let mut verified: Vec<&mut BackupEntry> = verified.take(MAX_EXTENDED_BACKUPS).collect();
     if verified.is_empty() {
         return Ok(());
     }
-    let (public_keys, _) = recipients(data).await?;
+    let public_keys = recipients(data).await?;
     // Start with the oldest backup, because its binary logs are purged first.
     for at in (0..verified.len()).rev() {
         let next = at.checked_sub(1).map(|newer| verified[newer].last_gtid());
         let entry = &mut *verified[at];
         if needs_archiving(entry, next)
             && let ArchiveStatus::Gap(why) =
-                backup::archive_binlogs(data, entry, &public_keys, next.flatten()).await.flatten_error()?
+                super::archive_binlogs(data, entry, &public_keys, next.flatten()).await?
         {
             tracing::warn!(
                 backup = entry.id,
@@ -120,21 +70,25 @@ fn archived_position(entries: &[BackupEntry]) -> u64 {
 
 /// Runs the `backup` job once: archives binary logs, creates a backup if the last one is too old, and deletes
 /// those that the retention policy no longer keeps. With `test_only`, it only tests the destination and lists
-/// its backups.
-pub(super) async fn run_scheduled(
+/// its backups. `location` is the destination as the operator wrote it.
+///
+/// # Errors
+/// If the destination cannot be listed. A failure of the backup itself is reported in the returned state.
+pub async fn run_scheduled(
     data: &Path,
-    to: &Path,
+    destination: &Destination,
+    location: &Path,
     every_s: i64,
     test_only: bool,
-) -> Result<BackupState> {
-    let uuid = Identity::open(data)?.enrollment.context("this node is not in a cluster")?.cluster;
-    let destination = open_destination(to, &cli::RemoteCredentials::default(), Some(data)).await?;
+) -> Result<BackupState, Error> {
+    let enrollment = open_identity(data)?.enrollment;
+    let uuid = enrollment.ok_or_else(|| Error::Other("this node is not in a cluster".into()))?.cluster;
     if test_only {
         // Test first: a user is waiting, and this is the fastest way to detect an unreachable server.
-        backup::check_writable(&destination).await.flatten_error()?;
+        super::check_writable(destination).await?;
     }
-    let list_own_backups = async || -> Result<Vec<BackupEntry>> {
-        let mut entries = backup::list(&destination).await.flatten_error()?.0;
+    let list_own_backups = async || -> Result<Vec<BackupEntry>, Error> {
+        let mut entries = super::list(destination).await?.0;
         entries.retain(|entry| entry.manifest.uuid == uuid);
         Ok(entries)
     };
@@ -144,16 +98,17 @@ pub(super) async fn run_scheduled(
     let mut entries = list_own_backups().await?;
     // An unmounted drive leaves an empty directory, which is on the same disk as the database.
     let marker_file = data.join(LAST_DESTINATION_FILE);
-    let may_be_unmounted = matches!(destination, Shelf::Local(_));
-    ensure!(
-        !may_be_unmounted
-            || !entries.is_empty()
-            || fs::read(&marker_file).ok().as_deref() != Some(to.as_os_str().as_encoded_bytes()),
-        "{} is empty although this node has stored backups there; mount its drive. If the backups are \
-         permanently lost, start again with: elpis backup now --to {}",
-        to.display(),
-        to.display()
-    );
+    let may_be_unmounted = matches!(destination, Destination::Local(_));
+    if may_be_unmounted
+        && entries.is_empty()
+        && fs::read(&marker_file).is_ok_and(|last| last == location.as_os_str().as_encoded_bytes())
+    {
+        let location = location.display();
+        return Err(Error::Other(format!(
+            "{location} is empty although this node has stored backups there; mount its drive. If the \
+             backups are permanently lost, start again with: elpis backup now --to {location}"
+        )));
+    }
     let (last, now) = (newest(&entries), jiff::Timestamp::now().as_second());
     let mut state =
         BackupState { verified: Some(last), backups: summarize(&entries), ..BackupState::default() };
@@ -188,12 +143,12 @@ pub(super) async fn run_scheduled(
             Ok(()) => {
                 state.done = format!(
                     "last backup at {}; changes archived up to {}",
-                    time::format_utc(last),
-                    time::format_utc(until)
+                    format_utc(last),
+                    format_utc(until)
                 );
             }
             Err(error) => {
-                state.failed = format!("cannot archive the changes since the last backup: {error:#}");
+                state.failed = format!("cannot archive the changes since the last backup: {error}");
             }
         }
         return Ok(state);
@@ -203,27 +158,28 @@ pub(super) async fn run_scheduled(
     let unverified = entries.into_iter().next().filter(|entry| entry.verified_at.is_none());
     let unverified = unverified.filter(|entry| now - entry.manifest.at < every_s - EARLY_START_SECS);
     let result = async {
-        backup::prune(&destination, &uuid, data).await.flatten_error()?;
+        super::prune(destination, &uuid, data).await?;
         let mut entry = match unverified {
             Some(entry) => entry,
-            None => back_up(data, &destination, false).await?,
+            None => back_up(data, destination).await?,
         };
-        let verified = backup::verify(&mut entry, &decryption_keys(data, None)?, data).await.flatten_error();
+        let verified = super::verify(&mut entry, &[cluster_key(data)?], data).await;
         if entry.corrupt {
-            backup::discard(&entry, data).await.flatten_error()?;
+            super::discard(&entry, data).await?;
         }
         verified?;
-        write_atomic(&marker_file, to.as_os_str().as_encoded_bytes(), 0o600)?;
-        let removed = backup::prune(&destination, &uuid, data).await.flatten_error()?;
-        Ok::<_, anyhow::Error>(format!(
-            "backup {}, {}, verified; {removed} old backups deleted",
+        write_atomic(&marker_file, location.as_os_str().as_encoded_bytes(), 0o600)
+            .map_err(|error| Error::File(marker_file.display().to_string(), error))?;
+        let removed = super::prune(destination, &uuid, data).await?;
+        Ok::<_, Error>(format!(
+            "backup {}, {:.1} MiB, verified; {removed} old backups deleted",
             entry.id,
-            format_mib(entry.bytes)
+            entry.bytes as f64 / f64::from(1 << 20)
         ))
     };
     match result.await {
         Ok(message) => state.done = message,
-        Err(error) => state.failed = format!("{error:#}"),
+        Err(error) => state.failed = format!("{error}"),
     }
     let Ok(mut entries) = list_own_backups().await else {
         return Ok(BackupState { verified: None, backups: Vec::new(), ..state });
@@ -231,7 +187,7 @@ pub(super) async fn run_scheduled(
     if state.failed.is_empty()
         && let Err(error) = archive_binlogs(data, &mut entries).await
     {
-        state.failed = format!("{}; cannot archive the changes since then: {error:#}", state.done);
+        state.failed = format!("{}; cannot archive the changes since then: {error}", state.done);
     }
     update_state(&mut state, &entries);
     Ok(state)
@@ -248,4 +204,11 @@ fn summarize(entries: &[BackupEntry]) -> Vec<BackupInfo> {
         gap: entry.has_gap(),
     };
     entries.iter().map(to_summary).collect()
+}
+
+fn format_utc(seconds: i64) -> String {
+    match jiff::Timestamp::from_second(seconds) {
+        Ok(time) if seconds > 0 => time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string(),
+        _ => "never".to_owned(),
+    }
 }
