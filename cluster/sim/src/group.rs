@@ -12,8 +12,7 @@ mod supervisor;
 use crate::mariadb::Servers;
 use crate::world::Rng;
 use elpis_cluster::database::{
-    Action, DiskLevel, Entry, Group, MemberReport as Told, Planner, ServerStatus, SupervisorCommand,
-    SupervisorState,
+    Action, DiskLevel, Entry, Group, MemberReport, Planner, ServerStatus, SupervisorCommand, SupervisorState,
 };
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, VecDeque};
@@ -80,10 +79,10 @@ struct Sim {
     term: u64,
     leader: usize,
     planner: Planner,
-    reports: BTreeMap<NodeId, Told>,
+    reports: BTreeMap<NodeId, MemberReport>,
     /// Commands in flight, in order per sender: (recipient, (term, round), command).
     pending_commands: VecDeque<(usize, (u64, u64), SupervisorCommand)>,
-    pending_reports: VecDeque<(u64, usize, Told)>,
+    pending_reports: VecDeque<(u64, usize, MemberReport)>,
     /// Time at which a new primary will crash before the replicas have caught up, and its node.
     scheduled_crash: Option<(i64, usize)>,
     now_ms: i64,
@@ -208,7 +207,7 @@ impl Sim {
         let echo = if this.newest.0 == self.term { this.newest.1 } else { 0 };
         let same = this.memory.instance == this.instance;
         let memory = if same { this.memory.clone() } else { SupervisorState::default() };
-        let status = Told { seen_round: echo, local: self.observe(node), memory };
+        let status = MemberReport { seen_round: echo, local: self.observe(node), memory };
         self.pending_reports.push_back((self.term, node, status));
     }
 

@@ -4,17 +4,21 @@ mod alerts;
 mod appliance;
 mod backup;
 mod cluster;
+mod compat;
+#[cfg(test)]
+mod compat_tests;
 mod daemons;
 mod dev;
+mod help;
 mod history;
 mod housekeeping;
 mod monitor;
 #[cfg(test)]
-mod released;
+mod reference_tests;
 mod settings;
 
 pub(crate) use alerts::{
-    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, Problem,
+    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, NotificationFilter, Problem,
 };
 pub(crate) use appliance::Appliance;
 pub(crate) use backup::{Backup, RemoteCredentials};
@@ -34,8 +38,9 @@ pub(crate) use monitor::{
 };
 pub(crate) use settings::Settings;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -75,6 +80,10 @@ pub(crate) struct GlobalOptions {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Show cluster health and problem counts
+    ///
+    /// Exits with 1 if the cluster cannot confirm that monitoring works. Problems do not change the exit code.
+    Status,
     /// Drain, undrain, remove or replace a node, or set its log level. Without a subcommand: run the node
     /// daemon
     Node(NodeCommand),
@@ -233,10 +242,24 @@ pub(crate) struct TentacleTarget {
     pub(crate) timeout: u32,
 }
 
+/// Returns the complete command-line definition, with the grouped help and the names of earlier releases.
+fn command() -> clap::Command {
+    help::group_commands(compat::add_aliases(Cli::command()))
+}
+
+/// Parses a command line whose first word is the program's name.
+pub(crate) fn try_parse<T: Into<OsString> + Clone>(
+    words: impl IntoIterator<Item = T>,
+) -> Result<Cli, clap::Error> {
+    let mut command = command();
+    let mut matches = command.try_get_matches_from_mut(words)?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
 /// Writes a completion script to standard output.
 pub(crate) fn completion(shell: Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "elpis", &mut script);
+    clap_complete::generate(shell, &mut command(), "elpis", &mut script);
     crate::output::print(&String::from_utf8_lossy(&script));
     ExitCode::SUCCESS
 }
@@ -260,33 +283,33 @@ mod tests {
 
     #[test]
     fn command_definition_is_valid() {
-        Cli::command().debug_assert();
+        command().debug_assert();
     }
 
     #[test]
     fn node_runs_daemon_or_subcommand() {
         let daemon = "elpis node --data /d --name n1 --listen 127.0.0.1:1 --spool-address 127.0.0.1:2 \
                       --console-address 127.0.0.1:3";
-        let cli = Cli::try_parse_from(daemon.split_whitespace()).unwrap();
+        let cli = try_parse(daemon.split_whitespace()).unwrap();
         assert!(matches!(cli.command, Command::Node(NodeCommand { daemon: Some(_), command: None })));
-        let cli = Cli::try_parse_from(["elpis", "node", "drain", "n2"]).unwrap();
+        let cli = try_parse(["elpis", "node", "drain", "n2"]).unwrap();
         assert!(matches!(
             cli.command,
             Command::Node(NodeCommand { command: Some(NodeAction::Drain { .. }), .. })
         ));
-        assert!(Cli::try_parse_from(["elpis", "node", "--data", "/d"]).is_err());
+        assert!(try_parse(["elpis", "node", "--data", "/d"]).is_err());
     }
 
     #[test]
     fn external_database_is_optional() {
-        let init = |line: &str| match Cli::try_parse_from(line.split_whitespace()).unwrap().command {
+        let init = |line: &str| match try_parse(line.split_whitespace()).unwrap().command {
             Command::Cluster(Cluster::Init(init)) => init.database.map(|database| database.url),
             _ => panic!("{line}"),
         };
         assert_eq!(init("elpis cluster init north"), None);
         let url = "mysql://localhost/elpis";
         assert_eq!(init(&format!("elpis cluster init --database-url {url}")).as_deref(), Some(url));
-        assert!(Cli::try_parse_from(["elpis", "cluster", "database"]).is_err());
+        assert!(try_parse(["elpis", "cluster", "database"]).is_err());
     }
 
     #[test]
@@ -297,6 +320,6 @@ mod tests {
             }
             command.get_subcommands().for_each(walk);
         }
-        walk(&Cli::command());
+        walk(&command());
     }
 }

@@ -9,6 +9,7 @@ mod edit;
 mod history;
 mod housekeeping;
 pub(crate) mod monitor;
+mod overview;
 pub(crate) mod recover;
 pub(crate) mod secret;
 pub(crate) mod status;
@@ -22,10 +23,12 @@ mod yaml;
 use crate::cli::{self, GlobalOptions};
 use crate::locate::ClusterClient;
 use anyhow::Result;
+use elpis_monitor::setting::compat::current_name;
 use std::process::ExitCode;
 
 /// A parsed administration command.
 pub(crate) enum AdminCommand {
+    Status,
     Node(cli::NodeAction),
     Cluster(cli::Cluster),
     Join(cli::Join),
@@ -59,14 +62,25 @@ pub(crate) fn main(scope: &GlobalOptions, command: AdminCommand) -> ExitCode {
     match work() {
         Ok(code) => code,
         Err(e) => {
-            crate::output::print_error(&format!("elpis: {e:#}"));
+            crate::output::print_error(&format!("elpis: {}", with_current_setting_name(&format!("{e:#}"))));
             ExitCode::FAILURE
         }
     }
 }
 
+/// Replaces the setting key at the start of a validation error with the name of the setting's option.
+fn with_current_setting_name(message: &str) -> String {
+    match message.split_once(": ") {
+        Some((key, reason)) if current_name(key) != key => {
+            format!("{}: {reason}", current_name(key).replace('_', "-"))
+        }
+        _ => message.to_owned(),
+    }
+}
+
 async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
     match command {
+        AdminCommand::Status => return overview::run(&ClusterClient::locate(scope)?, scope).await,
         AdminCommand::Node(command) => cluster::node(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Cluster(command) => {
             cluster::cluster(&ClusterClient::locate(scope)?, scope, command).await?

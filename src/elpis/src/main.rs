@@ -18,7 +18,7 @@ mod run;
 mod sd_notify;
 
 use clap::Parser;
-use cli::{Cli, Command, Housekeeping, PandoraDb};
+use cli::{Command, Housekeeping, PandoraDb};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -33,10 +33,10 @@ const PANDORA_DB: &str = "pandora_db";
 fn main() -> ExitCode {
     let invoked_as = std::env::args_os().next().unwrap_or_default();
     if Path::new(&invoked_as).file_name().is_some_and(|name| name == PANDORA_DB) {
-        let PandoraDb { options: maintain, globals: scope, .. } = PandoraDb::parse();
-        return commands::main(&scope, commands::AdminCommand::Housekeeping(maintain));
+        let PandoraDb { options, globals, .. } = PandoraDb::parse();
+        return commands::main(&globals, commands::AdminCommand::Housekeeping(options));
     }
-    let cli = Cli::parse();
+    let cli = cli::try_parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     if cli.globals.read_only && cli.command.changes_this_machine() {
         eprintln!(
             "elpis: this command changes this machine, which --read-only does not allow; omit the option \
@@ -45,6 +45,7 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     match cli.command {
+        Command::Status => commands::main(&cli.globals, commands::AdminCommand::Status),
         Command::Node(node) => match node.command {
             None => run::node(node.daemon),
             Some(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Node(subcommand)),

@@ -24,11 +24,17 @@ pub(crate) fn print_error(text: &str) {
     eprintln!("{}", escape::multi_line(text));
 }
 
-/// Writes to standard output. If the reader has closed the pipe (`| head`), the process exits successfully.
+/// Writes to standard output, and exits if that fails: successfully if the reader has closed the pipe
+/// (`| head`), otherwise with an error.
 fn write(text: &str) {
     let mut out = std::io::stdout().lock();
-    if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
-        std::process::exit(0);
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => {}
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) => {
+            print_error(&format!("elpis: cannot write to standard output: {error}"));
+            std::process::exit(1);
+        }
     }
 }
 

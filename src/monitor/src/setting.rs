@@ -2,6 +2,7 @@
 //! take its name, validation and help text from here.
 
 mod agent;
+pub mod compat;
 mod module;
 
 pub use agent::{AGENT_SETTINGS, AgentOverrides, AgentSettings, REPORTED_SETTINGS};

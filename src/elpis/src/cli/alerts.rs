@@ -2,7 +2,7 @@
 
 use super::settings::{PutChannel, PutCompound, PutRule, SetDelivery, SetUpAlerts, Settings};
 use crate::commands::time;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alert {
@@ -21,18 +21,12 @@ pub(crate) enum Alert {
         #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = time::seconds_in(1..=3_600))]
         wait: u32,
     },
-    /// List the rules that say who is told of what
-    Rules,
     /// List, add, change or delete alert rules
     #[command(subcommand)]
     Rule(AlertRule),
-    /// List alerts that are made of others
-    Compounds,
     /// List, add, change or delete compound alerts, which combine the states of several modules
     #[command(subcommand)]
     Compound(AlertCompound),
-    /// List the ways by which people are told
-    Ways,
     /// List the alert commands on this node, with the channels that use them
     Commands,
     /// List, add, change or delete notification channels
@@ -42,15 +36,6 @@ pub(crate) enum Alert {
     Delivery {
         #[command(flatten)]
         settings: Settings<SetDelivery>,
-    },
-    /// List what was sent to whom, and how it went, the newest first
-    Messages {
-        /// Filter by state: queued, claimed, handing (sending), sent, failed, held (needs review) or dropped
-        /// (cancelled)
-        #[arg(long)]
-        state: Option<String>,
-        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5_000))]
-        limit: u32,
     },
     /// Show the notification log, and resend or dismiss notifications
     #[command(subcommand)]
@@ -86,10 +71,14 @@ pub(crate) enum Alert {
         #[arg(value_parser = super::monitor::id)]
         module: u64,
     },
+    #[command(flatten)]
+    Released(super::compat::ReleasedAlertList),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertRule {
+    /// List alert rules
+    List,
     /// Add or change a rule
     ///
     /// Example: `elpis alert rule set Disks --modules "disk*" --when "above 90" --notify Mail`
@@ -104,6 +93,8 @@ pub(crate) enum AlertRule {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertCompound {
+    /// List compound alerts
+    List,
     /// Add or change a compound alert
     ///
     /// Example: `elpis alert compound set "Office offline" --agent office --when "ping on line-1 and ping on
@@ -119,6 +110,8 @@ pub(crate) enum AlertCompound {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertChannel {
+    /// List notification channels
+    List,
     /// Add or change a channel
     ///
     /// Example: `elpis alert channel set Phone --to https://ntfy.sh/my-topic`
@@ -133,6 +126,8 @@ pub(crate) enum AlertChannel {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertNotification {
+    /// List notifications with their delivery status, newest first
+    List(NotificationFilter),
     /// Resend a notification that failed or needs review, together with those grouped with it
     Resend {
         /// Notification ID, from `elpis alert notification list`
@@ -143,6 +138,17 @@ pub(crate) enum AlertNotification {
         /// Notification ID, from `elpis alert notification list`
         id: u64,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NotificationFilter {
+    /// Filter by state: queued, claimed, handing (sending), sent, failed, held (needs review) or dropped
+    /// (cancelled)
+    #[arg(long)]
+    pub(crate) state: Option<String>,
+    /// Maximum number of notifications
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5_000))]
+    pub(crate) limit: u32,
 }
 
 #[derive(Debug, Subcommand)]

@@ -118,7 +118,7 @@ pub(crate) enum User {
     Add {
         name: String,
         /// A viewer has read-only access; an admin can change everything
-        #[arg(long, default_value = "reader", value_parser = ["reader", "admin"])]
+        #[arg(long, default_value = "viewer", value_parser = super::compat::role_parser())]
         role: String,
         /// Read the initial password from FILE ("-" for standard input)
         #[arg(long, value_name = "FILE")]
@@ -127,7 +127,7 @@ pub(crate) enum User {
     /// Change a user's role
     Set {
         name: String,
-        #[arg(long, value_parser = ["reader", "admin"])]
+        #[arg(long, value_parser = super::compat::role_parser())]
         role: String,
     },
     /// Delete a user and end all of the user's sessions

@@ -4,6 +4,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use elpis_console::operations::{Field, Operation, ParamLocation};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::FieldType;
+use elpis_monitor::setting::compat::current_name;
 use std::io::Read;
 use std::path::PathBuf;
 
@@ -70,9 +71,9 @@ fn read_file(path: &str) -> Result<String, clap::Error> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns the option name of a setting. The option of a secret takes a file.
-fn option_name(field: &Field) -> &'static str {
-    let dashed = field.name.replace('_', "-");
+/// Returns the option for one of the names of a setting. The option of a secret takes a file.
+fn option_name(field: &Field, name: &str) -> &'static str {
+    let dashed = name.replace('_', "-");
     // Leaking is harmless: it happens once per option in a short-lived process.
     if field.field_type == FieldType::Secret || is_file(field) {
         format!("{dashed}-file").leak()
@@ -84,7 +85,11 @@ fn option_name(field: &Field) -> &'static str {
 impl<O: OperationMarker> Args for Settings<O> {
     fn augment_args(command: Command) -> Command {
         fields(O::OPERATION).into_iter().fold(command, |command, field| {
-            let argument = clap::Arg::new(field.name).long(option_name(&field)).help_heading("Settings");
+            let name = current_name(field.name);
+            let argument = clap::Arg::new(field.name)
+                .long(option_name(&field, name))
+                .aliases((name != field.name).then(|| option_name(&field, field.name)))
+                .help_heading("Settings");
             command.arg(match field.field_type {
                 _ if is_file(&field) => argument.value_name("FILE").help(field.help),
                 FieldType::Number => argument.value_name("NUMBER").help(field.help),

@@ -1,10 +1,11 @@
 //! `elpis alert`, `elpis problem` and `elpis downtime`: alert rules, notification channels, acknowledgements
 //! and downtimes.
 
-use super::monitor::{percent_encode, print_list, print_outcome};
+use super::monitor::{percent_encode, print_list, print_outcome, print_table};
 use super::{edit, time};
 use crate::cli::{
-    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, GlobalOptions, Problem,
+    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, GlobalOptions,
+    NotificationFilter, Problem,
 };
 use crate::locate::ClusterClient;
 use crate::output::{self, cell};
@@ -32,7 +33,8 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             print_outcome(scope, &created, &text);
         }
         Alert::Test { channel, wait } => test_channels(cluster, scope, channel, wait).await?,
-        Alert::Rules => {
+        Alert::Released(released) => Box::pin(alert(cluster, scope, released.into())).await?,
+        Alert::Rule(AlertRule::List) => {
             let rules = cluster.call_api(Method::GET, &path("rules"), None).await?;
             let columns = [
                 "name",
@@ -72,7 +74,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 .await?;
             print_outcome(scope, &deleted, &format!("rule {name} deleted"));
         }
-        Alert::Compounds => {
+        Alert::Compound(AlertCompound::List) => {
             let compounds = cluster.call_api(Method::GET, &path("compounds"), None).await?;
             let if_empty = "no compound alerts; `elpis alert compound set --help` shows how to create one";
             print_list(scope, &compounds, &["name", "agent", "when", "module"], if_empty);
@@ -90,7 +92,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 .await?;
             print_outcome(scope, &deleted, &format!("compound alert {name} deleted"));
         }
-        Alert::Ways => {
+        Alert::Channel(AlertChannel::List) => {
             let channels = cluster.call_api(Method::GET, &path("ways"), None).await?;
             print_list(
                 scope,
@@ -134,23 +136,24 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 ),
             }
         }
-        Alert::Messages { state, limit } => {
+        Alert::Notification(AlertNotification::List(NotificationFilter { state, limit })) => {
             let state = state.map_or_else(String::new, |state| format!("&state={}", percent_encode(&state)));
             let notifications =
                 cluster.call_api(Method::GET, &path(&format!("messages?limit={limit}{state}")), None).await?;
             let columns = ["id", "way", "kind", "agent", "module", "status", "state", "sent", "result"];
             print_list(scope, &add_display_fields(notifications, scope), &columns, "no notifications yet");
         }
-        Alert::Notification(subcommand) => {
-            let (id, action, outcome) = match subcommand {
-                AlertNotification::Resend { id } => {
-                    (id, "resend", "will be resent; `elpis alert notification list` shows its status")
-                }
-                AlertNotification::Dismiss { id } => (id, "dismiss", "dismissed"),
-            };
+        Alert::Notification(AlertNotification::Resend { id }) => {
             let response =
-                cluster.call_api(Method::POST, &path(&format!("messages/{id}/{action}")), None).await?;
-            print_outcome(scope, &response, &format!("notification {id} {outcome}"));
+                cluster.call_api(Method::POST, &path(&format!("messages/{id}/resend")), None).await?;
+            let text =
+                format!("notification {id} will be resent; `elpis alert notification list` shows its status");
+            print_outcome(scope, &response, &text);
+        }
+        Alert::Notification(AlertNotification::Dismiss { id }) => {
+            let response =
+                cluster.call_api(Method::POST, &path(&format!("messages/{id}/dismiss")), None).await?;
+            print_outcome(scope, &response, &format!("notification {id} dismissed"));
         }
         Alert::Status { module } => {
             let mut alerts =
@@ -215,7 +218,7 @@ fn print_untruncated_list(scope: &GlobalOptions, rows: &Value, fields: &[&str], 
     }
     let cells = |row| fields.iter().map(|field| cell(row, field)).collect();
     let rows: Vec<Vec<String>> = rows.as_array().into_iter().flatten().map(cells).collect();
-    output::print(&output::table(fields, &rows, if_empty));
+    print_table(fields, &rows, if_empty);
 }
 
 fn names(list: &Value) -> String {
@@ -265,7 +268,7 @@ async fn test_channels(
 }
 
 /// Reads all pages of the problem list.
-async fn fetch_all_problems(cluster: &ClusterClient) -> Result<Value> {
+pub(super) async fn fetch_all_problems(cluster: &ClusterClient) -> Result<Value> {
     const PAGE_SIZE: usize = 1_000;
     let (mut problems, mut ids) = (Vec::new(), HashSet::new());
     for offset in (0..).step_by(PAGE_SIZE) {

@@ -93,7 +93,7 @@ fn format_stored(all: &Value) -> String {
     };
     let rows: Vec<Vec<String>> = all.as_array().into_iter().flatten().map(row).collect();
     output::table(
-        &["node", "names", "ends", "sha256"],
+        &["node", "names", "expires", "sha256"],
         &rows,
         "no other certificates are stored in the database",
     )
@@ -102,7 +102,11 @@ fn format_stored(all: &Value) -> String {
 /// Formats the details of the active certificate.
 fn format_certificate(certificate: &Value) -> String {
     let field = |key: &str| certificate[key].as_str().unwrap_or_default();
-    let origin = if certificate["given"] == true { "given" } else { "this machine's default certificate" };
+    let origin = if certificate["given"] == true {
+        "custom certificate"
+    } else {
+        "this machine's default certificate"
+    };
     let expires = super::time::format_utc(certificate["ends"].as_i64().unwrap_or_default());
     let mut text = format!(
         "{}: {origin}\nnames {}\nexpires {expires}\nSHA-256 {}\n",

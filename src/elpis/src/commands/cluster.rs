@@ -2,9 +2,7 @@
 //! without the database, except for `elpis cluster servers`.
 
 use super::{secret, status};
-use crate::cli::{
-    AddressAction, Cluster as Asked, DatabaseArgs, GlobalOptions, Init, Join, LogLevel, NodeAction,
-};
+use crate::cli::{AddressAction, Cluster, DatabaseArgs, GlobalOptions, Init, Join, LogLevel, NodeAction};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, bail, ensure};
@@ -17,27 +15,27 @@ use tokio::time::{Instant, sleep};
 const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) async fn cluster(cluster: &ClusterClient, scope: &GlobalOptions, command: Asked) -> Result<()> {
+pub(super) async fn cluster(cluster: &ClusterClient, scope: &GlobalOptions, command: Cluster) -> Result<()> {
     match command {
-        Asked::Init(init) => self::init(cluster, scope, init).await,
-        Asked::Database(args) => database(cluster, scope, &args).await,
-        Asked::AddNode => add_node(cluster, scope).await,
-        Asked::Accept { address, words: join_code } => {
+        Cluster::Init(init) => self::init(cluster, scope, init).await,
+        Cluster::Database(args) => database(cluster, scope, &args).await,
+        Cluster::AddNode => add_node(cluster, scope).await,
+        Cluster::Accept { address, words: join_code } => {
             accept(cluster, scope, &address, &join_code.join(" ")).await
         }
-        Asked::Address(command) => address(cluster, scope, command).await,
-        Asked::Profile { profile } => self::profile(cluster, scope, profile).await,
-        Asked::Roles { node, roles } => self::roles(cluster, scope, node.zip(roles)).await,
-        Asked::Recover(recover) => super::recover::recover(cluster, scope, recover).await,
-        Asked::Servers => {
+        Cluster::Address(command) => address(cluster, scope, command).await,
+        Cluster::Profile { profile } => self::profile(cluster, scope, profile).await,
+        Cluster::Roles { node, roles } => self::roles(cluster, scope, node.zip(roles)).await,
+        Cluster::Recover(recover) => super::recover::recover(cluster, scope, recover).await,
+        Cluster::Servers => {
             let servers = cluster.call_api(Method::GET, "/api/v1/servers", None).await?;
             let columns =
                 ["node", "type", "status", "master", "queued", "lag_s", "threads", "started", "version"];
             super::monitor::print_list(scope, &servers, &columns, "no servers are listed yet");
             Ok(())
         }
-        Asked::Status { watch: true } => status::watch(cluster, scope.json).await,
-        Asked::Status { watch: false } => {
+        Cluster::Status { watch: true } => status::watch(cluster, scope.json).await,
+        Cluster::Status { watch: false } => {
             let cluster_status = cluster.call_node(Method::GET, "/v1/status", None).await?;
             if scope.json {
                 output::print_json(&cluster_status);

@@ -7,6 +7,7 @@ use crate::cli::{Audit, Config, GlobalOptions, Group, Settings, SettingsAction};
 use crate::locate::ClusterClient;
 use crate::output::{self, cell};
 use anyhow::{Context, Result, ensure};
+use elpis_monitor::setting::compat::current_name;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -111,6 +112,7 @@ fn print_objects(objects: &Value) {
         let owner = object["of"].as_str().map_or_else(String::new, |owner| format!(" of {owner}"));
         let change = |change: &Value| {
             let [setting, before, after] = [0, 1, 2].map(|part| change[part].as_str().unwrap_or_default());
+            let setting = current_name(setting);
             match before.is_empty() && after.is_empty() {
                 true => setting.to_owned(),
                 false => format!("{setting} {before:?} -> {after:?}"),
@@ -180,7 +182,10 @@ pub(super) fn print_settings(scope: &GlobalOptions, settings: &Value) {
         return;
     }
     let row = |(name, value): (&String, &Value)| {
-        vec![name.replace('_', "-"), truncate_cell(value.as_str().unwrap_or_default().to_owned())]
+        vec![
+            current_name(name).replace('_', "-"),
+            truncate_cell(value.as_str().unwrap_or_default().to_owned()),
+        ]
     };
     let rows: Vec<Vec<String>> = settings.as_object().into_iter().flatten().map(row).collect();
     output::print(&output::table(&["setting", "value"], &rows, "no settings"));

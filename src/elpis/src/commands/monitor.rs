@@ -6,6 +6,7 @@ use crate::cli::{Agent, Check, CheckAdd, Event, GlobalOptions, Job, Module, Rete
 use crate::locate::ClusterClient;
 use crate::output::{self, cell};
 use anyhow::{Context, Result, ensure};
+use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::time::format_duration;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
@@ -145,7 +146,9 @@ fn show_agent(scope: &GlobalOptions, agent: &Value, modules: &Value) {
         !matches!(name.as_str(), "alias" | "group") && **value != "" && **value != "no"
     });
     let settings: Vec<String> = settings
-        .map(|(name, value)| format!("{} {}", name.replace('_', "-"), value.as_str().unwrap_or_default()))
+        .map(|(name, value)| {
+            format!("{} {}", current_name(name).replace('_', "-"), value.as_str().unwrap_or_default())
+        })
         .collect();
     output::print_line(&output::sanitize(&settings.join(", ")));
     output::print_line("");
@@ -509,9 +512,32 @@ pub(super) fn print_list(scope: &GlobalOptions, response: &Value, fields: &[&str
         .flatten()
         .map(|row| fields.iter().map(|field| format_field(row, field)).collect())
         .collect();
-    let columns: Vec<String> = fields.iter().map(|field| field.replace('_', " ")).collect();
-    let columns: Vec<&str> = columns.iter().map(String::as_str).collect();
-    output::print(&output::table(&columns, &rows, if_empty));
+    print_table(fields, &rows, if_empty);
+}
+
+/// Prints a table whose columns are the given fields of an API response.
+pub(super) fn print_table(fields: &[&str], rows: &[Vec<String>], if_empty: &str) {
+    let headings: Vec<String> = fields.iter().map(|field| column_heading(field)).collect();
+    let headings: Vec<&str> = headings.iter().map(String::as_str).collect();
+    output::print(&output::table(&headings, rows, if_empty));
+}
+
+/// Returns the heading for a JSON field. Released fields cannot be renamed, so some need a clearer one.
+fn column_heading(field: &str) -> String {
+    let name = match field {
+        "criticity" => "severity",
+        "kind" => "type",
+        "limit" => "threshold",
+        "means" => "source",
+        "refused" => "rejected",
+        "running_by" => "node",
+        "shown" => "value",
+        "told" => "notified",
+        "took_ms" => "duration_ms",
+        "way" => "channel",
+        other => current_name(other),
+    };
+    name.replace('_', " ")
 }
 
 /// Maximum number of characters in a table cell. `--json` prints the full value.

@@ -45,7 +45,7 @@ impl RecoveryAction {
         let majority = status.majority.as_ref().map(|line| &line.command);
         let primary = status.database.as_ref().and_then(|line| line.waits.as_ref()).map(|line| &line.command);
         let command = majority.into_iter().chain(primary).find(|command| !command.is_empty())?;
-        match cli::Cli::try_parse_from(command.split_whitespace()).ok()?.command {
+        match cli::try_parse(command.split_whitespace()).ok()?.command {
             cli::Command::Cluster(cli::Cluster::Recover(args)) => {
                 Some(RecoveryAction::Recover { survivors: args.survivors })
             }

@@ -194,7 +194,7 @@ fn format_quorum_loss(line: &Value) -> String {
 }
 
 /// Formats the state of the database that the nodes run.
-fn format_database(database: &Value) -> String {
+pub(super) fn format_database(database: &Value) -> String {
     if !database["primary"].is_string() {
         return String::new();
     }
@@ -238,7 +238,7 @@ fn format_no_primary(wait: &Value) -> String {
 pub(super) fn format_positions(positions: &Value) -> String {
     let mut text = String::new();
     for line in positions.as_array().into_iter().flatten() {
-        let reachability = if line["lives"] == true { "lives" } else { "unreachable" };
+        let reachability = if line["lives"] == true { "online" } else { "unreachable" };
         let reported_at = line["heard"].as_i64().unwrap_or(0);
         let position = match line["position"].as_u64() {
             Some(position) => format!("position {position} as of {}", time::format_utc_ms(reported_at)),

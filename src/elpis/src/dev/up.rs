@@ -3,7 +3,7 @@
 use super::layout::{Layout, NodePorts, Ports, localhost};
 use super::{control, mariadb, process, supervisor, tail};
 use crate::cli::Up;
-use crate::commands::cluster as orders;
+use crate::commands::cluster as cluster_commands;
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail};
@@ -221,7 +221,9 @@ async fn join(layout: &Layout, ports: &Ports, node: &NodePorts) -> Result<()> {
     let joiner = ClusterClient::for_dev_cluster(layout.clone(), Some(node.name.clone()));
     let body = json!({ "address": offer["address"], "words": offer["words"] });
     joiner.call_node(Method::POST, "/v1/cluster/join", Some(&body)).await?;
-    orders::wait_for_join(&joiner, |_, _| {}).await.with_context(|| format!("{} could not join", node.name))
+    cluster_commands::wait_for_join(&joiner, |_, _| {})
+        .await
+        .with_context(|| format!("{} could not join", node.name))
 }
 
 /// Sends a request, and retries on errors because the cluster rejects it while there is no master.

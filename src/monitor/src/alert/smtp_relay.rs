@@ -34,7 +34,7 @@ impl SmtpRelay {
     pub fn parse_list(input: &str) -> Result<Vec<SmtpRelay>, String> {
         // Checked before splitting, because a password may contain a comma. No error repeats the input.
         if input.contains('@') {
-            return Err("an SMTP server's URL must not contain a user name or password; set relay_user and relay_password".into());
+            return Err("an SMTP server's URL must not contain a user name or password; set smtp_user and smtp_password".into());
         }
         let entries = input.split([',', ';']).map(str::trim).filter(|one| !one.is_empty());
         let parse = |(index, entry)| {

@@ -52,7 +52,7 @@ statements! {
         AND CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED)=m.id_alert_action))) LIMIT ?";
     CANCEL = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', o TINYINT PATH '$.o')) v \
         STRAIGHT_JOIN tmessage m ON m.id=v.id SET m.state='dropped', \
-        m.result=ELT(v.o+1, 'somebody had acknowledged it by then', 'it was over by then', 'nobody was told of its begin')";
+        m.result=ELT(v.o+1, 'the problem was acknowledged first', 'the problem was resolved first', 'no trigger had been sent')";
     /// Due notifications, and those not yet due that can be grouped with them. Busy channels are skipped, so
     /// that one channel's backlog cannot hide the notifications of others. A notification is also skipped
     /// while an earlier one for the same alert awaits a retry, so that the resolve arrives last.

@@ -20,7 +20,7 @@ statements! {
         AND r.reference=f.reference SET r.state='queued', r.due_ms=?, r.gather=0, r.result='' \
         WHERE f.kind='fired' AND f.state IN ('failed', 'held') AND (f.id=? OR (f.letter>0 AND f.letter=?)) \
         AND r.state='dropped' AND r.tries=0";
-    DISMISS = "UPDATE tmessage SET state='dropped', result='somebody dismissed it' \
+    DISMISS = "UPDATE tmessage SET state='dropped', result='dismissed by an operator' \
         WHERE state IN ('failed', 'held') AND (id=? OR (letter>0 AND letter=?))";
     /// The latest trigger of each open problem, if it failed.
     FAILED_TRIGGERS = "SELECT m.id FROM tmessage m JOIN talert_template_modules w ON w.id_agent_module=m.id_agent_module \

@@ -312,7 +312,7 @@ async fn acknowledging_a_problem_cancels_its_escalation() {
     let names: Vec<_> = later.iter().map(|one| (one.channel, one.payload.module.as_str())).collect();
     assert_eq!(names, [(7, "mine"), (7, "open"), (8, "open")]);
     let dropped = world.db.rows("SELECT result FROM tmessage WHERE state='dropped'").await.unwrap();
-    assert_eq!(dropped, ["somebody had acknowledged it by then"]);
+    assert_eq!(dropped, ["the problem was acknowledged first"]);
     let events =
         world.db.rows("SELECT event FROM tevent WHERE event_type='alert_manual_validation'").await.unwrap();
     assert_eq!(events, ["mine was acknowledged by kim: replacing it"]);
@@ -331,7 +331,7 @@ async fn acknowledging_a_problem_cancels_its_escalation() {
         due.iter().filter(|one| one.kind == NotificationKind::Recovered).map(|one| one.channel).collect();
     assert_eq!(resolve_channels, [7]);
     let dropped_resolves_sql = "SELECT result FROM tmessage WHERE state='dropped' AND kind='recovered'";
-    assert_eq!(world.db.rows(dropped_resolves_sql).await.unwrap(), ["nobody was told of its begin"]);
+    assert_eq!(world.db.rows(dropped_resolves_sql).await.unwrap(), ["no trigger had been sent"]);
     // Resolving the problem clears its acknowledgement.
     let mut batch = world.next_batch();
     batch.alerts.ended_acks.insert(acknowledged.id, NOW);

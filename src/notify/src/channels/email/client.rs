@@ -59,7 +59,7 @@ impl SmtpClient {
         let servers = SmtpRelay::parse_list(&settings.servers)?;
         if servers.is_empty() {
             return Err(
-                "no SMTP server is set; run `elpis alert delivery --relay smtp://HOST:PORT`".to_owned()
+                "no SMTP server is set; run `elpis alert delivery --smtp-server smtp://HOST:PORT`".to_owned()
             );
         }
         let sender = match settings.sender.as_str() {

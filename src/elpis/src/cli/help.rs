@@ -1,0 +1,60 @@
+//! The top-level help, which groups the commands by task.
+
+use clap::Command;
+use std::fmt::Write;
+
+/// The headings of `elpis --help`, each with its commands.
+pub(super) const GROUPS: &[(&str, &[&str])] = &[
+    ("Daily operation", &["status", "problem", "event", "downtime"]),
+    ("Monitoring configuration", &["agent", "module", "check", "group", "alert", "settings", "config"]),
+    ("Data", &["database", "history", "backup", "housekeeping", "run-history"]),
+    ("Cluster", &["cluster", "join", "node", "job", "update", "appliance"]),
+    ("Access", &["user", "audit", "certificate"]),
+    ("Tools", &["support-bundle", "tentacle-client", "dev", "completion"]),
+    (
+        "Daemons (started by systemd)",
+        &[
+            "tentacle-server",
+            "data-server",
+            "network-server",
+            "worker",
+            "console",
+            "db-gate",
+            "address-keeper",
+            "log-forwarder",
+        ],
+    ),
+];
+
+/// Replaces clap's flat list of commands with [`GROUPS`].
+pub(super) fn group_commands(root: Command) -> Command {
+    let styles = root.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        let _ = writeln!(template, "\n{header}{heading}:{header:#}");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(template, "  {literal}{:width$}{literal:#}  {about}", command.get_name());
+        }
+    }
+    let _ = write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    root.help_template(template)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_visible_command_is_in_one_group() {
+        let root = crate::cli::command();
+        let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut commands: Vec<&str> = visible.map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, commands);
+    }
+}
