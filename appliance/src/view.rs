@@ -179,7 +179,7 @@ pub fn detail_lines(info: &MachineInfo, status: Option<&Status>) -> Vec<(&'stati
         }
         detail_lines.push(("Agents", format!("{address}, port {TENTACLE_PORT} (Tentacle)")));
         if let Some(fingerprint) = &info.ssh_fingerprint {
-            detail_lines.push(("SSH", format!("enabled for root, key {fingerprint}")));
+            detail_lines.push(("SSH", format!("root login, key {fingerprint}")));
         }
         if let Some(code) = &info.code {
             detail_lines.push(("Join code", format!("words: {code}")));

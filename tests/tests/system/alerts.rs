@@ -1,6 +1,7 @@
 //! Notifications and acknowledgements on a cluster of real processes, with an SMTP server and a webhook
 //! receiver that record their input.
 
+use crate::support::decode_base64;
 use crate::support::dev::DevCluster;
 use crate::support::recorder::{Behavior, Recorder};
 use serde_json::Value;
@@ -59,10 +60,19 @@ fn wait_for_rules_loaded(dev: &DevCluster, downtimes: usize) {
     });
 }
 
-/// Returns the value of an email header.
+/// Returns the value of an email header, unfolded and with its RFC 2047 encoded words decoded.
 fn header(email: &str, name: &str) -> String {
-    let line = email.lines().find_map(|line| line.strip_prefix(&format!("{name}: ")));
-    line.unwrap_or_else(|| panic!("no {name} header in {email}")).to_owned()
+    // Whitespace between two encoded words is not part of the value.
+    let unfolded = email.replace("\r\n ", " ").replace("?= =?", "?==?");
+    let line = unfolded.lines().find_map(|line| line.strip_prefix(&format!("{name}: ")));
+    let mut parts = line.unwrap_or_else(|| panic!("no {name} header in {email}")).split("=?utf-8?b?");
+    let mut value = parts.next().unwrap().to_owned();
+    for part in parts {
+        let (encoded, plain) = part.split_once("?=").unwrap();
+        value.push_str(&String::from_utf8(decode_base64(encoded)).unwrap());
+        value.push_str(plain);
+    }
+    value
 }
 
 #[test]
@@ -70,7 +80,7 @@ fn notifies_once_acknowledges_and_sends_recovery() {
     let dev = DevCluster::up(&[]);
     let (smtp, web) = (Recorder::smtp(Behavior::AcceptAll), Recorder::webhook());
     let (success, output) = dev.try_run(&["alert", "test"]);
-    assert!(!success && output.contains("elpis alert setup --mail"), "{output}");
+    assert!(!success && output.contains("elpis alert setup --email"), "{output}");
     let address = format!("smtp://127.0.0.1:{}", smtp.port);
     dev.run(&["alert", "setup", "--mail", "kim@example.org", "--relay", &address]);
     dev.run(&["alert", "test"]);
@@ -104,7 +114,7 @@ fn notifies_once_acknowledges_and_sends_recovery() {
         "{problem}"
     );
     let fired = smtp.received().pop().unwrap();
-    assert!(header(&fired, "Subject").contains("critical: disk / on db-2 (96, critical from 90)"), "{fired}");
+    assert!(header(&fired, "Subject").contains("critical: disk / on db-2 (96, critical at ≥ 90)"), "{fired}");
     let notified: Value = serde_json::from_str(&web.received()[0]).unwrap();
     assert_eq!(
         (&notified["problems"][0]["value"], &notified["possible_repeat"]),
@@ -263,10 +273,7 @@ fn runs_command_for_problem_and_recovery() {
         "command: page --for _agent_ _module_ _data_ \"_dataunit_\"",
     ]);
     let (success, output) = dev.try_run(&["alert", "test", "Pager"]);
-    assert!(
-        !success && output.contains("there is no folder ") && output.contains("/commands; make it"),
-        "{output}"
-    );
+    assert!(!success && output.contains("/commands does not exist; create it"), "{output}");
     let listed = || {
         let commands = dev.json(&["alert", "commands"]);
         let row = |item: &Value| {

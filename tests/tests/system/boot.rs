@@ -46,13 +46,13 @@ fn a_machine_works_after_its_first_boot() {
     );
     let usb_drive = Disk::usb_drive(&boot_config);
     let guest = Guest::with_usb_drive(Firmware::Secure { ours: true }, &usb_drive, &logs);
-    let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     print_boot_time(&guest, "UEFI with Secure Boot, from the install media", elapsed);
     // Wait for the last lines, because the screen is drawn from the top.
-    guest.wait_for_text("a restart loses it", TIMEOUT);
+    guest.wait_for_text("in memory, lost on restart", TIMEOUT);
     let screen = guest.screen();
     assert_eq!(screen.matches("Problem").count(), 1, "{screen}");
-    assert!(screen.contains("elpis.txt, line 3: elpis.colour: not known"), "{screen}");
+    assert!(screen.contains("elpis.txt, line 3: elpis.colour: unknown option"), "{screen}");
     assert!(screen.contains("north"), "{screen}");
     // Sign in through the console, over TLS with the machine's own certificate.
     let api = Api::first_sign_in(&guest, &guest);
@@ -63,10 +63,7 @@ fn a_machine_works_after_its_first_boot() {
     );
     assert_eq!(api.get("/api/v1/certificate")["sha256"], fingerprint);
     let page = api.curl("/cluster", &[]);
-    let why = page
-        .split("profile ")
-        .find(|text| text.contains(" chosen: "))
-        .and_then(|text| text.split('<').next());
+    let why = page.split("selected profile ").nth(1).and_then(|text| text.split('<').next());
     println!("profile {}", why.unwrap_or("not chosen"));
     // An emulated processor is slow even when idle.
     assert_eq!(profile(&guest), "metro", "{page}");
@@ -87,7 +84,7 @@ fn a_machine_works_after_its_first_boot() {
     guest.press("l", "");
     // Expect any journal line, or the message that there is none.
     guest.wait_until("recent errors are shown", TIMEOUT, || {
-        ["kernel: ", "systemd[", "elpis[", "Nothing went wrong"]
+        ["kernel: ", "systemd[", "elpis[", "No errors or warnings since boot"]
             .iter()
             .any(|text| guest.screen().contains(text))
     });
@@ -102,16 +99,16 @@ fn a_factory_reset_erases_the_journal() {
     let logs = LogServer::start("reset");
     let usb_drive = Disk::usb_drive(&format!("name = north\nlogs = {}\n", logs.config_value()));
     let guest = Guest::with_usb_drive(Firmware::Bios, &usb_drive, &logs);
-    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     let count_in_journal = |text: &str| logs.records().matches(text).count();
     guest.wait_until("the journal reaches the log server", TIMEOUT, || {
-        count_in_journal("formed a cluster of one") == 1
+        count_in_journal("formed a single-node cluster") == 1
     });
     assert_eq!(count_in_journal("Linux version "), 1);
     guest.press("f", "> _");
-    guest.press("north\r", "starts anew");
+    guest.press("north\r", "this node is being reset");
     guest.wait_until("the journal after the reset reaches the log server", BOOT_TIMEOUT, || {
-        count_in_journal("formed a cluster of one") == 2
+        count_in_journal("formed a single-node cluster") == 2
     });
     assert_eq!(count_in_journal("Linux version "), 1, "the journal from before the reset still exists");
 }
@@ -131,9 +128,9 @@ fn check_emergency_shell(guest: &Guest, api: &Api<'_>, logs: &LogServer) {
     guest.press("b1234\r", "there is no code for this machine");
     let response = api.post("/api/v1/emergency-login", &json!({}));
     let code = response["code"].as_str().unwrap_or_else(|| panic!("no code: {response}"));
-    guest.press(&format!("b{code}\r"), "A shell as root, for a quarter of an hour;");
+    guest.press(&format!("b{code}\r"), "Root shell for 15 minutes.");
     guest.press("echo $((6 * 7)) $(id -u) $(hostname)\r", "42 0 north");
-    guest.press("exit\r", "Working, can lose 0 nodes");
+    guest.press("exit\r", "Running, tolerates 0 failed nodes");
     assert!(api.get("/api/v1/emergency-login")["made"].is_null(), "the code must be single-use");
     guest.wait_until("the shell input reaches the log server", TIMEOUT, || {
         logs.records().contains("echo $((6 * 7))")
@@ -144,7 +141,7 @@ fn check_emergency_shell(guest: &Guest, api: &Api<'_>, logs: &LogServer) {
 fn check_ssh(guest: &Guest, key: &SshKey, logs: &LogServer) {
     let audit = key.run(guest, "id -u && elpis appliance audit").unwrap();
     assert!(audit.starts_with("0\n") && !audit.contains("FAIL"), "{audit}");
-    assert!(audit.contains("pass  SSH lets in whose keys were given, and nobody else"), "{audit}");
+    assert!(audit.contains("pass  SSH allows only the configured keys"), "{audit}");
     check_alert_command(guest, key);
     check_sftp_backup(guest, key);
     // Members of `elpis-readers` can view everything but change nothing.
@@ -153,11 +150,12 @@ fn check_ssh(guest: &Guest, key: &SshKey, logs: &LogServer) {
         key.run(guest, &format!("{as_viewer} agent list 2>&1; {as_viewer} module run 1 2>&1; true")).unwrap();
     assert!(
         viewer_output.contains("127.0.0.1")
-            && viewer_output.contains("change nothing; module run was not done"),
+            && viewer_output.contains("Permission denied for module run: ")
+            && viewer_output.contains("has read-only access"),
         "{viewer_output}"
     );
     // The screen is redrawn after a login.
-    guest.wait_for_text(&format!("on for root, key {}", key.host_fingerprint()), TIMEOUT);
+    guest.wait_for_text(&format!("root login, key {}", key.host_fingerprint()), TIMEOUT);
     let error = SshKey::new().run(guest, "id").unwrap_err();
     assert!(error.contains("Permission denied (publickey)"), "{error}");
     let terminal_output = key.run_interactive(guest, "echo $((6 * 9)) by ssh\nexit\n");
@@ -171,7 +169,7 @@ fn check_ssh(guest: &Guest, key: &SshKey, logs: &LogServer) {
     });
     // This also ends the current session, possibly before the command can report success.
     let _ = key.run(guest, "elpis appliance ssh none");
-    guest.wait_until("SSH is disabled", TIMEOUT, || !guest.screen().contains("on for root, key"));
+    guest.wait_until("SSH is disabled", TIMEOUT, || !guest.screen().contains("root login, key"));
     assert!(key.run(guest, "id").is_err(), "SSH still accepts the key");
 }
 
@@ -198,7 +196,8 @@ fn check_sftp_backup(guest: &Guest, key: &SshKey) {
                  elpis job run backup";
     key.run(guest, command).unwrap();
     guest.wait_until("the SFTP server rejects the key", BOOT_TIMEOUT, || {
-        key.run(guest, "elpis job list --json").is_ok_and(|output| output.contains("refuses the key"))
+        key.run(guest, "elpis job list --json")
+            .is_ok_and(|output| output.contains("rejected the private key"))
     });
     key.run(guest, "elpis settings set --backup-folder ''").unwrap();
 }
@@ -228,20 +227,20 @@ fn a_machine_installed_on_disk_survives_a_power_cut() {
     let Some(_lock) = lock_emulator() else { return };
     let disk = Disk::new();
     let guest = Guest::from_medium(Firmware::Bios, Some(&disk));
-    guest.wait_for_text("i installs on a disk", BOOT_TIMEOUT);
+    guest.wait_for_text("press i to install on a disk", BOOT_TIMEOUT);
     guest.press("i", "vda           12 GB");
     guest.press("vda\r", "installing on vda");
     let started = Instant::now();
     guest.wait_for_text("Install   on vda done", BOOT_TIMEOUT);
     println!("installed in {:.0} s", started.elapsed().as_secs_f64());
-    guest.press("p", "p again does it");
+    guest.press("p", "Press p again to confirm");
     guest.press("p", "powering off");
     guest.wait_for_power_off(TIMEOUT);
 
     let logs = LogServer::start("disk");
     let usb_drive = Disk::usb_drive(&format!("logs = {}\n", logs.config_value()));
     let guest = Guest::with_logs(Firmware::Bios, &disk, Some(&usb_drive), &logs, 15);
-    let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     print_boot_time(&guest, "BIOS, from the disk", elapsed);
     let boot_count = || logs.records().matches("Linux version ").count();
     guest.wait_until("the journal reaches the log server", TIMEOUT, || boot_count() > 0);
@@ -261,7 +260,7 @@ fn a_machine_installed_on_disk_survives_a_power_cut() {
     // The settings from the USB drive are persisted. DHCP assigns a different address this time.
     let before = boot_count();
     let guest = Guest::with_logs(Firmware::Uefi, &disk, None, &logs, 77);
-    let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     print_boot_time(&guest, "UEFI, from the disk, after a power cut", elapsed);
     guest.wait_until("the journal of this boot reaches the log server", TIMEOUT, || boot_count() > before);
     assert!(!guest.screen().contains("Problem"), "{}", guest.screen());
@@ -291,7 +290,7 @@ fn survives_repeated_power_cuts() {
     let disk = Disk::new();
     Guest::with_options("elpis.install=auto", &disk).wait_for_power_off(BOOT_TIMEOUT);
     let guest = Guest::from_disk(Firmware::Bios, &disk);
-    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     Api::first_sign_in(&guest, &guest);
     drop(guest);
     let mut accepted = 0;
@@ -305,7 +304,7 @@ fn survives_repeated_power_cuts() {
             continue;
         }
         let guest = Guest::from_disk(firmware, &disk);
-        let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+        let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
         let api = Api::sign_in(&guest, NEW_PASSWORD);
         guest.wait_until("the reports accepted before the cut are stored", TIMEOUT, || {
             api.has_all_values_up_to("load", accepted)
@@ -323,7 +322,7 @@ fn survives_repeated_power_cuts() {
         );
     }
     let guest = Guest::from_disk(Firmware::Bios, &disk);
-    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     let api = Api::sign_in(&guest, NEW_PASSWORD);
     guest.wait_until("the reports accepted before the last cut are stored", TIMEOUT, || {
         api.has_all_values_up_to("load", accepted)

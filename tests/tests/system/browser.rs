@@ -70,7 +70,7 @@ async fn browser_shows_a_live_failover() {
     // The second node's cluster page accepts the first node's session and shows that three nodes share the
     // work.
     driver.goto(&format!("{second}/cluster")).await;
-    driver.wait_text("gives out leases").await;
+    driver.wait_text("grants leases").await;
     driver.wait_in("#live-state", "Live").await;
     driver.run(SET_MARKER).await;
     for name in ["n1", "n2", "n3"] {

@@ -1,8 +1,7 @@
 //! The support bundle of a real cluster has the promised contents and no secrets. All its bytes are searched
 //! for every password, key, token and join code of the cluster, in every encoding in which they occur.
 
-use crate::support::dev;
-use crate::support::web;
+use crate::support::{decode_base64, dev, web};
 use dev::DevCluster;
 use elpis_node_api::{Frame, Hello, Method, Role, VERSION, Welcome};
 use serde_json::Value;
@@ -95,16 +94,6 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-fn decode_base64(text: &str) -> Vec<u8> {
-    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let digits: Vec<usize> = text.chars().filter_map(|c| DIGITS.find(c)).collect();
-    let decode_group = |four: &[usize]| {
-        let n = four.iter().enumerate().fold(0, |n, (i, d)| n | d << (18 - 6 * i));
-        [n >> 16, n >> 8, n].map(|n| u8::try_from(n & 0xff).unwrap())[..four.len() - 1].to_vec()
-    };
-    digits.chunks(4).flat_map(decode_group).collect()
-}
-
 /// Collects every file under a directory, by relative path.
 fn collect_files(folder: &Path, top: &Path, into: &mut BTreeMap<String, Vec<u8>>) {
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -142,7 +131,7 @@ async fn bundle_is_complete_and_has_no_secrets() {
     let out = dev.dir().parent().unwrap().join(format!("bundle-{}.tar.gz", std::process::id()));
     let response = dev.json(&["support-bundle", "--out", &out.display().to_string()]);
     let (overwritten, text) = dev.try_run(&["support-bundle", "--out", &out.display().to_string()]);
-    assert!(!overwritten && text.contains("is there already"), "{text}");
+    assert!(!overwritten && text.contains("already exists"), "{text}");
     assert_eq!(std::fs::metadata(&out).unwrap().permissions().mode() & 0o777, 0o600);
     let unpacked = tempfile::tempdir().unwrap();
     let status = Command::new("tar").arg("-xzf").arg(&out).arg("-C").arg(unpacked.path()).status().unwrap();

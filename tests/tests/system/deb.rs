@@ -98,9 +98,11 @@ fn package_installs_sets_up_a_node_and_purges() {
     std::fs::write(&config_file, "# north\nntp = 10.0.0.1\ncolour = blue\n").unwrap();
     let (success, output) = debian.run_setup();
     assert!(!success, "{output}");
-    for why in
-        ["elpis.txt, line 3: elpis.colour: not known", "are for the appliance", "mend /etc/elpis/elpis.txt"]
-    {
+    for why in [
+        "elpis.txt, line 3: elpis.colour: unknown option",
+        "are for the appliance",
+        "fix /etc/elpis/elpis.txt",
+    ] {
         assert!(output.contains(why), "{why} in {output}");
     }
     // Without a configured address, the node follows address changes. This case runs twice, so that the

@@ -76,8 +76,8 @@ fn checks_continue_when_the_master_dies() {
         "/dev/null",
     ];
     let (success, output) = dev.try_run(&external_database);
-    assert!(!success && output.contains("run the database themselves"), "{output}");
-    for (node, expected) in [("n9", "there is no node n9"), ("n1", "is the primary already")] {
+    assert!(!success && output.contains("has a managed database"), "{output}");
+    for (node, expected) in [("n9", "node n9 does not exist"), ("n1", "is already the primary")] {
         let (moved, output) = dev.try_run(&["database", "switchover", node]);
         assert!(!moved && output.contains(expected), "{output}");
     }
@@ -111,7 +111,7 @@ fn checks_continue_when_the_master_dies() {
         },
     );
     println!("{master} (master) killed: every shard owned after {elapsed:?}");
-    let down = format!("{master} is down: others do its work");
+    let down = format!("{master} is down: other nodes are taking over its work");
     let events = ["event", "list", "--kind", "cluster"];
     let elapsed =
         dev.wait_for_json("an event reports the failure", Duration::from_secs(15), &events, |events| {

@@ -89,7 +89,7 @@ async fn archives_to_managed_database_and_survives_its_failover() {
 
     // Invalid settings must not leave any servers behind.
     let (success, output) = dev.try_run(&["history", "set", "--here", "--days", "30", "--keep", "5"]);
-    assert!(!success && output.contains("give more than"), "{output}");
+    assert!(!success && output.contains("use more than"), "{output}");
     assert!(dev.json(&STATUS)["history"].is_null());
 
     // A single command sets everything up.
@@ -211,7 +211,7 @@ async fn uses_a_dedicated_disk_and_never_fills_it() {
     main_database(&dev).await.execute(old).await.unwrap();
     run_archiving(&dev, "old text samples are copied", |report| report["texts"]["rows"] == 2);
     let filler = disk.fill();
-    report("the history database is low on space but readable", "takes no more samples");
+    report("the history database is low on space but readable", "archiving is paused because the disk of");
     // Reducing the retention frees space without any other action.
     dev.run(&["history", "set", "--text-keep", "100"]);
     dev.run(&["job", "run", "history"]);

@@ -23,7 +23,7 @@ fn port_lists_match() {
     let set = filter.lines().find_map(|line| line.trim().strip_prefix("tcp dport {")).unwrap();
     let open: BTreeSet<u16> =
         set.split('}').next().unwrap().split(',').map(|port| port.trim().parse().unwrap()).collect();
-    let documented: BTreeSet<u16> = read("docs/ports.md")
+    let documented: BTreeSet<u16> = read("docs/reference/ports.md")
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split("/tcp").next()?.parse().ok())
         .collect();
@@ -31,7 +31,7 @@ fn port_lists_match() {
     let ssh = read("systemd/elpis-ssh.service");
     let ssh_port = ssh.split("turned_on { ").nth(1).unwrap().split(' ').next().unwrap();
     let all: BTreeSet<u16> = open.iter().copied().chain([ssh_port.parse().unwrap()]).collect();
-    assert_eq!(documented, all, "docs/ports.md and the packet filter");
+    assert_eq!(documented, all, "docs/reference/ports.md and the packet filter");
     let mut listened = BTreeSet::new();
     for (_, text) in units() {
         let words: Vec<&str> = text.split_whitespace().collect();
@@ -58,7 +58,11 @@ fn discovery_address_matches_filter_and_docs() {
     );
     let udp = filter.lines().filter(|line| line.contains("udp dport") && !line.contains("sport"));
     assert_eq!(udp.count(), 1);
-    let row = read("docs/ports.md").lines().find(|line| line.contains("/udp")).unwrap_or_default().to_owned();
+    let row = read("docs/reference/ports.md")
+        .lines()
+        .find(|line| line.contains("/udp"))
+        .unwrap_or_default()
+        .to_owned();
     assert!(row.starts_with(&format!("| {port}/udp |")) && row.contains(&address), "{row}");
 }
 

@@ -8,8 +8,8 @@ use serde_json::Value;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
-const LEVEL_CHANGED_MESSAGE: &str = "log level changed for a while";
-const LEVEL_RESET_MESSAGE: &str = "log level back to what it was";
+const LEVEL_CHANGED_MESSAGE: &str = "log level changed temporarily";
+const LEVEL_RESET_MESSAGE: &str = "log level restored to its initial value";
 
 /// Returns the processes of a development node, which has no virtual IPs.
 fn processes() -> Vec<&'static str> {
@@ -78,9 +78,9 @@ fn log_level_changes_at_runtime_and_expires() {
     assert!(levels.as_array().unwrap().iter().all(|one| one["directives"] == "default"), "{levels}");
 
     for (args, expected) in [
-        (["n1", "noisy"], "is no log directive"),
-        (["n1", "elpis_probe"], "is no log directive"),
-        (["n9", "debug"], "there is no node n9"),
+        (["n1", "noisy"], "is not a valid log directive"),
+        (["n1", "elpis_probe"], "is not a valid log directive"),
+        (["n9", "debug"], "node n9 does not exist"),
     ] {
         let (success, text) = dev.try_run(&[&["node", "log-level"], &args[..]].concat());
         assert!(!success && text.contains(expected), "{text}");

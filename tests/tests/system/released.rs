@@ -102,7 +102,7 @@ fn released_data_opens_and_responses_keep_their_fields() {
         purge(jobs).is_some_and(|job| job["state"] == "done")
     });
     let (success, output) = dev.try_run(&["job", "run", "cleaning"]);
-    assert!(!success && output.contains("there is no job cleaning; jobs are "), "{output}");
+    assert!(!success && output.contains("there is no job cleaning; the available jobs are "), "{output}");
     check_archiving(&dev);
 }
 

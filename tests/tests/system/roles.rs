@@ -66,7 +66,7 @@ fn roles_split_the_work_and_fail_over() {
         dev.run(&["cluster", "roles", name, roles]);
     }
     let (success, output) = dev.try_run(&["cluster", "roles", "n1", "console"]);
-    assert!(!success && output.contains("nobody would take agents' files"), "{output}");
+    assert!(!success && output.contains("agent reports would not be processed"), "{output}");
     dev.wait_for_json("the work is split", TIMEOUT, &STATUS, |status| {
         shard_counts(status) == [(SHARD_COUNT, 0), (0, SHARD_COUNT), (0, 0)]
     });

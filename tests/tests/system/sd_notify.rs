@@ -43,7 +43,7 @@ fn reports_readiness_status_and_watchdog_to_systemd() {
     let (started, mut received) = (Instant::now(), Vec::new());
     let enough = |received: &[String]| {
         let beats = received.iter().filter(|line| *line == "WATCHDOG=1").count();
-        beats >= 3 && received.iter().any(|line| line == "STATUS=waits for the node agent")
+        beats >= 3 && received.iter().any(|line| line == "STATUS=waiting for the node daemon")
     };
     while !enough(&received) {
         let remaining = TIMEOUT.saturating_sub(started.elapsed());

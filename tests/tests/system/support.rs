@@ -25,6 +25,17 @@ pub(crate) fn root() -> PathBuf {
     std::fs::canonicalize("..").unwrap()
 }
 
+/// Decodes Base64, ignoring padding and whitespace.
+pub(crate) fn decode_base64(text: &str) -> Vec<u8> {
+    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let digits: Vec<usize> = text.chars().filter_map(|c| DIGITS.find(c)).collect();
+    let decode_group = |four: &[usize]| {
+        let n = four.iter().enumerate().fold(0, |n, (i, d)| n | d << (18 - 6 * i));
+        [n >> 16, n >> 8, n].map(|n| u8::try_from(n & 0xff).unwrap())[..four.len() - 1].to_vec()
+    };
+    digits.chunks(4).flat_map(decode_group).collect()
+}
+
 static BUSY: Mutex<bool> = Mutex::new(false);
 static FREE: Condvar = Condvar::new();
 

@@ -21,7 +21,7 @@ fn three_machines_join_and_survive_one_failure() {
     let Some(_lock) = lock_emulator() else { return };
     let switch = Switch::new();
     let first = Guest::on_switch(&switch.port(1), "");
-    let elapsed = first.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let elapsed = first.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     print_boot_time(&first, "first machine", elapsed);
     let selected_profile = profile(&first);
     println!("selected profile: {selected_profile}");
@@ -29,10 +29,10 @@ fn three_machines_join_and_survive_one_failure() {
     let (address, secret) = join_code.split_once(' ').unwrap();
     let options = format!("elpis.join={address} elpis.words={}", secret.replace(' ', "-"));
     let second = Guest::on_switch(&switch.port(2), &options);
-    let elapsed = second.wait_for_text("Working, can lose 0 nodes: add one more", BOOT_TIMEOUT * 2);
+    let elapsed = second.wait_for_text("Running, tolerates 0 failed nodes: add one more", BOOT_TIMEOUT * 2);
     print_boot_time(&second, "second machine, with a join code at boot", elapsed);
     let third = Guest::on_switch(&switch.port(3), "");
-    third.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT * 2);
+    third.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT * 2);
     let api = Api::first_sign_in(&first, &first);
     first.wait_until("the third machine is discovered", TIMEOUT, || {
         let waiting = &api.get("/api/v1/cluster/accept")["waiting"][0];
@@ -45,7 +45,7 @@ fn three_machines_join_and_survive_one_failure() {
     first.wait_until("the third machine is added", BOOT_TIMEOUT * 2, || {
         let accept = &api.get("/api/v1/cluster/accept")["accept"];
         let error = accept["error"].as_str().unwrap_or_default();
-        if error.contains("the talk with the other side failed") && retries < 2 {
+        if error.contains("communication with the peer failed") && retries < 2 {
             // With three busy guests the response can be too late. Retry, as an operator would.
             retries += 1;
             api.post("/api/v1/cluster/accept", &request);
@@ -55,7 +55,7 @@ fn three_machines_join_and_survive_one_failure() {
         accept["done"] == true
     });
     println!("added {:.0} s after its join code was sent", started.elapsed().as_secs_f64());
-    let joined = first.wait_for_text("Working, can lose 1 node", BOOT_TIMEOUT * 2);
+    let joined = first.wait_for_text("Running, tolerates 1 failed node", BOOT_TIMEOUT * 2);
     println!(
         "third machine joined after {:.0} s; three nodes {:.0} s after the first was powered on",
         started.elapsed().as_secs_f64(),
@@ -99,7 +99,7 @@ fn last_machine_recovers_quorum_from_its_screen() {
     let Some(_lock) = lock_emulator() else { return };
     let switch = Switch::new();
     let first = Guest::on_switch(&switch.port(1), "");
-    first.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    first.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     let password = first.wait_for_word("admin, password ", TIMEOUT);
     let join_code = first.request_join_code("");
     let (address, secret) = join_code.split_once(' ').unwrap();
@@ -108,11 +108,11 @@ fn last_machine_recovers_quorum_from_its_screen() {
     first.wait_for_text("10.9.0.2:7946        up        replica", BOOT_TIMEOUT * 2);
     drop(first);
     second.wait_for_text("Waiting for 1 more node", BOOT_TIMEOUT);
-    second.wait_for_text("The key g goes on without them", BOOT_TIMEOUT);
+    second.wait_for_text("Press g to continue without them", BOOT_TIMEOUT);
     second.press("g", "type their names");
-    second.press("guest-1\r", "is the only node of generation 2");
+    second.press("guest-1\r", "is now the only node (generation 2)");
     let started = Instant::now();
-    second.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    second.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     println!("working alone {:.0} s after the command", started.elapsed().as_secs_f64());
     // Signing in proves that the database works, because sessions are stored there.
     Api::sign_in(&second, &password);
@@ -151,7 +151,7 @@ fn rolling_update_of_three_machines() {
     println!("three machines updated {:.0} s after the command", started.elapsed().as_secs_f64());
     for guest in guests {
         guest.wait_for_text(&format!("Elpis {old}.1"), TIMEOUT);
-        guest.wait_for_text("Working, can lose 1 node", BOOT_TIMEOUT);
+        guest.wait_for_text("Running, tolerates 1 failed node", BOOT_TIMEOUT);
     }
     let run_history = Api::sign_in(&guests[1], NEW_PASSWORD).get("/api/v1/ledger");
     println!("run history: {run_history}");
@@ -187,7 +187,7 @@ fn install_cluster(switch: &Switch) -> InstalledCluster {
         let guest = Guest::installed_on_switch(&port, firmware, &disk, logs);
         match guests.first() {
             None => {
-                guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+                guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
             }
             Some(first) => {
                 let replica_line = format!("10.9.0.{number}:7946        up        replica");
@@ -198,7 +198,7 @@ fn install_cluster(switch: &Switch) -> InstalledCluster {
         guests.push(guest);
         disks.push(disk);
     }
-    guests[0].wait_for_text("Working, can lose 1 node", BOOT_TIMEOUT);
+    guests[0].wait_for_text("Running, tolerates 1 failed node", BOOT_TIMEOUT);
     InstalledCluster { guests, disks, logs }
 }
 
@@ -242,7 +242,7 @@ fn installed_cluster_survives_a_series_of_faults() {
     let wait_until_healthy = |guests: &[Guest], started: Instant, label: &str| {
         for guest in guests {
             guest.wait_until("the whole cluster is healthy", BOOT_TIMEOUT, || {
-                guest.screen().contains("Working, can lose 1 node")
+                guest.screen().contains("Running, tolerates 1 failed node")
             });
         }
         println!("{label}: healthy after {:.0} s", started.elapsed().as_secs_f64());
@@ -307,7 +307,8 @@ fn installed_cluster_survives_a_series_of_faults() {
     // Change the address of a running machine.
     let started = Instant::now();
     guests[primary_number - 1].press("n", "> _");
-    guests[primary_number - 1].press(&format!("10.9.0.{}/24\r", primary_number + 20), "start anew with it");
+    guests[primary_number - 1]
+        .press(&format!("10.9.0.{}/24\r", primary_number + 20), "services will restart with the new address");
     let moved = format!("guest-{primary_number}        10.9.0.{}:7946       up", primary_number + 20);
     guests[other].wait_for_text(&moved, BOOT_TIMEOUT);
     wait_until_healthy(&guests, started, &format!("address of guest-{primary_number} changed"));
@@ -316,15 +317,15 @@ fn installed_cluster_survives_a_series_of_faults() {
     let reset_number =
         (1..=3).rev().find(|number| *number != other + 1 && *number != primary_number).unwrap();
     guests[reset_number - 1].press("f", "> _");
-    guests[reset_number - 1].press(&format!("guest-{reset_number}\r"), "starts anew");
+    guests[reset_number - 1].press(&format!("guest-{reset_number}\r"), "this node is being reset");
     let started = Instant::now();
     wait_until_down(&guests[other], reset_number);
     api.post("/api/v1/cluster/remove", &json!({ "node": format!("guest-{reset_number}") }));
-    guests[reset_number - 1].wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guests[reset_number - 1].wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     println!("guest-{reset_number} was reset after {:.0} s", started.elapsed().as_secs_f64());
     let join_code = guests[other].request_join_code("");
     guests[reset_number - 1].press("j", "> _");
-    guests[reset_number - 1].press(&format!("{join_code}\r"), "joins the one at 10.9.0.");
+    guests[reset_number - 1].press(&format!("{join_code}\r"), "joining the one at 10.9.0.");
     wait_until_healthy(&guests, started, "machine rejoined");
     wait_for_checks(&guests[other], started, "at the end");
     run_history(&Api::sign_in(&guests[other], NEW_PASSWORD));

@@ -60,7 +60,7 @@ fn debian_package_boots_joins_and_upgrades() {
     println!("second node joined after {:.0} s", started.elapsed().as_secs_f64());
     let replica_count = |shell: &Shell| {
         let (_, text) = shell.try_run("elpis cluster status");
-        text.matches("replica").count()
+        text.split([' ', ',', '\n']).filter(|word| *word == "replica").count()
     };
     first.wait_until("the second node is a replica", BOOT_TIMEOUT, || replica_count(&shells[0]) >= 1);
 

@@ -7,7 +7,7 @@ use crate::boot::guest::{Firmware, Guest};
 use crate::boot::tpm::Tpm;
 use crate::boot::{BOOT_TIMEOUT, TIMEOUT, lock_emulator, print_boot_time, send_report};
 
-const WORKING_TEXT: &str = "Working, can lose 0 nodes: add two more";
+const WORKING_TEXT: &str = "Running, tolerates 0 failed nodes: add two more";
 const LOCKED_TEXT: &str = "The disk is locked: press o and type its ";
 /// Text that occurs in the names of the database's files.
 const PLAINTEXT_MARKER: &str = "tagent_module";
@@ -26,11 +26,11 @@ fn unlocks_with_own_tpm_or_with_recovery_key() {
         "BIOS, encrypted disk unlocked by the TPM",
         guest.wait_for_text(WORKING_TEXT, BOOT_TIMEOUT),
     );
-    guest.press("k", "k again does it");
+    guest.press("k", "Press k again to confirm");
     guest.press("k", "This disk's recovery key is ");
     let key = guest.wait_for_word("This disk's recovery key is ", TIMEOUT);
-    guest.press("k", "k again does it");
-    guest.press("k", "there is none to show");
+    guest.press("k", "Press k again to confirm");
+    guest.press("k", "no recovery key to show");
     Api::first_sign_in(&guest, &guest);
     let certificate = guest.certificate();
     send_report(&guest, "0.25");
@@ -57,11 +57,11 @@ fn unlocks_with_own_tpm_or_with_recovery_key() {
 
 /// Unlocks the disk with `key`, after one attempt with a wrong key.
 fn unlock(guest: &Guest, key: &str) {
-    let prompt = "Passphrase or recovery key of the disk:";
+    let prompt = "Disk passphrase or recovery key:";
     guest.press("o", prompt);
-    guest.press("something else\r", "what was typed does not open the disk");
+    guest.press("something else\r", "wrong passphrase or recovery key");
     guest.press("o", prompt);
-    guest.press(&format!("{key}\r"), "the disk is open");
+    guest.press(&format!("{key}\r"), "the disk is unlocked");
     guest.wait_for_text(WORKING_TEXT, BOOT_TIMEOUT * 2);
 }
 
@@ -72,7 +72,7 @@ fn tpm_unlocks_after_update_but_not_without_secure_boot() {
     let Some(_lock) = lock_emulator() else { return };
     let (disk, tpm, firmware) = (Disk::new(), Tpm::new(), Firmware::Secure { ours: true });
     let guest = Guest::from_medium_with_tpm(firmware, &disk, &tpm);
-    guest.wait_for_text("i installs on a disk", BOOT_TIMEOUT);
+    guest.wait_for_text("press i to install on a disk", BOOT_TIMEOUT);
     guest.press("i", "vda           12 GB");
     guest.press("vda encrypt\r", "installing on vda");
     guest.wait_for_text("Install   on vda done", BOOT_TIMEOUT);
@@ -86,12 +86,12 @@ fn tpm_unlocks_after_update_but_not_without_secure_boot() {
         guest.wait_for_text(WORKING_TEXT, BOOT_TIMEOUT),
     );
     // The recovery key can still be shown, in case it was not written down.
-    guest.wait_for_text("this disk's key is still here", TIMEOUT);
-    guest.press("k", "k again does it");
+    guest.wait_for_text("the recovery key is still on this disk", TIMEOUT);
+    guest.press("k", "Press k again to confirm");
     guest.press("k", &format!("This disk's recovery key is {key}"));
     let old = guest.wait_for_word("Elpis ", TIMEOUT);
-    guest.press("u", "u again does it");
-    guest.press("u", "the medium is looked at");
+    guest.press("u", "Press u again to confirm");
+    guest.press("u", "checking the medium");
     guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
     drop(guest);
     let guest = Guest::with_tpm(firmware, &disk, &tpm, false);
@@ -113,12 +113,12 @@ fn boot_waits_for_passphrase() {
     let Some(_lock) = lock_emulator() else { return };
     let disk = Disk::new();
     let guest = Guest::from_medium(Firmware::Bios, Some(&disk));
-    guest.wait_for_text("i installs on a disk", BOOT_TIMEOUT);
+    guest.wait_for_text("press i to install on a disk", BOOT_TIMEOUT);
     guest.press("i", "vda           12 GB");
     guest.press("vda encrypt\r", "this machine has no TPM 2.0");
     guest.press("i", "vda           12 GB");
-    guest.press("vda passphrase\r", "Passphrase of the disk");
-    guest.press("correct horse battery\r", "The same passphrase again");
+    guest.press("vda passphrase\r", "Disk passphrase, 12 characters");
+    guest.press("correct horse battery\r", "Repeat the passphrase");
     guest.press("correct horse battery\r", "installing on vda");
     guest.wait_for_text("Install   on vda done", BOOT_TIMEOUT);
     drop(guest);

@@ -27,16 +27,16 @@ fn check_update(firmware: Firmware) {
     println!("unattended installation finished {:.0} s after power-on", started.elapsed().as_secs_f64());
 
     let guest = Guest::with_next_image(firmware, &disk);
-    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     Api::first_sign_in(&guest, &guest);
     let old = guest.wait_for_word("Elpis ", TIMEOUT);
     send_report(&guest, "0.25");
-    guest.press("u", "u again does it");
-    guest.press("u", "the medium is looked at");
+    guest.press("u", "Press u again to confirm");
+    guest.press("u", "checking the medium");
     let started = Instant::now();
     guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
     println!("{firmware:?}: update written in {:.0} s", started.elapsed().as_secs_f64());
-    guest.press("p", "p again does it");
+    guest.press("p", "Press p again to confirm");
     guest.press("p", "powering off");
     guest.wait_for_power_off(TIMEOUT);
     // A copy of the disk on which the new version cannot boot.
@@ -45,7 +45,7 @@ fn check_update(firmware: Firmware) {
 
     let guest = Guest::from_disk(firmware, &disk);
     guest.wait_for_text(&format!("Elpis {old}.1"), BOOT_TIMEOUT);
-    let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     print_boot_time(&guest, &format!("{firmware:?}, the new version"), elapsed);
     let api = Api::sign_in(&guest, NEW_PASSWORD);
     assert!(api.has_value("load", "0.25"), "data of the old version is missing");
@@ -56,20 +56,20 @@ fn check_update(firmware: Firmware) {
     check_rollback(guest, firmware, &disk, &old);
 
     let guest = Guest::from_disk(firmware, &broken);
-    let elapsed =
-        guest.wait_for_text(&format!("version {old}.1 did not start; {old} runs again"), BOOT_TIMEOUT * 2);
+    let elapsed = guest
+        .wait_for_text(&format!("version {old}.1 failed to start; rolled back to {old}"), BOOT_TIMEOUT * 2);
     print_boot_time(
         &guest,
         &format!("{firmware:?}, three boots of a broken version, then the old one"),
         elapsed,
     );
-    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
     let api = Api::sign_in(&guest, NEW_PASSWORD);
     assert!(api.has_value("load", "0.25"), "data of the old version is missing");
     guest.wait_until("the broken version is removed", TIMEOUT, || {
         !broken.kernel_images().contains(&format!("{old}.1"))
     });
-    guest.press("v", "v again does it");
+    guest.press("v", "Press v again to confirm");
     guest.press("v", "there is no other version on this disk");
 }
 
@@ -77,15 +77,15 @@ fn check_update(firmware: Firmware) {
 /// Then switches to the newer version again, and checks that a corrupt slot is rejected.
 fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
     let switch_version = |guest: Guest| {
-        guest.press("v", "v again does it");
-        guest.press("v", "the other version is looked at");
-        guest.wait_for_text("Previous  on vda done", BOOT_TIMEOUT);
-        guest.press("p", "p again does it");
+        guest.press("v", "Press v again to confirm");
+        guest.press("v", "checking the other version");
+        guest.wait_for_text("Rollback  on vda done", BOOT_TIMEOUT);
+        guest.press("p", "Press p again to confirm");
         guest.press("p", "powering off");
         guest.wait_for_power_off(TIMEOUT);
     };
     let assert_runs = |guest: &Guest, version: &str| {
-        let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+        let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
         assert!(!guest.screen().contains("Problem"), "{}", guest.screen());
         assert_eq!(guest.wait_for_word("Elpis ", TIMEOUT), version);
         print_boot_time(guest, &format!("{firmware:?}, version {version}"), elapsed);
@@ -119,8 +119,8 @@ fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
         has_images(&good_image, &format!("elpis_{old}.1.efi"))
     });
     disk.corrupt_slot(0);
-    guest.press("v", "v again does it");
-    guest.press("v", &format!("version {old} cannot be started: its"));
+    guest.press("v", "Press v again to confirm");
+    guest.press("v", &format!("cannot start version {old}: its"));
     assert!(has_images(&good_image, &format!("elpis_{old}.1.efi")), "{}", disk.kernel_images());
 }
 
@@ -129,6 +129,8 @@ fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
 #[test]
 #[ignore = "8 minutes of emulation, and an image of an earlier version"]
 fn disk_of_earlier_version_is_upgraded_and_rolled_back() {
+    // The screen texts in this test must match the wording of both versions.
+    const RUNNING_TEXT: &str = " nodes: add two more";
     let Some(_lock) = lock_emulator() else { return };
     let disk = Disk::new();
     let Some(guest) = Guest::from_previous_image("elpis.name=north elpis.install=auto", &disk) else {
@@ -137,7 +139,7 @@ fn disk_of_earlier_version_is_upgraded_and_rolled_back() {
     };
     guest.wait_for_power_off(BOOT_TIMEOUT);
     let guest = Guest::with_next_image(Firmware::Uefi, &disk);
-    guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text(RUNNING_TEXT, BOOT_TIMEOUT);
     let password = guest.wait_for_word("admin, password ", TIMEOUT);
     let old = guest.wait_for_word("Elpis ", TIMEOUT);
     let api = Api::sign_in(&guest, &password);
@@ -147,8 +149,8 @@ fn disk_of_earlier_version_is_upgraded_and_rolled_back() {
         api.has_value("load", "1") && api.has_value("loopback", "1")
     });
     let certificate = guest.certificate();
-    guest.press("u", "u again does it");
-    guest.press("u", "the medium is looked at");
+    guest.press("u", "u again ");
+    guest.press("u", "the medium");
     guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
     // Each version accepts a report just before the power cut, so the report stays in the spool with that
     // version's file owner.
@@ -158,7 +160,7 @@ fn disk_of_earlier_version_is_upgraded_and_rolled_back() {
     let boot_and_check = |version: &str, load: u32, audit: bool| {
         let guest = Guest::from_disk(Firmware::Uefi, &disk);
         guest.wait_for_text(&format!("Elpis {version} "), BOOT_TIMEOUT);
-        let elapsed = guest.wait_for_text("Working, can lose 0 nodes: add two more", BOOT_TIMEOUT);
+        let elapsed = guest.wait_for_text(RUNNING_TEXT, BOOT_TIMEOUT);
         print_boot_time(&guest, &format!("version {version}"), elapsed);
         let screen = guest.screen();
         assert!(!screen.contains("Problem"), "{screen}");

@@ -69,7 +69,7 @@ async fn restores_onto_a_new_cluster() {
     wait_for_checks_since(&original, 0).await;
     assert_fails(&original, &["backup", "now", "--to", &backups.destination], "there is no key yet");
     original.run(&["backup", "key", "--out", &backups.key]).unwrap();
-    assert_fails(&original, &["backup", "key"], "has a key for backups already");
+    assert_fails(&original, &["backup", "key"], "already has a backup key");
     // Backups run automatically once a destination is set.
     original.run(&["settings", "set", "--backup-folder", &backups.destination]).unwrap();
     let started = Instant::now();
@@ -114,12 +114,12 @@ async fn restores_onto_a_new_cluster() {
     let listed = new.json(&["backup", "list", "--from", &backups.destination]).unwrap();
     assert_eq!((&listed[0]["id"], &listed[0]["verified"]), (&backup["id"], &true.into()), "{listed}");
     let restore = ["backup", "restore", id, "--from", &backups.destination];
-    assert_fails(&new, &[&restore[..], &["--yes"]].concat(), "no key here opens the backup");
+    assert_fails(&new, &[&restore[..], &["--yes"]].concat(), "no available key can decrypt backup");
     assert_fails(&new, &[&restore[..], &["--key", &backups.key]].concat(), "nothing was changed");
     let with_key = [&restore[..], &["--yes", "--key", &backups.key]].concat();
     let received = receiver.received().len();
     let output = new.run(&with_key).unwrap();
-    for notice in ["The heartbeat is paused", "queued in the backup (1)", "Archiving is paused"] {
+    for notice in ["The heartbeat has been paused", "queued in the backup (1)", "Archiving is paused"] {
         assert!(output.contains(notice), "{output}");
     }
     let since = i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
@@ -183,7 +183,7 @@ async fn check_remote_backup(
     original.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
     original.run(&["backup", "key", "--out", &backups.key]).unwrap();
     let now = ["backup", "now", "--to", to];
-    assert_fails(&original, &now, "in `elpis settings set`");
+    assert_fails(&original, &now, "set them with `elpis settings set`");
     assert_fails(&original, &[&now, invalid.0].concat(), invalid.1);
     original.run(&[&["settings", "set", "--backup-folder", to], valid_options].concat()).unwrap();
     let backup = original.json(&now).unwrap();
@@ -228,7 +228,13 @@ async fn backs_up_to_s3() {
     });
     let url = store.url();
     let with = |file| ["--s3-endpoint", &url, "--s3-access-key", minio::USER, "--s3-secret-key-file", file];
-    check_remote_backup(&backups, "s3://site/elpis", &with(&right), (&with(&wrong), "refuses the key")).await;
+    check_remote_backup(
+        &backups,
+        "s3://site/elpis",
+        &with(&right),
+        (&with(&wrong), "rejected the credentials"),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -241,7 +247,7 @@ async fn backs_up_to_sftp() {
     let (key, host_key, other) =
         (server.key_file().display().to_string(), server.host_key(), Sshd::new_key().1);
     let with = |host_key| ["--sftp-key-file", &key, "--sftp-host-key", host_key];
-    let wrong = (&with(&other)[..], "has another key than the one named");
+    let wrong = (&with(&other)[..], "host key does not match the configured one");
     check_remote_backup(&backups, &server.address("backups"), &with(&host_key), wrong).await;
 }
 
@@ -325,14 +331,14 @@ async fn restores_to_a_point_in_time() {
         assert_fails(&new, &args.iter().map(String::as_str).collect::<Vec<_>>(), expected);
     };
     let users = || new.json(&["user", "list"]).unwrap();
-    assert_restore_fails("2020-01-01 00:00:00", "an older backup may reach it");
-    assert_restore_fails(&(until + 60).to_string(), "can be restored to a time after");
+    assert_restore_fails("2020-01-01 00:00:00", "try an older backup");
+    assert_restore_fails(&(until + 60).to_string(), "can only be restored to a time after");
 
     let middle = binlog_archives(&backups, id)[1].clone();
     let intact = fs::read(&middle).unwrap();
     fs::remove_file(&middle).unwrap();
     assert_eq!(listed()["gap"], true);
-    assert_restore_fails(&until.to_string(), "what was written next is lost");
+    assert_restore_fails(&until.to_string(), "later transactions are missing");
     let mut corrupt = intact.clone();
     corrupt[intact.len() / 2] ^= 1;
     fs::write(&middle, &corrupt).unwrap();
@@ -492,7 +498,7 @@ async fn rejects_incomplete_and_damaged_backups() {
             .map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name != ".lock").count()
     };
-    assert_fails(&cluster, &["backup", "now", "--to", "/nowhere"], "cannot be written to");
+    assert_fails(&cluster, &["backup", "now", "--to", "/nowhere"], "cannot write to /nowhere");
 
     // Simulate a full disk with a file size limit.
     let program = dev::program().display().to_string();
@@ -505,7 +511,7 @@ async fn rejects_incomplete_and_damaged_backups() {
     };
     let full = start("trap '' XFSZ; ulimit -f 400;").wait_with_output().unwrap();
     let output = String::from_utf8_lossy(&full.stderr).into_owned();
-    assert!(!full.status.success() && output.contains("make room there"), "{output}");
+    assert!(!full.status.success() && output.contains("free up space"), "{output}");
     assert_eq!((listed(), parts()), (serde_json::json!([]), 0));
 
     let mut killed = start("");
@@ -542,7 +548,7 @@ async fn rejects_incomplete_and_damaged_backups() {
     let mut changed: Value = serde_json::from_slice(&fs::read(&manifest).unwrap()).unwrap();
     changed["tables"]["tagent"]["rows"] = 7.into();
     fs::write(&manifest, changed.to_string()).unwrap();
-    assert_fails(&cluster, &verify, "tagent had 7 rows");
+    assert_fails(&cluster, &verify, "tagent should have 7 rows");
     assert!(
         fs::read_dir(cluster.dir().join("n1/database/scratch")).is_err(),
         "temporary files were left behind"

@@ -172,7 +172,7 @@ async fn full_disk_fails_over_and_nearly_full_disk_switches_over() {
         cluster.writers.longest_pause(started)
     );
     assert!(
-        ["its disk is full", "its server ended", "it did not write"].contains(&reason.as_str()),
+        ["its disk is full", "its server exited", "it failed the write probe"].contains(&reason.as_str()),
         "{reason}"
     );
     // The freed reserve is enough to start the server and replicate.
@@ -190,7 +190,10 @@ async fn full_disk_fails_over_and_nearly_full_disk_switches_over() {
     println!("space freed: healthy after {:?}", started.elapsed());
     healed.unwrap();
     cluster.verify().await.unwrap();
-    assert!(log().contains("is freed, so that the server can start"), "freeing the reserve must be logged");
+    assert!(
+        log().contains("reserve file was deleted so that the server can start"),
+        "freeing the reserve must be logged"
+    );
     assert_eq!(rebuilt(), before, "a full disk must not cause a rebuild");
 
     make_primary(&cluster, &node).await;

@@ -57,7 +57,7 @@ async fn fsync_failure_loses_no_row() {
                 elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>).await;
             let events = response.unwrap_or_default()["events"].as_array().cloned().unwrap_or_default();
             let texts = events.iter().filter_map(|event| event["text"].as_str());
-            if texts.filter(|text| text.contains("does not take what is written there")).count() > 0 {
+            if texts.filter(|text| text.contains("write test failed on the disk")).count() > 0 {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -24,7 +24,10 @@ async fn operator_replaces_a_permanently_lost_primary() {
         let error = cluster.run(arguments).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     };
-    assert_fails(&["database", "adopt", &first, "--without", &primary, "--confirm", &primary], "lives");
+    assert_fails(
+        &["database", "adopt", &first, "--without", &primary, "--confirm", &primary],
+        "is up, so its database copy",
+    );
     // The replicas' servers hang while their nodes keep voting.
     for node in [&first, &second] {
         cluster.signal(node, "mariadbd", SIGSTOP).unwrap();
@@ -56,14 +59,20 @@ async fn operator_replaces_a_permanently_lost_primary() {
     assert!(known["node"] == primary.as_str() && known["position"].as_u64() > Some(0), "{known}");
     assert_eq!(waiting["database"]["waits"]["command"], "", "a recovery command must not be suggested yet");
     let text = cluster.run(&["cluster", "status"]).unwrap();
-    assert!(text.contains("NO PRIMARY") && text.contains("must come back"), "{text}");
+    assert!(
+        text.contains("NO PRIMARY") && text.contains("no other node is guaranteed to have all data"),
+        "{text}"
+    );
 
     // No replica is promoted automatically.
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(cluster.status().await.unwrap()["database"]["epoch"].as_u64(), Some(epoch));
     assert_fails(&["database", "adopt", &first, "--without", &primary], "nothing was changed");
     assert_fails(&["database", "adopt", &first, "--without", &primary, "--confirm", &first], "to confirm");
-    assert_fails(&["database", "adopt", &first, "--without", &second, "--confirm", &primary], "lives");
+    assert_fails(
+        &["database", "adopt", &first, "--without", &second, "--confirm", &primary],
+        "is up, so its database copy",
+    );
     // Choose the replica that has received the most. The other is rejected if it has less.
     let status = cluster.status().await.unwrap();
     let position_of = |name: &str| {

@@ -112,7 +112,7 @@ async fn recovers_from_one_survivor_after_quorum_loss() {
         assert!(error.contains(expected), "{expected}: {error}");
     };
     let lost = format!("{primary},{destroyed}");
-    assert_fails(&[&survivor, "--confirm", &lost], "there is a master");
+    assert_fails(&[&survivor, "--confirm", &lost], "no recovery is needed");
 
     for node in [&primary, &destroyed] {
         cluster.run(&["dev", "kill", node]).unwrap();
@@ -126,9 +126,9 @@ async fn recovers_from_one_survivor_after_quorum_loss() {
         reported["majority"]["command"], "",
         "a recovery command must not be suggested yet: {reported}"
     );
-    assert!(reported["reason"].as_str().unwrap().contains("1 of 3 voters answers"), "{reported}");
+    assert!(reported["reason"].as_str().unwrap().contains("1 of 3 voters is online"), "{reported}");
     let text = cluster.run(&["cluster", "status", "--on", &survivor]).unwrap();
-    assert!(text.contains("NO MAJORITY") && text.contains(&destroyed), "{text}");
+    assert!(text.contains("NO QUORUM") && text.contains(&destroyed), "{text}");
     // Nothing happens automatically.
     sleep(Duration::from_secs(4)).await;
     let reported = node_status(&cluster, &survivor).await;
@@ -140,8 +140,8 @@ async fn recovers_from_one_survivor_after_quorum_loss() {
     let rows_before = rows(&cluster, &survivor).await;
     let acknowledged: Vec<u64> = cluster.writers.acknowledged().iter().map(|entry| entry.row).collect();
 
-    assert_fails(&[&destroyed, "--confirm", &lost], "run it on");
-    assert_fails(&[&lost, "--confirm", &lost], "name one survivor");
+    assert_fails(&[&destroyed, "--confirm", &lost], "run the command on");
+    assert_fails(&[&lost, "--confirm", &lost], "specify exactly one survivor");
     assert_fails(&[&survivor], "nothing was changed");
     assert_fails(&[&survivor, "--confirm", &primary], "to confirm that they are powered off");
     assert_fails(
@@ -196,14 +196,14 @@ async fn recovers_from_one_survivor_after_quorum_loss() {
         wait_for_node_status(&cluster, &primary, "the node knows that it was declared lost", is_evicted)
             .await;
     assert!(
-        evicted["reason"].as_str().unwrap().contains("empty its data folder and join it again"),
+        evicted["reason"].as_str().unwrap().contains("empty its data directory and join it again"),
         "{evicted}"
     );
     let text = cluster.run(&["cluster", "status", "--on", &primary]).unwrap();
-    assert!(text.contains("it is in generation 2 now"), "{text}");
+    assert!(text.contains("is now in generation 2"), "{text}");
     assert!(cluster.connect_to_server(&primary).await.is_err(), "its database server must not be running");
     let log = fs::read_to_string(cluster.dir().join(&survivor).join("log/node.log")).unwrap();
-    assert!(log.contains("refused a node of an earlier generation"), "{log}");
+    assert!(log.contains("rejected a node of an earlier generation"), "{log}");
     cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await.unwrap();
     assert_eq!(cluster.status().await.unwrap()["nodes"].as_array().unwrap().len(), 1);
 

@@ -24,8 +24,10 @@ async fn new_machine_replaces_a_dead_node() {
     let dead = cluster.ack_set().await.unwrap().pop().unwrap();
     let before = node(&cluster.status().await.unwrap(), &dead);
     let error = cluster.run(&["node", "replace", &dead]).unwrap_err().to_string();
-    assert!(error.contains(&format!("{dead} lives")), "{error}");
-    assert!(cluster.run(&["node", "replace", "n9"]).unwrap_err().to_string().contains("no node n9"));
+    assert!(error.contains(&format!("{dead} is up, so it cannot be replaced")), "{error}");
+    assert!(
+        cluster.run(&["node", "replace", "n9"]).unwrap_err().to_string().contains("node n9 does not exist")
+    );
 
     cluster.run(&["dev", "kill", &dead]).unwrap();
     let down = |status: &Value| node(status, &dead)["state"] == "down" && status["master"].is_string();
@@ -47,5 +49,5 @@ async fn new_machine_replaces_a_dead_node() {
     assert!(after["session"].as_u64() > before["session"].as_u64(), "{before} {after}");
     cluster.verify().await.unwrap();
     let error = cluster.run(&["node", "replace", &dead]).unwrap_err().to_string();
-    assert!(error.contains(&format!("{dead} lives")), "{error}");
+    assert!(error.contains(&format!("{dead} is up, so it cannot be replaced")), "{error}");
 }

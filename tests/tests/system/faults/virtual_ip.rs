@@ -17,7 +17,7 @@ fn a_virtual_ip_fails_over_to_a_live_node() {
     world.form();
     let started = Instant::now();
     world.set_virtual_ip(VIRTUAL_IP, true).unwrap();
-    assert!(world.set_virtual_ip("10.99.0.100/24", true).unwrap_err().contains("no virtual address"));
+    assert!(world.set_virtual_ip("10.99.0.100/24", true).unwrap_err().contains("is not a valid virtual IP"));
     world.wait_until("the virtual IP responds", FAILOVER_TIMEOUT, |world| world.is_reachable(VIRTUAL_IP));
     println!("responds {:?} after the command", started.elapsed());
 
@@ -77,7 +77,12 @@ fn a_virtual_ip_fails_over_to_a_live_node() {
     world.wait_until("no node holds the virtual IP", FAILOVER_TIMEOUT, |world| {
         world.holders(VIRTUAL_IP).is_empty()
     });
-    assert!(world.set_virtual_ip(VIRTUAL_IP, false).unwrap_err().contains("there is no virtual address"));
+    assert!(
+        world
+            .set_virtual_ip(VIRTUAL_IP, false)
+            .unwrap_err()
+            .contains(&format!("virtual IP {VIRTUAL_IP} does not exist"))
+    );
 }
 
 fn wait_for_single_holder(world: &NetnsCluster) -> u8 {
