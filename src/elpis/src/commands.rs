@@ -1,6 +1,7 @@
 //! Administration commands, which query and change a running cluster through its local sockets.
 
 mod alerts;
+pub(crate) mod api;
 pub(crate) mod backup;
 mod certificate;
 pub(crate) mod cluster;

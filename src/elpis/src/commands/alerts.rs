@@ -1,6 +1,7 @@
 //! `elpis alert`, `elpis problem` and `elpis downtime`: alert rules, notification channels, acknowledgements
 //! and downtimes.
 
+use super::api::{parse, with_query};
 use super::monitor::{percent_encode, print_list, print_outcome, print_table};
 use super::{edit, time};
 use crate::cli::{
@@ -10,6 +11,14 @@ use crate::cli::{
 use crate::locate::ClusterClient;
 use crate::output::{self, cell};
 use anyhow::{Result, ensure};
+use elpis_api::alerts::{
+    AlertCommand, AlertSetup, ModeRequest, ModuleAlert, Notification, NotificationQuery, QueuedTest, Rule,
+    TestChannelRequest,
+};
+use elpis_api::cluster::Health;
+use elpis_api::downtimes::{AddedDowntime, DowntimeRequest};
+use elpis_api::problems::{self, AckRequest, Acknowledged, Paging};
+use elpis_api::time::TimeInput;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -28,7 +37,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 .await?;
             let text = format!(
                 "alerts will be sent to {}; `elpis alert test` sends a test notification",
-                names(&created["ways"])
+                parse::<AlertSetup>(&created)?.channels.join(", ")
             );
             print_outcome(scope, &created, &text);
         }
@@ -53,12 +62,11 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 &columns,
                 "no alert rules yet; `elpis alert setup` creates the default rules",
             );
-            for rule in rules.as_array().into_iter().flatten().filter(|rule| rule["error"].is_string()) {
-                eprintln!(
-                    "warning: rule {} will never fire; correct its condition: {}",
-                    cell(rule, "name"),
-                    cell(rule, "error")
-                );
+            for rule in parse::<Vec<Rule>>(&rules)? {
+                if let Some(error) = rule.error {
+                    let [name, error] = [rule.name, error].map(|text| output::sanitize(&text));
+                    eprintln!("warning: rule {name} will never fire; correct its condition: {error}");
+                }
             }
         }
         Alert::Rule(AlertRule::Set { name, settings }) => {
@@ -66,7 +74,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             let response = cluster
                 .call_api(Method::PUT, &path, Some(&edit::required_setting_values(&settings)?))
                 .await?;
-            edit::print_changes(scope, &response, false);
+            edit::print_changes(scope, &response, false)?;
         }
         Alert::Rule(AlertRule::Delete { name }) => {
             let deleted = cluster
@@ -84,7 +92,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             let response = cluster
                 .call_api(Method::PUT, &path, Some(&edit::required_setting_values(&settings)?))
                 .await?;
-            edit::print_changes(scope, &response, false);
+            edit::print_changes(scope, &response, false)?;
         }
         Alert::Compound(AlertCompound::Delete { name }) => {
             let deleted = cluster
@@ -93,7 +101,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             print_outcome(scope, &deleted, &format!("compound alert {name} deleted"));
         }
         Alert::Channel(AlertChannel::List) => {
-            let channels = cluster.call_api(Method::GET, &path("ways"), None).await?;
+            let channels = cluster.call_api(Method::GET, &path("channels"), None).await?;
             print_list(
                 scope,
                 &channels,
@@ -104,21 +112,21 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
         Alert::Commands => {
             let mut commands = cluster.call_api(Method::GET, &path("commands"), None).await?;
             for command in commands.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
-                command["channels"] = names(&command["channels"]).into();
+                command["channels"] = parse::<AlertCommand>(command)?.channels.join(", ").into();
             }
             let columns = ["name", "node", "status", "channels", "error"];
             print_untruncated_list(scope, &commands, &columns, "no commands are installed on this node");
         }
         Alert::Channel(AlertChannel::Set { name, settings }) => {
-            let path = path(&format!("ways/{}", percent_encode(&name)));
+            let path = path(&format!("channels/{}", percent_encode(&name)));
             let response = cluster
                 .call_api(Method::PUT, &path, Some(&edit::required_setting_values(&settings)?))
                 .await?;
-            edit::print_changes(scope, &response, false);
+            edit::print_changes(scope, &response, false)?;
         }
         Alert::Channel(AlertChannel::Delete { name }) => {
             let deleted = cluster
-                .call_api(Method::DELETE, &path(&format!("ways/{}", percent_encode(&name))), None)
+                .call_api(Method::DELETE, &path(&format!("channels/{}", percent_encode(&name))), None)
                 .await?;
             print_outcome(scope, &deleted, &format!("channel {name} deleted"));
         }
@@ -129,7 +137,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                     scope,
                     &cluster.call_api(Method::PATCH, &path("delivery"), Some(&values)).await?,
                     false,
-                ),
+                )?,
                 false => edit::print_settings(
                     scope,
                     &cluster.call_api(Method::GET, &path("delivery"), None).await?,
@@ -137,29 +145,29 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             }
         }
         Alert::Notification(AlertNotification::List(NotificationFilter { state, limit })) => {
-            let state = state.map_or_else(String::new, |state| format!("&state={}", percent_encode(&state)));
+            let query = NotificationQuery { state, limit: Some(limit), ..NotificationQuery::default() };
             let notifications =
-                cluster.call_api(Method::GET, &path(&format!("messages?limit={limit}{state}")), None).await?;
+                cluster.call_api(Method::GET, &with_query(&path("notifications"), &query), None).await?;
             let columns = ["id", "way", "kind", "agent", "module", "status", "state", "sent", "result"];
-            print_list(scope, &add_display_fields(notifications, scope), &columns, "no notifications yet");
+            print_list(scope, &add_display_fields(notifications, scope)?, &columns, "no notifications yet");
         }
         Alert::Notification(AlertNotification::Resend { id }) => {
             let response =
-                cluster.call_api(Method::POST, &path(&format!("messages/{id}/resend")), None).await?;
+                cluster.call_api(Method::POST, &path(&format!("notifications/{id}/resend")), None).await?;
             let text =
                 format!("notification {id} will be resent; `elpis alert notification list` shows its status");
             print_outcome(scope, &response, &text);
         }
         Alert::Notification(AlertNotification::Dismiss { id }) => {
             let response =
-                cluster.call_api(Method::POST, &path(&format!("messages/{id}/dismiss")), None).await?;
+                cluster.call_api(Method::POST, &path(&format!("notifications/{id}/dismiss")), None).await?;
             print_outcome(scope, &response, &format!("notification {id} dismissed"));
         }
         Alert::Status { module } => {
             let mut alerts =
                 cluster.call_api(Method::GET, &format!("/api/v1/modules/{module}/alerts"), None).await?;
             for alert in alerts.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
-                alert["since"] = alert["since"].as_i64().map(time::format_utc).into();
+                alert["since"] = parse::<ModuleAlert>(alert)?.since.map(time::format_utc).into();
             }
             let columns = ["rule", "when", "priority", "mode", "fired", "since"];
             print_list(scope, &alerts, &columns, "no rule applies to this module");
@@ -168,9 +176,9 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             let path = format!("/api/v1/modules/{module}/alerts/{}", percent_encode(&rule));
             edit::print_changes(
                 scope,
-                &cluster.call_api(Method::PATCH, &path, Some(&json!({ "mode": mode }))).await?,
+                &cluster.call_api(Method::PATCH, &path, Some(&json!(ModeRequest { mode }))).await?,
                 false,
-            );
+            )?;
         }
         Alert::Force { module, rule } => {
             let path = format!("/api/v1/modules/{module}/alerts/{}/force", percent_encode(&rule));
@@ -186,7 +194,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
         }
         Alert::Recipients { module } => {
             let recipients =
-                cluster.call_api(Method::GET, &format!("/api/v1/modules/{module}/who"), None).await?;
+                cluster.call_api(Method::GET, &format!("/api/v1/modules/{module}/recipients"), None).await?;
             print_list(
                 scope,
                 &recipients,
@@ -200,15 +208,15 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
 
 /// Adds a formatted `sent` time to each notification. In tables, a grouped notification shows its number of
 /// modules.
-fn add_display_fields(mut notifications: Value, scope: &GlobalOptions) -> Value {
-    for notification in notifications.as_array_mut().into_iter().flatten() {
-        notification["sent"] = time::format_utc_ms(notification["sent_ms"].as_i64().unwrap_or(0)).into();
-        if let Some(modules) = notification["modules"].as_u64().filter(|modules| *modules > 1 && !scope.json)
-        {
-            notification["module"] = format!("({modules} modules)").into();
+fn add_display_fields(mut notifications: Value, scope: &GlobalOptions) -> Result<Value> {
+    for row in notifications.as_array_mut().into_iter().flatten() {
+        let Notification { sent_ms, modules, .. } = parse(row)?;
+        row["sent"] = time::format_utc_ms(sent_ms).into();
+        if modules > 1 && !scope.json {
+            row["module"] = format!("({modules} modules)").into();
         }
     }
-    notifications
+    Ok(notifications)
 }
 
 /// Prints a table without truncating its cells, because results and errors end with what the user has to do.
@@ -221,43 +229,45 @@ fn print_untruncated_list(scope: &GlobalOptions, rows: &Value, fields: &[&str], 
     print_table(fields, &rows, if_empty);
 }
 
-fn names(list: &Value) -> String {
-    let names = list.as_array().into_iter().flatten().filter_map(Value::as_str);
-    names.collect::<Vec<_>>().join(", ")
-}
-
 async fn test_channels(
     cluster: &ClusterClient,
     scope: &GlobalOptions,
     channel: Option<String>,
     wait: u32,
 ) -> Result<()> {
-    let body = json!({ "way": channel.unwrap_or_default() });
-    let queued = cluster.call_api(Method::POST, "/api/v1/alerts/test", Some(&body)).await?;
+    let body =
+        json!(TestChannelRequest { channel: channel.unwrap_or_default(), ..TestChannelRequest::default() });
+    let queued: QueuedTest =
+        parse(&cluster.call_api(Method::POST, "/api/v1/alerts/test", Some(&body)).await?)?;
+    let query = NotificationQuery { limit: Some(500), ..NotificationQuery::default() };
+    let log_path = with_query("/api/v1/alerts/notifications", &query);
     let deadline = Instant::now() + Duration::from_secs(wait.into());
-    let results = loop {
-        let notifications = cluster.call_api(Method::GET, "/api/v1/alerts/messages?limit=500", None).await?;
-        let is_this_test = |notification: &&Value| {
-            notification["kind"] == "test" && notification["queued_ms"] == queued["queued_ms"]
-        };
-        let current: Vec<Value> =
-            notifications.as_array().into_iter().flatten().filter(is_this_test).cloned().collect();
-        let is_settled = |notification: &Value| {
-            ["sent", "failed", "held"].iter().any(|state| notification["state"] == *state)
-                || notification["result"] != ""
+    let (rows, results) = loop {
+        let log = cluster.call_api(Method::GET, &log_path, None).await?;
+        let (mut rows, mut current) = (Vec::new(), Vec::new());
+        for row in log.as_array().into_iter().flatten() {
+            let notification: Notification = parse(row)?;
+            if notification.kind == "test" && notification.queued_ms == queued.queued_ms {
+                rows.push(row.clone());
+                current.push(notification);
+            }
+        }
+        let is_settled = |notification: &Notification| {
+            matches!(notification.state.as_str(), "sent" | "failed" | "held")
+                || !notification.result.is_empty()
         };
         if (!current.is_empty() && current.iter().all(is_settled)) || Instant::now() > deadline {
-            break current;
+            break (rows, current);
         }
         sleep(POLL_INTERVAL).await;
     };
     print_untruncated_list(
         scope,
-        &json!(results),
+        &rows.into(),
         &["way", "state", "result"],
         "the test notification no longer exists",
     );
-    let delivered = results.iter().filter(|notification| notification["state"] == "sent").count();
+    let delivered = results.iter().filter(|notification| notification.state == "sent").count();
     ensure!(
         delivered == results.len() && delivered > 0,
         "{} of {} test notifications were not delivered; pending ones will be retried",
@@ -269,16 +279,19 @@ async fn test_channels(
 
 /// Reads all pages of the problem list.
 pub(super) async fn fetch_all_problems(cluster: &ClusterClient) -> Result<Value> {
-    const PAGE_SIZE: usize = 1_000;
+    const PAGE_SIZE: u32 = 1_000;
     let (mut problems, mut ids) = (Vec::new(), HashSet::new());
-    for offset in (0..).step_by(PAGE_SIZE) {
-        let page = cluster
-            .call_api(Method::GET, &format!("/api/v1/problems?limit={PAGE_SIZE}&offset={offset}"), None)
-            .await?;
+    for offset in (0..).step_by(PAGE_SIZE as usize) {
+        let path = with_query("/api/v1/problems", &Paging { limit: Some(PAGE_SIZE), offset: Some(offset) });
+        let page = cluster.call_api(Method::GET, &path, None).await?;
         let (page, before) = (page.as_array().map_or(&[][..], Vec::as_slice), problems.len());
         // New problems push others onto the next page, and the console of an earlier release always returns the first one.
-        problems.extend(page.iter().filter(|problem| ids.insert(problem["id"].as_u64())).cloned());
-        if page.len() < PAGE_SIZE || problems.len() == before {
+        for row in page {
+            if ids.insert(parse::<problems::Problem>(row)?.id) {
+                problems.push(row.clone());
+            }
+        }
+        if page.len() < PAGE_SIZE as usize || problems.len() == before {
             break;
         }
     }
@@ -292,12 +305,15 @@ pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, comm
             let mut problems = fetch_all_problems(cluster).await?;
             if !scope.json {
                 for entry in problems.as_array_mut().into_iter().flatten() {
-                    entry["timestamp"] = entry["since"].clone();
-                    entry["suppressed_by"] = entry["held_back_by"].clone();
-                    let notified = entry["told"].as_array().and_then(|notified| notified.first());
-                    entry["told"] = notified.map_or(Value::Null, |notified| {
-                        format!("{} ({})", cell(notified, "who"), cell(notified, "result")).into()
-                    });
+                    let problem: problems::Problem = parse(entry)?;
+                    entry["timestamp"] = problem.since.into();
+                    entry["suppressed_by"] = problem.suppressed_by.into();
+                    // Consoles of earlier releases send only `told`, not `notified`.
+                    entry["told"] = problem
+                        .told
+                        .first()
+                        .map(|latest| format!("{} ({})", latest.recipient, latest.state))
+                        .into();
                 }
             }
             let columns = [
@@ -316,18 +332,22 @@ pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, comm
             print_list(scope, &problems, &columns, "no problems");
             // A console of an earlier version does not have this route.
             if let Ok(health) = cluster.call_api(Method::GET, "/api/v1/health", None).await
-                && health["monitoring"] == false
+                && let Ok(Health { monitoring: false, reason }) = parse(&health)
             {
-                eprintln!("elpis: warning: this list may be out of date: {}", cell(&health, "reason"));
+                eprintln!(
+                    "elpis: warning: this list may be out of date: {}",
+                    output::sanitize(&reason.unwrap_or_default())
+                );
             }
         }
         Problem::Ack { ids, note, length, until } => {
+            let body = json!(AckRequest { note, until: until.into(), length: length.into() });
             let mut responses = Vec::new();
             for id in &ids {
-                let body = json!({ "note": note, "for": length, "until": until });
                 responses.push(cluster.call_api(Method::POST, &path(*id), Some(&body)).await?);
             }
-            let summary = responses.last().map_or_else(String::new, |response| cell(response, "summary"));
+            let summary =
+                responses.last().map(parse::<Acknowledged>).transpose()?.unwrap_or_default().summary;
             print_outcome(
                 scope,
                 &json!(responses),
@@ -367,12 +387,10 @@ pub(super) async fn downtime(
             print_list(scope, &downtimes, &columns, "no downtimes are scheduled");
         }
         Downtime::Add { agent, module, group, length, from, every, reason } => {
-            let body = json!({
-                "agent": agent, "module": module, "group": group, "for": length, "from": from, "every": every,
-                "reason": reason,
-            });
+            let (length, from) = (TimeInput(length), from.into());
+            let body = json!(DowntimeRequest { agent, module, group, length, from, every, reason });
             let scheduled = cluster.call_api(Method::POST, path, Some(&body)).await?;
-            let (id, summary) = (&scheduled["id"], cell(&scheduled, "summary"));
+            let AddedDowntime { id, summary } = parse(&scheduled)?;
             let text = format!("downtime {id} scheduled {summary}. `elpis downtime end {id}` ends it");
             print_outcome(scope, &scheduled, &text);
         }

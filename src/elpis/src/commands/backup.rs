@@ -10,6 +10,7 @@ use crate::cli::{self, GlobalOptions};
 use crate::locate::{ClusterClient, LocalNode};
 use crate::output;
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use elpis_api::restore::ResumeRequest;
 use elpis_cluster::daemon::Status;
 use elpis_cluster::identity::Identity;
 use elpis_database::backup::{
@@ -115,11 +116,11 @@ async fn execute(scope: &GlobalOptions, command: cli::Backup) -> Result<()> {
             Ok(())
         }
         cli::Backup::Resume { notifications } => {
-            let body = json!({ "notifications": notifications });
+            let body = json!(ResumeRequest { notifications: serde_json::from_value(notifications.into())? });
             let response = ClusterClient::locate(scope)?
                 .call_api(Method::POST, "/api/v1/restore/resume", Some(&body))
                 .await?;
-            edit::print_changes(scope, &response, false);
+            edit::print_changes(scope, &response, false)?;
             Ok(())
         }
         cli::Backup::Restore { id, from, credentials, key, until, force, yes } => {

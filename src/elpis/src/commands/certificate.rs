@@ -1,14 +1,17 @@
 //! `elpis certificate …`: manages the TLS certificate of this node's console and Tentacle server, through the
 //! console's socket.
 
+use super::api::parse;
 use super::cluster::print_result;
 use crate::cli::{Certificate, GlobalOptions};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, ensure};
+use elpis_api::SecretString;
+use elpis_api::certificates::{self, CertificateSummary, SetCertificateRequest};
 use elpis_node_api::Method;
 use elpis_tls::custom_cert;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fmt::Write;
 use std::path::PathBuf;
 
@@ -22,34 +25,37 @@ pub(super) async fn run(
     match command {
         None => {
             let certificate = cluster.call_api(Method::GET, PATH, None).await?;
-            print_result(scope, &certificate, &format_certificate(&certificate));
+            print_result(scope, &certificate, &format_certificate(&parse(&certificate)?));
         }
         Some(Certificate::Set { files, stored }) => {
-            let body = match stored {
-                Some(node) => json!({ "kept": node }),
-                None => json!({ "pem": read_pem_files(&files)? }),
+            let request = match stored {
+                Some(stored_node) => SetCertificateRequest { pem: SecretString::default(), stored_node },
+                None => SetCertificateRequest {
+                    pem: SecretString(read_pem_files(&files)?),
+                    stored_node: String::new(),
+                },
             };
-            let certificate = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
+            let certificate = cluster.call_api(Method::POST, PATH, Some(&json!(request))).await?;
             print_result(
                 scope,
                 &certificate,
                 &format!(
                     "certificate installed; agents will see it within seconds\n{}",
-                    format_certificate(&certificate)
+                    format_certificate(&parse(&certificate)?)
                 ),
             );
         }
         Some(Certificate::List) => {
             let all = cluster.call_api(Method::GET, "/api/v1/certificates", None).await?;
-            print_result(scope, &all, &format_stored(&all));
+            print_result(scope, &all, &format_stored(&parse::<Vec<_>>(&all)?));
         }
         Some(Certificate::Reset) => {
             let certificate = cluster.call_api(Method::DELETE, PATH, None).await?;
-            print_result(scope, &certificate, &format_certificate(&certificate));
+            print_result(scope, &certificate, &format_certificate(&parse(&certificate)?));
         }
         Some(Certificate::Pem) => {
             let certificate = cluster.call_api(Method::GET, PATH, None).await?;
-            output::print(certificate["pem"].as_str().unwrap_or_default());
+            output::print(&parse::<certificates::Certificate>(&certificate)?.pem);
         }
     }
     Ok(())
@@ -78,20 +84,13 @@ fn read_pem_files(files: &[PathBuf]) -> Result<String> {
     Ok(all)
 }
 
-fn names(certificate: &Value) -> String {
-    let names: Vec<&str> =
-        certificate["names"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    names.join(", ")
-}
-
 /// Formats the certificates stored in the database as a table.
-fn format_stored(all: &Value) -> String {
-    let row = |certificate: &Value| {
-        let field = |key: &str| certificate[key].as_str().unwrap_or_default().to_owned();
-        let expires = super::time::format_utc(certificate["ends"].as_i64().unwrap_or_default());
-        vec![field("node"), names(certificate), expires, field("sha256")]
+fn format_stored(all: &[CertificateSummary]) -> String {
+    let row = |stored: &CertificateSummary| {
+        let expires = super::time::format_utc(stored.not_after);
+        vec![stored.node.clone(), stored.names.join(", "), expires, stored.sha256.clone()]
     };
-    let rows: Vec<Vec<String>> = all.as_array().into_iter().flatten().map(row).collect();
+    let rows: Vec<Vec<String>> = all.iter().map(row).collect();
     output::table(
         &["node", "names", "expires", "sha256"],
         &rows,
@@ -100,25 +99,16 @@ fn format_stored(all: &Value) -> String {
 }
 
 /// Formats the details of the active certificate.
-fn format_certificate(certificate: &Value) -> String {
-    let field = |key: &str| certificate[key].as_str().unwrap_or_default();
-    let origin = if certificate["given"] == true {
-        "custom certificate"
-    } else {
-        "this machine's default certificate"
-    };
-    let expires = super::time::format_utc(certificate["ends"].as_i64().unwrap_or_default());
-    let mut text = format!(
-        "{}: {origin}\nnames {}\nexpires {expires}\nSHA-256 {}\n",
-        field("node"),
-        names(certificate),
-        field("sha256")
-    );
-    if !field("warning").is_empty() {
-        let _ = writeln!(text, "{}", field("warning"));
+fn format_certificate(certificate: &certificates::Certificate) -> String {
+    let CertificateSummary { node, sha256, names, not_after, .. } = &certificate.summary;
+    let origin = if certificate.custom { "custom certificate" } else { "this machine's default certificate" };
+    let (names, expires) = (names.join(", "), super::time::format_utc(*not_after));
+    let mut text = format!("{node}: {origin}\nnames {names}\nexpires {expires}\nSHA-256 {sha256}\n");
+    if let Some(warning) = &certificate.warning {
+        let _ = writeln!(text, "{warning}");
     }
-    if !field("problem").is_empty() {
-        let _ = writeln!(text, "the custom certificate cannot be used: {}", field("problem"));
+    if let Some(problem) = &certificate.problem {
+        let _ = writeln!(text, "the custom certificate cannot be used: {problem}");
     }
     text
 }

@@ -1,14 +1,16 @@
 //! `elpis database migrate`, `elpis database show`, `elpis database purge`.
 
+use super::api::parse;
 use super::{housekeeping, recover, secret, time};
 use crate::cli::{DatabaseArgs, GlobalOptions, Purge};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
+use elpis_api::database::{DatabaseInfo, PurgeRequest, PurgeSummary, TableSize};
 use elpis_monitor::format;
 use elpis_node_api::Method;
 use elpis_store::{Endpoint, Migrated, Secret};
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(super) async fn run_migrate(args: &DatabaseArgs, as_json: bool) -> Result<()> {
     let migration = migrate(&args.url, &args.user, secret::read(args.password_file.as_deref())?).await?;
@@ -32,45 +34,39 @@ pub(super) async fn show(cluster: &ClusterClient, scope: &GlobalOptions) -> Resu
     if scope.json {
         output::print_json(&diagnostics);
     } else {
-        output::print(&format_diagnostics(&diagnostics));
+        output::print(&format_diagnostics(&parse(&diagnostics)?));
     }
     Ok(())
 }
 
-fn format_diagnostics(diagnostics: &Value) -> String {
-    let bytes = |value: &Value| format::format_size(value.as_f64().unwrap_or_default());
-    let size = |table: &Value| {
-        table["data_bytes"].as_i64().unwrap_or_default() + table["index_bytes"].as_i64().unwrap_or_default()
-    };
-    let mut tables: Vec<&Value> = diagnostics["tables"].as_array().into_iter().flatten().collect();
+fn format_diagnostics(info: &DatabaseInfo) -> String {
+    let size = |table: &TableSize| table.data_bytes + table.index_bytes;
+    let mut tables: Vec<&TableSize> = info.tables.iter().collect();
     tables.sort_by_key(|table| std::cmp::Reverse(size(table)));
-    let total: i64 = tables.iter().map(|table| size(table)).sum();
-    let mut text = format!("{} in {}\n", bytes(&total.into()), output::cell(diagnostics, "server"));
-    let samples = &diagnostics["samples"];
-    text.push_str(&match samples["rows_a_day"].as_f64() {
+    let total: i64 = info.tables.iter().map(size).sum();
+    let mut text = format!("{} in {}\n", format::format_size(total as f64), output::sanitize(&info.server));
+    let samples = &info.samples;
+    text.push_str(&match samples.rows_per_day {
         Some(rows) => {
-            format!("numeric data grows by {rows} rows per day, {}", bytes(&samples["bytes_a_day"]))
+            let bytes = format::format_size(samples.bytes_per_day.unwrap_or_default());
+            format!("numeric data grows by {rows} rows per day, {bytes}")
         }
         None => "the growth of numeric data will be known after one day".to_owned(),
     });
-    if let Some(saved) = samples["saved"].as_f64() {
+    if let Some(saved) = samples.saved {
         text.push_str(&format!("; {:.0} % of the samples were unchanged and needed no row", saved * 100.0));
     }
     text.push('\n');
-    if let Some(at) = samples["next_purge"].as_i64() {
+    if let Some(at) = samples.next_purge {
         text.push_str(&format!("the oldest month will be deleted at {}\n", time::format_utc(at)));
     }
-    for disk in diagnostics["disks"].as_array().into_iter().flatten() {
-        let time_left =
-            disk["days_left"].as_i64().map_or_else(String::new, |days| format!(", {days} days until full"));
-        text.push_str(&format!(
-            "{}: {} free{time_left}\n",
-            output::cell(disk, "node"),
-            bytes(&disk["free_bytes"])
-        ));
+    for disk in &info.disks {
+        let time_left = disk.days_left.map_or_else(String::new, |days| format!(", {days} days until full"));
+        let free = format::format_size(disk.free_bytes as f64);
+        text.push_str(&format!("{}: {free} free{time_left}\n", output::sanitize(&disk.node)));
     }
-    let row = |table: &&Value| {
-        vec![output::cell(table, "name"), bytes(&size(table).into()), output::cell(table, "rows")]
+    let row = |table: &&TableSize| {
+        vec![table.name.clone(), format::format_size(size(table) as f64), table.rows.to_string()]
     };
     let rows: Vec<Vec<String>> = tables.iter().take(MAX_LISTED_TABLES).map(row).collect();
     text.push_str(&output::table(&["table", "size", "approx. rows"], &rows, "no tables"));
@@ -80,32 +76,33 @@ fn format_diagnostics(diagnostics: &Value) -> String {
 /// Shows what would be deleted, prompts for confirmation, starts the purge and waits for it to finish.
 pub(super) async fn purge(cluster: &ClusterClient, scope: &GlobalOptions, purge: &Purge) -> Result<()> {
     let request_body = |dry_run: bool| {
-        json!({
-            "agent": purge.agent.as_deref().unwrap_or_default(), "group": purge.group.as_deref().unwrap_or_default(),
-            "type": purge.module_type.as_deref().unwrap_or_default(), "older_than": purge.older_than, "dry_run": dry_run,
+        json!(PurgeRequest {
+            agent: purge.agent.clone().unwrap_or_default(),
+            group: purge.group.clone().unwrap_or_default(),
+            kind: purge.module_type.clone().unwrap_or_default(),
+            older_than: Some(purge.older_than).into(),
+            dry_run,
         })
     };
     let path = "/api/v1/database/purge";
     let mut response = cluster.call_api(Method::POST, path, Some(&request_body(true))).await?;
-    let kinds: Vec<&str> =
-        response["kinds"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let criteria = format!("older than {} days, for {}", purge.older_than, output::cell(&response, "of"));
-    let is_empty = kinds.is_empty();
-    let description = if is_empty { "nothing".to_owned() } else { kinds.join(", ") };
+    let counted: PurgeSummary = parse(&response)?;
+    let criteria = format!("older than {} days, for {}", purge.older_than, counted.selection);
+    let is_empty = counted.descriptions.is_empty();
+    let description = if is_empty { "nothing".to_owned() } else { counted.descriptions.join(", ") };
     if !scope.json {
         output::print_line(&output::sanitize(&format!("{description} {criteria}")));
     }
     if !purge.dry_run && !is_empty {
         if !purge.yes {
-            let rows: u64 =
-                ["numbers", "texts", "events"].iter().filter_map(|kind| response[kind].as_u64()).sum();
+            let rows = counted.numbers + counted.texts + counted.events;
             let input = recover::prompt_line(&format!("type {rows} to delete them: "), "--yes")?;
             ensure!(input == rows.to_string(), "nothing was deleted: the confirmation did not match {rows}");
         }
         response = cluster.call_api(Method::POST, path, Some(&request_body(false))).await?;
-        let jobs = housekeeping::wait_for_jobs(cluster, &["purge"]).await?;
-        let failed = jobs.iter().find(|job| job["state"] != "done");
-        let result = jobs.first().map_or_else(String::new, |job| output::cell(job, "result"));
+        let (jobs, _) = housekeeping::wait_for_jobs(cluster, &["purge"]).await?;
+        let failed = jobs.iter().find(|job| job.state != "done");
+        let result = jobs.first().map_or_else(String::new, |job| job.result.clone());
         ensure!(
             failed.is_none(),
             "the purge is incomplete: {}. The purge job will retry automatically",
@@ -141,7 +138,7 @@ mod tests {
             "disks": [{ "node": "n1", "free_bytes": 5_i64 << 30, "days_left": null }],
             "samples": { "rows_a_day": null, "bytes_a_day": null, "saved": null, "next_purge": null },
         });
-        let without_history = format_diagnostics(&diagnostics);
+        let without_history = format_diagnostics(&parse(&diagnostics).unwrap());
         assert!(
             without_history.starts_with(
                 "3.0 MiB in 11.8\nthe growth of numeric data will be known after one day\nn1: 5.0 GiB \
@@ -153,7 +150,7 @@ mod tests {
         diagnostics["samples"] =
             json!({ "rows_a_day": 1000.0, "bytes_a_day": 51200.0, "saved": 0.72, "next_purge": 86_400 });
         diagnostics["disks"][0]["days_left"] = 12.into();
-        let text = format_diagnostics(&diagnostics);
+        let text = format_diagnostics(&parse(&diagnostics).unwrap());
         for part in [
             "numeric data grows by 1000 rows per day, 50 KiB; 72 % of the samples",
             "the oldest month will be deleted at 1970-01-02",

@@ -1,12 +1,17 @@
 //! Commands that change the configuration (settings of one or many objects, groups, configuration files), and
 //! the audit log.
 
+use super::api::{parse, with_query};
 use super::monitor::{percent_encode, print_list, print_outcome, truncate_cell};
 use super::{secret, text_file, time, yaml};
 use crate::cli::{Audit, Config, GlobalOptions, Group, Settings, SettingsAction};
 use crate::locate::ClusterClient;
-use crate::output::{self, cell};
+use crate::output;
 use anyhow::{Context, Result, ensure};
+use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
+use elpis_api::common::{BulkChanges, ChangedObject, ChangesWithNotice};
+use elpis_api::config::{ConfigExport, ExportQuery};
+use elpis_api::modules::BulkSetRequest;
 use elpis_monitor::setting::compat::current_name;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
@@ -56,79 +61,82 @@ pub(super) async fn set_modules(
         settings.as_object().is_some_and(|all| !all.is_empty()),
         "nothing to change: specify a setting, such as --critical 90.."
     );
-    let agent = selector.agent.unwrap_or_default();
-    let mut body = json!({ "name": selector.name, "agent": agent, "checks": selector.checks, "settings": settings, "dry_run": true });
+    let mut request = BulkSetRequest {
+        name: selector.name.clone(),
+        agent: selector.agent.unwrap_or_default(),
+        checks: selector.checks,
+        ids: Vec::new(),
+        settings,
+        dry_run: true,
+    };
     let path = "/api/v1/modules/set";
     if selector.expect_single
-        && agent.is_empty()
+        && request.agent.is_empty()
         && !selector.name.contains('*')
         && !selector.name.starts_with("id:")
     {
-        let matched =
-            cluster.call_api(Method::POST, path, Some(&body)).await?["matched"].as_u64().unwrap_or(0);
+        let BulkChanges { matched, .. } =
+            parse(&cluster.call_api(Method::POST, path, Some(&json!(request))).await?)?;
         ensure!(
             matched <= 1,
             "{matched} agents have a module named {}; select one with --agent, or use --all",
             selector.name
         );
     }
-    body["dry_run"] = dry_run.into();
-    print_changes(scope, &cluster.call_api(Method::POST, path, Some(&body)).await?, dry_run);
-    Ok(())
+    request.dry_run = dry_run;
+    print_changes(scope, &cluster.call_api(Method::POST, path, Some(&json!(request))).await?, dry_run)
 }
 
 /// Prints the objects that a command changed, or would change in a dry run.
-pub(super) fn print_changes(scope: &GlobalOptions, response: &Value, dry_run: bool) {
+pub(super) fn print_changes(scope: &GlobalOptions, response: &Value, dry_run: bool) -> Result<()> {
     if scope.json {
         output::print_json(response);
-        return;
+        return Ok(());
     }
-    let count = response["changed"].as_u64().unwrap_or(0);
-    print_objects(&response["objects"]);
+    let ChangesWithNotice { changes, notice } = parse(response)?;
+    print_objects(&changes.objects);
     let verb = if dry_run { "would change" } else { "changed" };
-    let undo = match response["undo"].as_u64() {
+    let undo = match changes.undo.flatten() {
         Some(id) => format!("; undo with `elpis audit undo {id}`"),
         None => String::new(),
     };
-    let text = match (count, dry_run) {
+    let text = match (changes.changed, dry_run) {
         (0, _) => "nothing to change: the values are already set".to_owned(),
         (n, true) => format!("{n} {verb}"),
         (n, false) => format!("{n} {verb}{undo}"),
     };
     output::print_line(&text);
-    print_notice(scope, response);
+    print_notice(scope, notice.as_deref());
+    Ok(())
 }
 
 /// Prints the `notice` of a response, if it has one. JSON output contains it already.
-pub(super) fn print_notice(scope: &GlobalOptions, response: &Value) {
-    if let (Some(notice), false) = (response["notice"].as_str(), scope.json) {
+pub(super) fn print_notice(scope: &GlobalOptions, notice: Option<&str>) {
+    if let (Some(notice), false) = (notice, scope.json) {
         output::print_line(&output::sanitize(notice));
     }
 }
 
 /// Prints the first few objects, each with its changes.
-fn print_objects(objects: &Value) {
-    for object in objects.as_array().into_iter().flatten().take(MAX_LISTED_OBJECTS) {
-        let owner = object["of"].as_str().map_or_else(String::new, |owner| format!(" of {owner}"));
-        let change = |change: &Value| {
-            let [setting, before, after] = [0, 1, 2].map(|part| change[part].as_str().unwrap_or_default());
+fn print_objects(objects: &[ChangedObject]) {
+    for object in objects.iter().take(MAX_LISTED_OBJECTS) {
+        let owner = if object.agent.is_empty() { String::new() } else { format!(" of {}", object.agent) };
+        let change = |(setting, before, after): &(String, String, String)| {
             let setting = current_name(setting);
             match before.is_empty() && after.is_empty() {
                 true => setting.to_owned(),
                 false => format!("{setting} {before:?} -> {after:?}"),
             }
         };
-        let changes: Vec<String> = object["changes"].as_array().into_iter().flatten().map(change).collect();
-        let changes = if changes.is_empty() { cell(object, "act") } else { changes.join(", ") };
-        let id =
-            object["id"].as_u64().filter(|id| *id > 0).map_or_else(String::new, |id| format!(" (id:{id})"));
+        let changes: Vec<String> = object.changes.iter().map(change).collect();
+        let changes = if changes.is_empty() { object.action.clone() } else { changes.join(", ") };
+        let id = if object.id == 0 { String::new() } else { format!(" (id:{})", object.id) };
         output::print_line(&output::sanitize(&format!(
             "  {} {}{id}{owner}: {changes}",
-            cell(object, "kind"),
-            cell(object, "name")
+            object.kind, object.name
         )));
-        if let Some(summary) = object["summary"].as_str() {
-            output::print_line(&output::sanitize(&format!("    {summary}")));
+        if !object.summary.is_empty() {
+            output::print_line(&output::sanitize(&format!("    {}", object.summary)));
         }
     }
 }
@@ -149,7 +157,7 @@ pub(super) async fn group(cluster: &ClusterClient, scope: &GlobalOptions, comman
         Group::Set { group, settings } => {
             let response =
                 cluster.call_api(Method::PATCH, &path(&group), Some(&setting_values(&settings)?)).await?;
-            print_changes(scope, &response, false);
+            print_changes(scope, &response, false)?;
         }
         Group::Delete { group } => {
             let deleted = cluster.call_api(Method::DELETE, &path(&group), None).await?;
@@ -169,7 +177,7 @@ pub(super) async fn global_settings(
         None => print_settings(scope, &cluster.call_api(Method::GET, path, None).await?),
         Some(SettingsAction::Set { settings }) => {
             let settings = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, path, Some(&settings)).await?, false);
+            print_changes(scope, &cluster.call_api(Method::PATCH, path, Some(&settings)).await?, false)?;
         }
     }
     Ok(())
@@ -194,8 +202,8 @@ pub(super) fn print_settings(scope: &GlobalOptions, settings: &Value) {
 pub(super) async fn config(cluster: &ClusterClient, scope: &GlobalOptions, command: Config) -> Result<()> {
     match command {
         Config::Export { file, agent } => {
-            let agent = agent.map_or_else(String::new, |agent| format!("?agent={}", percent_encode(&agent)));
-            let document = cluster.call_api(Method::GET, &format!("/api/v1/config{agent}"), None).await?;
+            let path = with_query("/api/v1/config", &ExportQuery { agent_pattern: agent });
+            let document = cluster.call_api(Method::GET, &path, None).await?;
             let text = match scope.json {
                 true => serde_json::to_string_pretty(&document)? + "\n",
                 false => yaml::write(&document)?,
@@ -206,7 +214,8 @@ pub(super) async fn config(cluster: &ClusterClient, scope: &GlobalOptions, comma
                     std::fs::write(&file, text)
                         .with_context(|| format!("cannot write {}", file.display()))?;
                     output::print_line(&format!("written to {}", file.display()));
-                    if let Some(omitted) = document["omitted"].as_array() {
+                    let ConfigExport { omitted, .. } = parse(&document)?;
+                    if !omitted.is_empty() {
                         output::print_line(&format!(
                             "omitted values that could not be applied again ({}); the file lists them",
                             omitted.len()
@@ -221,7 +230,7 @@ pub(super) async fn config(cluster: &ClusterClient, scope: &GlobalOptions, comma
             let mut document = document?;
             document["dry_run"] = dry_run.into();
             let response = cluster.call_api(Method::POST, "/api/v1/config", Some(&document)).await?;
-            print_changes(scope, &response, dry_run);
+            print_changes(scope, &response, dry_run)?;
         }
     }
     Ok(())
@@ -230,9 +239,8 @@ pub(super) async fn config(cluster: &ClusterClient, scope: &GlobalOptions, comma
 pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, command: Audit) -> Result<()> {
     match command {
         Audit::List { user, limit } => {
-            let user = user.map_or_else(String::new, |user| format!("&user={}", percent_encode(&user)));
-            let rows =
-                cluster.call_api(Method::GET, &format!("/api/v1/audit?limit={limit}{user}"), None).await?;
+            let path = with_query("/api/v1/audit", &AuditQuery { user, before: None, limit: Some(limit) });
+            let rows = cluster.call_api(Method::GET, &path, None).await?;
             print_list(
                 scope,
                 &rows,
@@ -246,26 +254,25 @@ pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, comman
                 output::print_json(&objects);
                 return Ok(());
             }
-            let before = id.saturating_add(1);
-            let row = cluster
-                .call_api(Method::GET, &format!("/api/v1/audit?limit=1&before={before}"), None)
-                .await?;
-            let field = |name: &str| cell(&row[0], name);
-            let time = time::format_utc(row[0]["timestamp"].as_i64().unwrap_or(0));
-            let rejected = if row[0]["refused"] == true { ", rejected" } else { "" };
-            let text =
-                format!("{time} {} ({}): {}{rejected}", field("user"), field("means"), field("operation"));
+            let objects: Vec<ChangedObject> = parse(&objects)?;
+            let query = AuditQuery { user: None, before: Some(id.saturating_add(1)), limit: Some(1) };
+            let entries: Vec<AuditEntry> =
+                parse(&cluster.call_api(Method::GET, &with_query("/api/v1/audit", &query), None).await?)?;
+            let entry = entries.first().with_context(|| format!("audit entry {id} not found"))?;
+            let time = time::format_utc(entry.timestamp);
+            let rejected = if entry.refused { ", rejected" } else { "" };
+            let text = format!("{time} {} ({}): {}{rejected}", entry.user, entry.source, entry.operation);
             output::print_line(&output::sanitize(&text));
-            match objects.as_array().is_some_and(Vec::is_empty) {
-                true => output::print_line(&output::sanitize(&format!("  {}", field("summary")))),
+            match objects.is_empty() {
+                true => output::print_line(&output::sanitize(&format!("  {}", entry.summary))),
                 false => print_objects(&objects),
             }
         }
         Audit::Undo { id } => {
             let response =
                 cluster.call_api(Method::POST, &format!("/api/v1/audit/{id}/undo"), Some(&json!({}))).await?;
-            print_changes(scope, &response, false);
-            if response["secrets_stay"] == true && !scope.json {
+            print_changes(scope, &response, false)?;
+            if !scope.json && parse::<Undone>(&response)?.secrets_unchanged {
                 output::print_line("passwords and SNMP communities were not reverted");
             }
         }

@@ -1,10 +1,12 @@
 //! `elpis history …`: configures the history database and shows its status.
 
+use super::api::{parse, with_query};
 use super::{edit, time};
 use crate::cli::{GlobalOptions, History};
 use crate::locate::ClusterClient;
-use crate::output::{self, cell};
+use crate::output;
 use anyhow::{Result, bail, ensure};
+use elpis_api::history::{HistoryFlags, HistoryOffQuery, HistoryStatus, HistoryTest};
 use elpis_node_api::Method;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -20,8 +22,8 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
             if here {
                 values["url"] = "here".into();
             }
-            let [same_host, anew, take_over] = [same_host, anew, take_over].map(u8::from);
-            let path = format!("{PATH}?same_host={same_host}&anew={anew}&take_over={take_over}");
+            let [same_host, anew, take_over] = [same_host, anew, take_over].map(flag);
+            let path = with_query(PATH, &HistoryFlags { same_host, anew, take_over });
             let started = Instant::now();
             let result = loop {
                 let response = cluster.call_api(Method::PATCH, &path, Some(&values)).await?;
@@ -29,7 +31,7 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 let Some(why) = response["error"].as_str() else { break response };
                 ensure!(started.elapsed() < CREATE_TIMEOUT, "{}", output::sanitize(why));
             };
-            edit::print_changes(scope, &result, false);
+            edit::print_changes(scope, &result, false)?;
         }
         History::Test { settings } => {
             let values = edit::setting_values(&settings)?;
@@ -37,28 +39,34 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
             print_test_result(scope, &test_result)?;
         }
         History::Off { forget } => {
-            let path = format!("{PATH}?forget={}", u8::from(forget));
-            edit::print_changes(scope, &cluster.call_api(Method::DELETE, &path, None).await?, false);
+            let path = with_query(PATH, &HistoryOffQuery { forget: flag(forget) });
+            edit::print_changes(scope, &cluster.call_api(Method::DELETE, &path, None).await?, false)?;
         }
         History::ReleaseHold => {
             edit::print_changes(
                 scope,
                 &cluster.call_api(Method::DELETE, &format!("{PATH}/hold"), None).await?,
                 false,
-            );
+            )?;
         }
         History::Status => {
-            let status = cluster.call_api(Method::GET, PATH, None).await?;
+            let response = cluster.call_api(Method::GET, PATH, None).await?;
+            let status: HistoryStatus = parse(&response)?;
             match scope.json {
-                true => output::print_json(&status),
+                true => output::print_json(&response),
                 false => {
                     format_status(&status).iter().for_each(|line| output::print_line(&output::sanitize(line)))
                 }
             }
-            edit::print_notice(scope, &status);
+            edit::print_notice(scope, status.notice.as_deref());
         }
     }
     Ok(())
+}
+
+/// Returns the value of a boolean query parameter, which is omitted if false.
+fn flag(is_set: bool) -> Option<String> {
+    is_set.then(|| "1".to_owned())
 }
 
 /// Warns if a list is shorter than `limit` and older entries may be missing because the history database is
@@ -73,7 +81,7 @@ pub(super) async fn warn_if_unreachable(
     if list.as_array().is_some_and(|rows| rows.len() >= limit as usize) {
         return;
     }
-    match cluster.call_api(Method::GET, PATH, None).await {
+    match cluster.call_api(Method::GET, PATH, None).await.and_then(|response| parse(&response)) {
         Ok(status) if may_be_incomplete(&status, data_kind, from) => warn_unreachable(data_kind),
         Ok(_) => {}
         Err(error) => eprintln!("elpis: cannot determine whether older {data_kind} are missing: {error:#}"),
@@ -88,64 +96,54 @@ pub(super) fn warn_unreachable(data_kind: &str) {
 }
 
 /// Returns whether the history database is unreachable and holds the only copy of some data since `from`.
-fn may_be_incomplete(status: &Value, data_kind: &str, from: Option<i64>) -> bool {
-    let progress = if data_kind == "events" { &status["events"] } else { status };
-    let watermark = progress["watermark"].as_i64().unwrap_or(0);
-    status["configured"] == true && status["reachable"] == false && from.unwrap_or(0) < watermark
+fn may_be_incomplete(status: &HistoryStatus, data_kind: &str, from: Option<i64>) -> bool {
+    let progress = if data_kind == "events" { &status.events } else { &status.numbers };
+    status.configured && !status.reachable && from.unwrap_or(0) < progress.watermark
 }
 
 fn print_test_result(scope: &GlobalOptions, test_result: &Value) -> Result<()> {
-    let problem = test_result["problem"].as_str().unwrap_or_default();
+    let HistoryTest { url, server, host, same_host, statements, problem, .. } = parse(test_result)?;
     if scope.json {
         output::print_json(test_result);
     } else if problem.is_empty() {
-        let (url, server, host) =
-            (cell(test_result, "url"), cell(test_result, "server"), cell(test_result, "host"));
         output::print_line(&output::sanitize(&format!("{url} can be used: {server} on {host}")));
-        if test_result["same_host"] == true {
+        if same_host {
             output::print_line(
                 "it runs on the same host as the main database, so `elpis history set` requires \
                  --same-host",
             );
         }
     } else {
-        for statement in test_result["statements"].as_array().into_iter().flatten().filter_map(Value::as_str)
-        {
+        for statement in statements {
             output::print_line(&output::sanitize(&format!("{statement};")));
         }
     }
     if !problem.is_empty() {
-        bail!("{}", output::sanitize(problem));
+        bail!("{}", output::sanitize(&problem));
     }
     Ok(())
 }
 
 /// Formats the status of the history database.
-fn format_status(status: &Value) -> Vec<String> {
-    if status["configured"] != true {
+fn format_status(status: &HistoryStatus) -> Vec<String> {
+    if !status.configured {
         return vec!["no history database is configured; see `elpis history set --help`".to_owned()];
     }
-    let mut lines = vec![format!(
-        "{}: {}",
-        format_location(status),
-        match status["problem"].as_str() {
-            None | Some("") => "reachable".to_owned(),
-            Some(problem) => problem.to_owned(),
-        }
-    )];
-    lines.push(match status["moves"] == true {
-        true => format!("samples are archived after {} days", status["days"]),
+    let state = if status.problem.is_empty() { "reachable" } else { &status.problem };
+    let mut lines = vec![format!("{}: {state}", format_location(status))];
+    lines.push(match status.archiving {
+        true => format!("samples are archived after {} days", status.days),
         false => "samples are no longer archived; those already archived remain readable".to_owned(),
     });
-    let number = |name: &str| status[name].as_i64().unwrap_or(0);
-    lines.push(match (number("copied_until"), number("watermark")) {
-        (0, _) => format!("{} samples copied; the first pass is still running", number("rows")),
+    let numbers = &status.numbers;
+    lines.push(match (numbers.copied_until, numbers.watermark) {
+        (0, _) => format!("{} samples copied; the first pass is still running", numbers.rows),
         (copied, 0) => {
-            format!("{} samples copied, complete up to {}", number("rows"), time::format_utc(copied))
+            format!("{} samples copied, complete up to {}", numbers.rows, time::format_utc(copied))
         }
         (copied, watermark) => format!(
             "{} samples copied, complete up to {}; those before {} are only in the history database",
-            number("rows"),
+            numbers.rows,
             time::format_utc(copied),
             time::format_utc(watermark)
         ),
@@ -156,29 +154,26 @@ fn format_status(status: &Value) -> Vec<String> {
 
 /// Formats the archiving status of events, or returns `None` if event archiving is off and has never copied
 /// any.
-fn format_event_status(status: &Value) -> Option<String> {
-    let (days, events) = (status["event_days"].as_i64().unwrap_or(0), &status["events"]);
-    let number = |name: &str| events[name].as_i64().unwrap_or(0);
-    let policy = match (days, status["moves"] == true) {
-        (0, _) if number("rows") == 0 => return None,
+fn format_event_status(status: &HistoryStatus) -> Option<String> {
+    let (days, events) = (status.event_days, &status.events);
+    let policy = match (days, status.archiving) {
+        (0, _) if events.rows == 0 => return None,
         (0, _) | (_, false) => "events are no longer archived".to_owned(),
         (days, true) => format!("events are archived after {days} days"),
     };
-    let archived_only = match number("watermark") {
+    let archived_only = match events.watermark {
         0 => String::new(),
         watermark => {
             format!("; most of those before {} are only in the history database", time::format_utc(watermark))
         }
     };
-    Some(format!("{policy}; {} copied{archived_only}", number("rows")))
+    Some(format!("{policy}; {} copied{archived_only}", events.rows))
 }
 
 /// Formats the location of the history database: its URL, or the nodes that run it.
-fn format_location(status: &Value) -> String {
-    let nodes = status["nodes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let nodes: Vec<&str> = nodes.collect();
-    match (status["here"] == true, nodes.split_first()) {
-        (false, _) => cell(status, "url"),
+fn format_location(status: &HistoryStatus) -> String {
+    match (status.managed, status.nodes.split_first()) {
+        (false, _) => status.url.clone(),
         (true, None) => "on the nodes".to_owned(),
         (true, Some((first, []))) => format!("on {first}, with no replica yet"),
         (true, Some((first, others))) => format!("on {first}, with a replica on {}", others.join(" and ")),
@@ -192,12 +187,15 @@ mod tests {
 
     #[test]
     fn formats_archiving_progress() {
+        let format_status = |status: &Value| format_status(&parse(status).unwrap());
+        let may_be_incomplete =
+            |status: &Value, kind: &str, from| may_be_incomplete(&parse(status).unwrap(), kind, from);
         assert!(
             format_status(&json!({ "configured": false }))[0].contains("no history database is configured")
         );
         let mut status = json!({
             "configured": true, "moves": true, "url": "mysql://me@h:3306/old", "days": 30, "problem": "",
-            "rows": 5, "copied_until": 0, "watermark": 0,
+            "rows": 5, "copied_until": 0, "watermark": 0, "reachable": true,
         });
         assert_eq!(
             format_status(&status),
@@ -218,14 +216,14 @@ mod tests {
             (json!(["n3", "n2"]), "on n3, with a replica on n2: unreachable"),
         ] {
             status["nodes"] = nodes;
-            assert_eq!(super::format_status(&status)[0], expected);
+            assert_eq!(format_status(&status)[0], expected);
         }
         assert!(
             lines[1].starts_with("samples are no longer archived")
                 && lines[2].contains("are only in the history database"),
             "{lines:?}"
         );
-        assert!(!may_be_incomplete(&status, "values", None), "reachability is unknown");
+        assert!(!may_be_incomplete(&status, "values", None), "it is reachable");
         status["reachable"] = false.into();
         assert!(
             may_be_incomplete(&status, "values", None) && !may_be_incomplete(&status, "values", Some(86_400))

@@ -1,9 +1,11 @@
 //! `elpis housekeeping run`: triggers the housekeeping jobs and waits for them to finish.
 
+use super::api::parse;
 use crate::cli::{GlobalOptions, HousekeepingOptions};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, bail};
+use elpis_api::jobs::{HousekeepingRequest, HousekeepingRun, Job};
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -21,14 +23,14 @@ pub(super) async fn run(
     scope: &GlobalOptions,
     options: HousekeepingOptions,
 ) -> Result<()> {
-    let body = json!({ "force": options.force, "no_compaction": options.no_compaction });
-    let response = cluster.call_api(Method::POST, "/api/v1/maintenance", Some(&body)).await?;
-    let names: Vec<&str> =
-        response["jobs"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let jobs = wait_for_jobs(cluster, &names).await?;
+    let body = json!(HousekeepingRequest { force: options.force, no_compaction: options.no_compaction });
+    let response = cluster.call_api(Method::POST, "/api/v1/housekeeping", Some(&body)).await?;
+    let started: HousekeepingRun = parse(&response)?;
+    let names: Vec<&str> = started.jobs.iter().map(String::as_str).collect();
+    let (jobs, rows) = wait_for_jobs(cluster, &names).await?;
     let (text, failed) = summarize(&jobs);
     if scope.json {
-        output::print_json(&json!({ "jobs": jobs }));
+        output::print_json(&json!({ "jobs": rows }));
     } else if !failed {
         output::print_line(&output::sanitize(&text));
     }
@@ -38,17 +40,23 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Waits until the requested jobs have run, and returns their status rows.
-pub(super) async fn wait_for_jobs(cluster: &ClusterClient, names: &[&str]) -> Result<Vec<Value>> {
+/// Waits until the requested jobs have run, and returns their status, both parsed and as the API sent it.
+pub(super) async fn wait_for_jobs(cluster: &ClusterClient, names: &[&str]) -> Result<(Vec<Job>, Vec<Value>)> {
     let started = Instant::now();
     let mut idle_since = started;
     loop {
         let all = cluster.call_api(Method::GET, "/api/v1/jobs", None).await?;
-        let is_requested = |job: &&Value| names.iter().any(|name| job["name"] == **name);
-        let jobs: Vec<Value> = all.as_array().into_iter().flatten().filter(is_requested).cloned().collect();
-        let is_running = |job: &Value| job["state"] == "running";
-        if jobs.iter().all(|job| !is_running(job) && job["asked"] == 0) {
-            return Ok(jobs);
+        let (mut jobs, mut rows) = (Vec::new(), Vec::new());
+        for row in all.as_array().into_iter().flatten() {
+            let job: Job = parse(row)?;
+            if names.contains(&job.name.as_str()) {
+                jobs.push(job);
+                rows.push(row.clone());
+            }
+        }
+        let is_running = |job: &Job| job.state == "running";
+        if jobs.iter().all(|job| !is_running(job) && job.requested_at == 0) {
+            return Ok((jobs, rows));
         }
         if jobs.iter().any(is_running) {
             idle_since = Instant::now();
@@ -71,12 +79,9 @@ pub(super) async fn wait_for_jobs(cluster: &ClusterClient, names: &[&str]) -> Re
 }
 
 /// Returns a one-line summary of the jobs, and whether any of them failed.
-fn summarize(jobs: &[Value]) -> (String, bool) {
-    let failed = |job: &&Value| job["state"] != "done";
-    let line = |job: &Value| {
-        let (name, result) = (output::cell(job, "name"), output::cell(job, "result"));
-        format!("{name}: {result}")
-    };
+fn summarize(jobs: &[Job]) -> (String, bool) {
+    let failed = |job: &&Job| job.state != "done";
+    let line = |job: &Job| format!("{}: {}", job.name, job.result);
     let failures: Vec<String> = jobs.iter().filter(failed).map(line).collect();
     if !failures.is_empty() {
         return (
@@ -93,8 +98,12 @@ mod tests {
 
     #[test]
     fn summarizes_jobs_in_one_line() {
-        let job =
-            |name: &str, state: &str, result: &str| json!({ "name": name, "state": state, "result": result });
+        let job = |name: &str, state: &str, result: &str| Job {
+            name: name.into(),
+            state: state.into(),
+            result: result.into(),
+            ..Job::default()
+        };
         let purge = job("purge", "done", "3 rows deleted");
         let other = |state| job("compaction", state, "nothing is due");
         assert_eq!(

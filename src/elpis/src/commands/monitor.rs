@@ -1,11 +1,19 @@
 //! Commands for agents, modules, checks, events, jobs, retention and the run history. They use the API's
 //! local socket.
 
+use super::api::{parse, with_query};
 use super::{edit, history, text_file, time};
 use crate::cli::{Agent, Check, CheckAdd, Event, GlobalOptions, Job, Module, Retention, RunHistory};
 use crate::locate::ClusterClient;
 use crate::output::{self, cell};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use elpis_api::agents::{self, AddAgentRequest, AddedAgent, AgentDetail, CopiedChecks, CopyChecksRequest};
+use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, RunHistoryReport};
+use elpis_api::common::Deleted;
+use elpis_api::database::{self, RetentionRequest};
+use elpis_api::events::{self, EventQuery, MarkRequest};
+use elpis_api::modules::{AgentQuery, HistoryQuery, ModuleDetail, Series, SeriesQuery};
+use elpis_api::time::TimeRangeQuery;
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::time::format_duration;
 use elpis_node_api::Method;
@@ -32,50 +40,53 @@ pub(super) async fn agent(cluster: &ClusterClient, scope: &GlobalOptions, comman
         }
         Agent::Show(agent) => {
             let found = find_agent(cluster, &agent.key()).await?;
-            let path = format!("/api/v1/modules?agent=id:{}", found["id"]);
+            let query = AgentQuery { agent: Some(format!("id:{}", parse::<agents::Agent>(&found)?.id)) };
+            let path = with_query("/api/v1/modules", &query);
             let modules = cluster.call_api(Method::GET, &path, None).await?;
-            show_agent(scope, &found, &modules);
+            show_agent(scope, &found, &modules)?;
         }
         Agent::Add { name, settings } => {
-            let body = json!({ "name": name, "settings": edit::setting_values(&settings)? });
+            let body = json!(AddAgentRequest {
+                name: name.clone(),
+                settings: Some(edit::setting_values(&settings)?)
+            });
             let added = cluster.call_api(Method::POST, "/api/v1/agents", Some(&body)).await?;
-            let text = match added["new"].as_bool() {
-                Some(false) => format!("agent {name} already exists; nothing was changed"),
-                _ => format!("agent {name} added"),
+            let text = match parse::<AddedAgent>(&added)?.new {
+                false => format!("agent {name} already exists; nothing was changed"),
+                true => format!("agent {name} added"),
             };
             print_outcome(scope, &added, &text);
         }
         Agent::Set { agent, settings, dry_run } => {
-            let body = json!({ "name": agent, "settings": edit::required_setting_values(&settings)?, "dry_run": dry_run });
+            let settings = edit::required_setting_values(&settings)?;
+            let body = json!(agents::BulkSetRequest { name: agent, settings, dry_run });
             let changed = cluster.call_api(Method::POST, "/api/v1/agents/set", Some(&body)).await?;
-            edit::print_changes(scope, &changed, dry_run);
+            edit::print_changes(scope, &changed, dry_run)?;
         }
         Agent::CopyChecks { from, to } => {
             let path = format!("/api/v1/agents/{}/copy-checks", percent_encode(&to));
-            let copied = cluster.call_api(Method::POST, &path, Some(&json!({ "from": from }))).await?;
-            print_outcome(
-                scope,
-                &copied,
-                &format!("{} checks copied from {from} to {to}", cell(&copied, "new")),
-            );
+            let body = json!(CopyChecksRequest { from: from.clone() });
+            let copied = cluster.call_api(Method::POST, &path, Some(&body)).await?;
+            let CopiedChecks { new } = parse(&copied)?;
+            print_outcome(scope, &copied, &format!("{new} checks copied from {from} to {to}"));
         }
         Agent::Delete { agent, yes } => {
             let key = agent.key();
             ensure!(!key.is_empty(), "the agent name is empty; `elpis agent list` shows all agents");
             let path = format!("/api/v1/agents/{}", percent_encode(&key));
-            let found = cluster.call_api(Method::GET, &path, None).await?;
+            let agents::Agent { id, name, alias, modules, .. } =
+                parse(&cluster.call_api(Method::GET, &path, None).await?)?;
             // The API refuses to delete by alias or bare ID and explains what to use instead, so those are
             // passed on unchanged.
             let mut target = key.clone();
-            if found["name"] == key.as_str() || key.starts_with("id:") {
-                let (name, alias) = (cell(&found, "name"), cell(&found, "alias"));
-                confirm_deletion(&format!("agent {name} ({alias}) with {} modules", found["modules"]), yes)?;
-                target = format!("id:{}", found["id"]);
+            if name == key || key.starts_with("id:") {
+                confirm_deletion(&format!("agent {name} ({alias}) with {modules} modules"), yes)?;
+                target = format!("id:{id}");
             }
             let path = format!("/api/v1/agents/{}", percent_encode(&target));
             let deleted = cluster.call_api(Method::DELETE, &path, None).await?;
-            let name = deleted["deleted"].as_str().unwrap_or(&key).to_owned();
-            print_outcome(scope, &json!({ "deleted": name }), &format!("agent {name} deleted"));
+            let Deleted { deleted: name } = parse(&deleted)?;
+            print_outcome(scope, &deleted, &format!("agent {name} deleted"));
         }
     }
     Ok(())
@@ -85,7 +96,8 @@ pub(super) async fn agent(cluster: &ClusterClient, scope: &GlobalOptions, comman
 async fn find_agent(cluster: &ClusterClient, key: &str) -> Result<Value> {
     let found =
         cluster.call_api(Method::GET, &format!("/api/v1/agents/{}", percent_encode(key)), None).await?;
-    if key.parse::<u64>().is_ok() && found["name"] != key && found["alias"] != key {
+    let agent: agents::Agent = parse(&found)?;
+    if key.parse::<u64>().is_ok() && agent.name != key && agent.alias != key {
         eprintln!(
             "elpis: no agent is named {key}, so the agent with that ID is used. Write id:{key} \
              instead, because a bare number is treated as a name."
@@ -94,15 +106,14 @@ async fn find_agent(cluster: &ClusterClient, key: &str) -> Result<Value> {
     Ok(found)
 }
 
-/// Returns the query parameter for an `--agent` option, prefixed with `separator`. A bare ID is resolved as
-/// in [`find_agent`].
-async fn agent_query(cluster: &ClusterClient, key: Option<String>, separator: char) -> Result<String> {
+/// Returns the filter for an `--agent` option. A bare ID is resolved as in [`find_agent`].
+async fn agent_filter(cluster: &ClusterClient, key: Option<String>) -> Result<Option<String>> {
     match key {
-        None => Ok(String::new()),
         Some(key) if key.parse::<u64>().is_ok() => {
-            Ok(format!("{separator}agent=id:{}", find_agent(cluster, &key).await?["id"]))
+            let agent: agents::Agent = parse(&find_agent(cluster, &key).await?)?;
+            Ok(Some(format!("id:{}", agent.id)))
         }
-        Some(key) => Ok(format!("{separator}agent={}", percent_encode(&key))),
+        other => Ok(other),
     }
 }
 
@@ -120,89 +131,76 @@ fn confirm_deletion(description: &str, yes: bool) -> Result<()> {
     Ok(())
 }
 
-fn show_agent(scope: &GlobalOptions, agent: &Value, modules: &Value) {
+fn show_agent(scope: &GlobalOptions, response: &Value, modules: &Value) -> Result<()> {
     if scope.json {
-        let mut agent = agent.clone();
+        let mut agent = response.clone();
         agent["modules"] = modules.clone();
         output::print_json(&agent);
-        return;
+        return Ok(());
     }
-    let contact = time::format_utc(agent["last_contact"].as_i64().unwrap_or(0));
-    output::print_line(&format!("{} ({})", cell(agent, "name"), cell(agent, "alias")));
-    output::print_line(&format!(
-        "group {}, status {}, last contact {contact}\n",
-        cell(agent, "group"),
-        cell(agent, "status")
-    ));
-    for issue in agent["not_understood"].as_array().into_iter().flatten() {
-        output::print_line(&format!(
-            "invalid data in its reports: {}: {}",
-            cell(issue, "module"),
-            cell(issue, "text")
-        ));
+    let AgentDetail { agent, report_issues, settings, .. } = parse(response)?;
+    let print_line = |text: &str| output::print_line(&output::sanitize(text));
+    let contact = time::format_utc(agent.last_contact);
+    print_line(&format!("{} ({})", agent.name, agent.alias));
+    print_line(&format!("group {}, status {}, last contact {contact}", agent.group, agent.status));
+    print_line("");
+    for issue in &report_issues {
+        print_line(&format!("invalid data in its reports: {}: {}", issue.module, issue.text));
     }
-    let settings = agent["settings"].as_object().into_iter().flatten();
-    let settings = settings.filter(|(name, value)| {
-        !matches!(name.as_str(), "alias" | "group") && **value != "" && **value != "no"
-    });
     let settings: Vec<String> = settings
-        .map(|(name, value)| {
-            format!("{} {}", current_name(name).replace('_', "-"), value.as_str().unwrap_or_default())
+        .iter()
+        .filter(|(name, value)| {
+            !matches!(name.as_str(), "alias" | "group") && !matches!(value.as_str(), "" | "no")
         })
+        .map(|(name, value)| format!("{} {value}", current_name(name).replace('_', "-")))
         .collect();
-    output::print_line(&output::sanitize(&settings.join(", ")));
-    output::print_line("");
-    print_list(
-        scope,
-        modules,
-        &["id", "name", "type", "status", "value", "timestamp", "running_by"],
-        "no modules",
-    );
+    print_line(&settings.join(", "));
+    print_line("");
+    let columns = ["id", "name", "type", "status", "value", "timestamp", "running_by"];
+    print_list(scope, modules, &columns, "no modules");
+    Ok(())
 }
 
-fn show_module(scope: &GlobalOptions, module: &Value) {
+fn show_module(scope: &GlobalOptions, response: &Value) -> Result<()> {
     if scope.json {
-        output::print_json(module);
-        return;
+        output::print_json(response);
+        return Ok(());
     }
-    let field = |name| cell(module, name);
-    output::print_line(&format!(
-        "{} of {}: {} {}\n",
-        field("name"),
-        field("agent"),
-        field("status"),
-        truncate_cell(field("value"))
-    ));
-    edit::print_settings(scope, &module["settings"]);
-}
-
-/// Returns the query parameters for a time range, each prefixed with `&`.
-fn range_query(from: Option<i64>, to: Option<i64>) -> String {
-    let ends = [("from", from), ("to", to)].into_iter();
-    ends.filter_map(|(name, at)| at.map(|at| format!("&{name}={at}"))).collect()
+    let ModuleDetail { module, .. } = parse(response)?;
+    let [name, agent, status, value] =
+        [&module.name, &module.agent, &module.status, &module.value].map(|text| output::sanitize(text));
+    output::print_line(&format!("{name} of {agent}: {status} {}\n", truncate_cell(value)));
+    edit::print_settings(scope, &response["settings"]);
+    Ok(())
 }
 
 pub(super) async fn module(cluster: &ClusterClient, scope: &GlobalOptions, command: Module) -> Result<()> {
     match command {
         Module::List { agent } => {
-            let path = agent_query(cluster, agent, '?').await?;
-            let modules = cluster.call_api(Method::GET, &format!("/api/v1/modules{path}"), None).await?;
+            let path =
+                with_query("/api/v1/modules", &AgentQuery { agent: agent_filter(cluster, agent).await? });
+            let modules = cluster.call_api(Method::GET, &path, None).await?;
             let columns = ["id", "agent", "name", "type", "status", "value", "timestamp", "running_by"];
             print_list(scope, &modules, &columns, "no modules yet");
         }
         Module::Show { id } => {
-            show_module(scope, &cluster.call_api(Method::GET, &format!("/api/v1/modules/{id}"), None).await?);
+            show_module(
+                scope,
+                &cluster.call_api(Method::GET, &format!("/api/v1/modules/{id}"), None).await?,
+            )?;
         }
         Module::History { id, from, to, limit } => {
             let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
-            let path = format!("/api/v1/modules/{id}/history?limit={limit}{}", range_query(from, to));
+            let query = HistoryQuery { from: from.into(), to: to.into(), limit: Some(limit) };
+            let path = with_query(&format!("/api/v1/modules/{id}/history"), &query);
             let values = cluster.call_api(Method::GET, &path, None).await?;
             print_list(scope, &values, &["timestamp", "value"], "no samples in this time range");
             history::warn_if_unreachable(cluster, "values", &values, limit, from).await;
         }
         Module::Data { id, from, to, points } => {
             let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
-            let path = format!("/api/v1/modules/{id}/data?points={points}{}", range_query(from, to));
+            let query = SeriesQuery { from: from.into(), to: to.into(), points: Some(points), format: None };
+            let path = with_query(&format!("/api/v1/modules/{id}/data"), &query);
             let series = cluster.call_api(Method::GET, &path, None).await?;
             match scope.json {
                 true => output::print_json(&series),
@@ -213,7 +211,7 @@ pub(super) async fn module(cluster: &ClusterClient, scope: &GlobalOptions, comma
                     "no samples in this time range",
                 ),
             }
-            if series["history_away"] == true {
+            if parse::<Series>(&series)?.history_unreachable {
                 history::warn_unreachable("values");
             }
         }
@@ -223,17 +221,17 @@ pub(super) async fn module(cluster: &ClusterClient, scope: &GlobalOptions, comma
             edit::set_modules(cluster, scope, selector, settings, dry_run).await?;
         }
         Module::Run { id } => {
-            cluster.call_api(Method::POST, &format!("/api/v1/modules/{id}/run"), Some(&json!({}))).await?;
-            print_outcome(scope, &json!({ "run": id }), &format!("module {id} will run now"));
+            let response = cluster
+                .call_api(Method::POST, &format!("/api/v1/modules/{id}/run"), Some(&json!({})))
+                .await?;
+            print_outcome(scope, &response, &format!("module {id} will run now"));
         }
         Module::Delete { id, yes } => {
             let found = cluster.call_api(Method::GET, &format!("/api/v1/modules/{id}"), None).await?;
-            confirm_deletion(
-                &format!("module {id} ({}) of agent {}", cell(&found, "name"), cell(&found, "agent")),
-                yes,
-            )?;
-            cluster.call_api(Method::DELETE, &format!("/api/v1/modules/{id}"), None).await?;
-            print_outcome(scope, &json!({ "deleted": id }), &format!("module {id} deleted"));
+            let ModuleDetail { module, .. } = parse(&found)?;
+            confirm_deletion(&format!("module {id} ({}) of agent {}", module.name, module.agent), yes)?;
+            let deleted = cluster.call_api(Method::DELETE, &format!("/api/v1/modules/{id}"), None).await?;
+            print_outcome(scope, &deleted, &format!("module {id} deleted"));
         }
     }
     Ok(())
@@ -256,27 +254,31 @@ pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
             edit::set_modules(cluster, scope, selector, settings, dry_run).await?;
         }
         Check::Add(CheckAdd { from: Some(file), agent, interval, .. }) => {
-            let checks: Vec<Value> = read_checks(&file)?
-                .iter()
-                .map(|check| check_body(check, agent.as_deref(), None, interval))
-                .collect();
-            let (total, new) = add_checks_in_bulk(cluster, checks).await?;
+            let request = |check| AddCheckRequest {
+                check,
+                agent: agent.clone(),
+                name: None,
+                interval_s: interval.into(),
+            };
+            let result =
+                add_checks_in_bulk(cluster, read_checks(&file)?.into_iter().map(request).collect()).await?;
+            let AddedChecks { added: total, new } = result;
             let text = match total - new {
                 0 => format!("{new} checks added{}", interval_suffix(interval)),
                 existing => format!("{new} checks added; {existing} already existed and were not changed"),
             };
-            print_outcome(scope, &json!({ "added": total, "new": new }), &text);
+            print_outcome(scope, &json!(result), &text);
         }
         Check::Add(CheckAdd { check, agent, name, interval, .. }) => {
             let check = check.unwrap_or_default();
-            let body = check_body(&check, agent.as_deref(), name.as_deref(), interval);
+            let body = json!(AddCheckRequest { check, agent, name, interval_s: interval.into() });
             let added = cluster.call_api(Method::POST, "/api/v1/checks", Some(&body)).await?;
-            let (id, name, agent) = (cell(&added, "id"), cell(&added, "name"), cell(&added, "agent"));
-            let text = match added["new"].as_bool() {
-                Some(false) => {
+            let AddedCheck { id, agent, name, new } = parse(&added)?;
+            let text = match new {
+                false => {
                     format!("check {id} ({name}) of agent {agent} already exists; nothing was changed")
                 }
-                _ => format!("check {id} ({name}) added to agent {agent}{}", interval_suffix(interval)),
+                true => format!("check {id} ({name}) added to agent {agent}{}", interval_suffix(interval)),
             };
             print_outcome(scope, &added, &text);
         }
@@ -290,29 +292,19 @@ fn interval_suffix(interval_s: Option<u32>) -> String {
 }
 
 /// Adds checks in bulk. Returns how many of them now exist, and how many of those are new.
-pub(crate) async fn add_checks_in_bulk(cluster: &ClusterClient, checks: Vec<Value>) -> Result<(u64, u64)> {
-    let (mut total, mut new) = (0, 0);
+pub(crate) async fn add_checks_in_bulk(
+    cluster: &ClusterClient,
+    checks: Vec<AddCheckRequest>,
+) -> Result<AddedChecks> {
+    let mut total = AddedChecks::default();
     for batch in checks.chunks(MAX_CHECKS_PER_REQUEST) {
-        let response =
-            cluster.call_api(Method::POST, "/api/v1/checks/bulk", Some(&json!({ "checks": batch }))).await?;
-        total += response["added"].as_u64().unwrap_or(0);
-        new += response["new"].as_u64().unwrap_or(0);
+        let body = json!(BulkAddRequest { checks: batch.to_vec() });
+        let AddedChecks { added, new } =
+            parse(&cluster.call_api(Method::POST, "/api/v1/checks/bulk", Some(&body)).await?)?;
+        total.added += added;
+        total.new += new;
     }
-    Ok((total, new))
-}
-
-fn check_body(check: &str, agent: Option<&str>, name: Option<&str>, interval: Option<u32>) -> Value {
-    let mut body = json!({ "check": check });
-    for (field, value) in [
-        ("agent", agent.map(Value::from)),
-        ("name", name.map(Value::from)),
-        ("interval_s", interval.map(Value::from)),
-    ] {
-        if let Some(value) = value {
-            body[field] = value;
-        }
-    }
-    body
+    Ok(total)
 }
 
 /// Reads checks from a file, one per line. Empty lines and lines that start with `#` are skipped.
@@ -339,40 +331,34 @@ pub(super) async fn retention(
     scope: &GlobalOptions,
     args: &Retention,
 ) -> Result<()> {
-    let path = "/api/v1/keep";
-    let mut body = json!({});
-    for (name, days) in [
-        ("samples", args.samples),
-        ("texts", args.texts),
-        ("events", args.events),
-        ("compact_after", args.compact_after),
-        ("compact_step", args.compact_step),
-    ] {
-        if let Some(days) = days {
-            body[name] = json!(days);
-        }
-    }
-    let has_changes = body.as_object().is_some_and(|body| !body.is_empty());
-    let current = match has_changes {
-        true => cluster.call_api(Method::POST, path, Some(&body)).await?,
-        false => cluster.call_api(Method::GET, path, None).await?,
+    let path = "/api/v1/retention";
+    let request = RetentionRequest {
+        samples: args.samples.into(),
+        texts: args.texts.into(),
+        events: args.events.into(),
+        compact_after: args.compact_after.into(),
+        compact_step: args.compact_step.into(),
     };
-    let days = |name: &str| match current[name].as_u64() {
-        Some(0) => format!("{name} forever"),
-        _ => format!("{name} {} days", cell(&current, name)),
+    let response = match request == RetentionRequest::default() {
+        true => cluster.call_api(Method::GET, path, None).await?,
+        false => cluster.call_api(Method::POST, path, Some(&json!(request))).await?,
     };
-    let downsampling = match current["compact_after"].as_u64() {
-        None | Some(0) => "numeric data is not downsampled".to_owned(),
-        Some(after) => {
-            format!(
-                "numeric data is downsampled after {after} days, to a few samples per {} h",
-                cell(&current, "compact_step")
-            )
-        }
+    let current: database::Retention = parse(&response)?;
+    let periods = [("samples", current.samples), ("texts", current.texts), ("events", current.events)].map(
+        |(name, days)| match days {
+            0 => format!("{name} forever"),
+            days => format!("{name} {days} days"),
+        },
+    );
+    let downsampling = match current.compact_after {
+        0 => "numeric data is not downsampled".to_owned(),
+        after => format!(
+            "numeric data is downsampled after {after} days, to a few samples per {} h",
+            current.compact_step
+        ),
     };
-    let text = format!("{}, {}, {}; {downsampling}", days("samples"), days("texts"), days("events"));
-    print_outcome(scope, &current, &text);
-    edit::print_notice(scope, &current);
+    print_outcome(scope, &response, &format!("{}; {downsampling}", periods.join(", ")));
+    edit::print_notice(scope, current.notice.as_deref());
     Ok(())
 }
 
@@ -403,15 +389,18 @@ pub(super) async fn event(cluster: &ClusterClient, scope: &GlobalOptions, comman
     };
     match command {
         Event::List { agent, severity, search, kind, limit } => {
-            let agent = agent_query(cluster, agent, '&').await?;
-            let (severity, search) = (severity.unwrap_or_default(), percent_encode(&search));
-            let kind = kind.unwrap_or_default();
-            let path = format!(
-                "/api/v1/events?limit={limit}{agent}&severity={severity}&kind={kind}&search={search}"
-            );
-            let mut events = cluster.call_api(Method::GET, &path, None).await?;
+            let query = EventQuery {
+                agent: agent_filter(cluster, agent).await?,
+                limit: Some(limit),
+                kind,
+                severity,
+                search: Some(search),
+                ..EventQuery::default()
+            };
+            let mut events =
+                cluster.call_api(Method::GET, &with_query("/api/v1/events", &query), None).await?;
             if !scope.json {
-                events.as_array_mut().into_iter().flatten().for_each(add_display_fields);
+                events.as_array_mut().into_iter().flatten().try_for_each(add_display_fields)?;
             }
             print_list(
                 scope,
@@ -422,7 +411,7 @@ pub(super) async fn event(cluster: &ClusterClient, scope: &GlobalOptions, comman
             history::warn_if_unreachable(cluster, "events", &events, limit, None).await;
         }
         Event::Mark { ids, state, note } => {
-            let body = json!({ "state": state, "note": note });
+            let body = json!(MarkRequest { state, note });
             print_outcome(
                 scope,
                 &cluster.call_api(Method::POST, &path(&ids), Some(&body)).await?,
@@ -430,8 +419,8 @@ pub(super) async fn event(cluster: &ClusterClient, scope: &GlobalOptions, comman
             );
         }
         Event::Note { id, text } => {
-            let response =
-                cluster.call_api(Method::POST, &path(&[id]), Some(&json!({ "note": text }))).await?;
+            let body = json!(MarkRequest { state: String::new(), note: text });
+            let response = cluster.call_api(Method::POST, &path(&[id]), Some(&body)).await?;
             print_outcome(scope, &response, "note added");
         }
     }
@@ -439,17 +428,17 @@ pub(super) async fn event(cluster: &ClusterClient, scope: &GlobalOptions, comman
 }
 
 /// Prepares an event for a table: adds the name of its state, and appends the latest note to its text.
-fn add_display_fields(event: &mut Value) {
-    event["state"] = json!(match event["status"].as_u64() {
-        Some(0) => "new",
-        Some(1) => "validated",
+fn add_display_fields(row: &mut Value) -> Result<()> {
+    let event: events::Event = parse(row)?;
+    row["state"] = json!(match event.status {
+        0 => "new",
+        1 => "validated",
         _ => "in_process",
     });
-    if let Some(note) = event["notes"].as_array().and_then(|notes| notes.last()) {
-        let [text, user, note] =
-            [&event["event"], &note["user"], &note["note"]].map(|field| field.as_str().unwrap_or_default());
-        event["event"] = json!(format!("{text} [{user}: {note}]"));
+    if let Some(note) = event.notes.last() {
+        row["event"] = format!("{} [{}: {}]", event.text, note.user, note.note).into();
     }
+    Ok(())
 }
 
 /// Prints the run history report. The exit code is 1 if a slot was recorded twice, which must never happen.
@@ -460,17 +449,14 @@ pub(super) async fn run_history(
 ) -> Result<ExitCode> {
     let RunHistory::Check { from, to } = command;
     let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
-    let report = fetch_run_history(cluster, from, to).await?;
+    let response = fetch_run_history(cluster, from, to).await?;
+    let report: RunHistoryReport = parse(&response)?;
     if scope.json {
-        output::print_json(&report);
+        output::print_json(&response);
     } else {
         output::print(&format_run_history(&report));
     }
-    let duplicates = report["recorded_twice"].as_u64().context(
-        "the API returned no run history; make sure that the command and the cluster have the same \
-         version",
-    )?;
-    Ok(if duplicates == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if report.recorded_twice == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Fetches the run history report for a range in Unix seconds. The default range is from the start of the
@@ -480,23 +466,23 @@ pub(crate) async fn fetch_run_history(
     from: Option<i64>,
     to: Option<i64>,
 ) -> Result<Value> {
-    let parts = [("from", from), ("to", to)];
-    let query: Vec<String> = parts.iter().filter_map(|(name, t)| t.map(|t| format!("{name}={t}"))).collect();
-    cluster.call_api(Method::GET, &format!("/api/v1/ledger?{}", query.join("&")), None).await
+    let path = with_query("/api/v1/run-history", &TimeRangeQuery { from: from.into(), to: to.into() });
+    cluster.call_api(Method::GET, &path, None).await
 }
 
-fn format_run_history(report: &Value) -> String {
-    let time = |field: &str| time::format_utc(report[field].as_i64().unwrap_or(0));
-    let mut text = format!("{} to {}\n", time("from"), time("to"));
-    for field in ["due", "recorded", "missed", "recorded_twice", "longest_gap_ms"] {
-        text.push_str(&format!("  {:<15} {}\n", field.replace('_', " "), cell(report, field)));
+fn format_run_history(report: &RunHistoryReport) -> String {
+    let mut text = format!("{} to {}\n", time::format_utc(report.from), time::format_utc(report.to));
+    for (label, value) in [
+        ("due", report.due.to_string()),
+        ("recorded", report.recorded.to_string()),
+        ("missed", report.missed.to_string()),
+        ("recorded twice", report.recorded_twice.to_string()),
+        ("longest gap ms", report.longest_gap_ms.to_string()),
+    ] {
+        text.push_str(&format!("  {label:<15} {value}\n"));
     }
-    for (node, count) in report["by_node"].as_object().into_iter().flatten() {
-        text.push_str(&format!(
-            "  by {:<12} {}\n",
-            output::sanitize(node),
-            output::sanitize(&count.to_string())
-        ));
+    for (node, count) in &report.by_node {
+        text.push_str(&format!("  by {:<12} {count}\n", output::sanitize(node)));
     }
     text
 }
@@ -599,7 +585,7 @@ mod tests {
             (2, json!([]), ("in_process", "disk full")),
         ] {
             let mut event = json!({ "status": status, "event": "disk full", "notes": notes });
-            add_display_fields(&mut event);
+            add_display_fields(&mut event).unwrap();
             assert_eq!((event["state"].as_str().unwrap(), event["event"].as_str().unwrap()), expected);
         }
     }
@@ -615,8 +601,10 @@ mod tests {
 
     #[test]
     fn request_body_omits_unset_options() {
-        assert_eq!(check_body("tcp a:1", None, None, None), json!({ "check": "tcp a:1" }));
-        let full = json!({ "check": "ping a", "agent": "b", "name": "c", "interval_s": 5 });
-        assert_eq!(check_body("ping a", Some("b"), Some("c"), Some(5)), full);
+        let request = AddCheckRequest { check: "tcp a:1".into(), ..AddCheckRequest::default() };
+        assert_eq!(json!(request), json!({ "check": "tcp a:1" }));
+        let (agent, name) = (Some("b".into()), Some("c".into()));
+        let request = AddCheckRequest { check: "ping a".into(), agent, name, interval_s: Some(5).into() };
+        assert_eq!(json!(request), json!({ "check": "ping a", "agent": "b", "name": "c", "interval_s": 5 }));
     }
 }

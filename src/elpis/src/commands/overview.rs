@@ -1,10 +1,13 @@
 //! `elpis status`: cluster health and problem counts on one screen.
 
 use super::alerts::fetch_all_problems;
+use super::api::parse;
 use crate::cli::GlobalOptions;
 use crate::locate::ClusterClient;
 use crate::output::{self, cell, sanitize};
 use anyhow::Result;
+use elpis_api::cluster::Health;
+use elpis_api::problems::Problem;
 use elpis_node_api::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -42,8 +45,10 @@ pub(super) async fn run(cluster: &ClusterClient, globals: &GlobalOptions) -> Res
         cluster.call_api(Method::GET, "/api/v1/health", None),
         fetch_all_problems(cluster),
     );
+    let health = health.and_then(|response| parse::<Health>(&response));
+    let problems = problems.and_then(|response| parse::<Vec<Problem>>(&response));
     let reason = match (&health, &problems) {
-        (Ok(health), _) if health["monitoring"] != true => Some(cell(health, "reason")),
+        (Ok(health), _) if !health.monitoring => Some(sanitize(health.reason.as_deref().unwrap_or("-"))),
         (Err(error), _) | (_, Err(error)) => Some(format!("{error:#}")),
         (Ok(_), Ok(_)) => None,
     };
@@ -56,18 +61,18 @@ pub(super) async fn run(cluster: &ClusterClient, globals: &GlobalOptions) -> Res
     Ok(if overview.monitoring { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn count_problems(problems: &Value) -> ProblemCounts {
+fn count_problems(problems: &[Problem]) -> ProblemCounts {
     let mut counts = ProblemCounts::default();
-    for problem in problems.as_array().into_iter().flatten() {
+    for problem in problems {
         counts.total += 1;
-        match problem["status"].as_str() {
-            Some("critical") => counts.critical += 1,
-            Some("warning") => counts.warning += 1,
+        match problem.status.as_str() {
+            "critical" => counts.critical += 1,
+            "warning" => counts.warning += 1,
             _ => counts.unknown += 1,
         }
-        if !problem["acknowledged_by"].is_null() {
+        if problem.acknowledged_by.is_some() {
             counts.acknowledged += 1;
-        } else if !problem["held_back_by"].is_null() {
+        } else if problem.suppressed_by.is_some() {
             counts.suppressed += 1;
         } else {
             counts.unacknowledged += 1;
@@ -143,12 +148,13 @@ mod tests {
 
     #[test]
     fn counts_problems_by_state_and_attention() {
-        let problems = count_problems(&json!([
+        let problems = json!([
             { "status": "critical" },
             { "status": "critical", "acknowledged_by": "ana", "held_back_by": "downtime" },
             { "status": "warning", "held_back_by": "downtime" },
             { "status": "unknown" },
-        ]));
+        ]);
+        let problems = count_problems(&parse::<Vec<Problem>>(&problems).unwrap());
         let overview =
             Overview { monitoring: true, reason: None, problems: Some(problems), cluster: status() };
         let text = format_overview(&overview);

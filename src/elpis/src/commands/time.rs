@@ -1,10 +1,11 @@
 //! Durations and times on the command line and in tables.
 
-use super::monitor::percent_encode;
+use super::api::{parse, with_query};
 use crate::cli::GlobalOptions;
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
+use elpis_api::time::{ResolvedTime, TimeRangeQuery};
 use elpis_monitor::time::{Unit, parse_duration_in};
 use elpis_node_api::Method;
 use jiff::Timestamp;
@@ -35,12 +36,12 @@ pub(super) async fn resolve_range(
     if from.is_none() && to.is_none() {
         return Ok((None, None));
     }
-    let [from, to] = [from, to].map(|text| percent_encode(&text.unwrap_or_default()));
-    let range = cluster.call_api(Method::GET, &format!("/api/v1/time?from={from}&to={to}"), None).await?;
+    let path = with_query("/api/v1/time", &TimeRangeQuery { from: from.into(), to: to.into() });
+    let range: ResolvedTime = parse(&cluster.call_api(Method::GET, &path, None).await?)?;
     if !scope.json {
-        eprintln!("time range: {}", output::cell(&range, "summary"));
+        eprintln!("time range: {}", output::sanitize(&range.summary));
     }
-    Ok((range["from"].as_i64(), range["to"].as_i64()))
+    Ok((range.from, range.to))
 }
 
 /// Formats Unix seconds in UTC, or as "never" if they are not positive. The text includes the zone, so it

@@ -5,6 +5,7 @@ use crate::cli::{GlobalOptions, Update};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail};
+use elpis_api::cluster::DownloadRequest;
 use elpis_node_api::Method;
 use elpis_tls::outbound::OutboundSettings;
 use serde_json::{Value, json};
@@ -132,7 +133,7 @@ async fn upload(cluster: &ClusterClient, scope: &GlobalOptions, image: &str) -> 
             elpis_node_api::long_post(
                 &node.api_socket,
                 "/api/v1/update/fetch",
-                &json!({ "url": image }),
+                &json!(DownloadRequest { url: Some(image.to_owned()) }),
                 UPLOAD_TIMEOUT,
             )
             .await

@@ -1,10 +1,13 @@
 //! `elpis user …`: manages the users of the console.
 
+use super::api::parse;
 use super::monitor::{percent_encode, print_list, print_outcome};
 use super::secret;
 use crate::cli::{GlobalOptions, User};
 use crate::locate::ClusterClient;
 use anyhow::Result;
+use elpis_api::SecretString;
+use elpis_api::users::{AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetRoleRequest};
 use elpis_node_api::Method;
 use serde_json::json;
 
@@ -15,12 +18,15 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
             print_list(scope, &users, &["name", "full_name", "role", "last_sign_in"], "no users yet");
         }
         User::Add { name, role, password_file } => {
-            let mut body = json!({ "name": name, "role": role });
-            if let Some(new_password) = password_file.map(|file| secret::read_new(&file)).transpose()? {
-                body["password"] = new_password.into();
-            }
+            let password = password_file.map(|file| secret::read_new(&file)).transpose()?.map(SecretString);
+            let body = json!(AddUserRequest {
+                name: name.clone(),
+                role: Some(role.clone()),
+                full_name: String::new(),
+                password
+            });
             let response = cluster.call_api(Method::POST, "/api/v1/users", Some(&body)).await?;
-            let password = response["password"].as_str().unwrap_or("from the file");
+            let password = describe_password(parse::<AddedUser>(&response)?.password);
             print_outcome(
                 scope,
                 &response,
@@ -29,7 +35,8 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
         }
         User::Set { name, role } => {
             let path = format!("/api/v1/users/{}", percent_encode(&name));
-            let response = cluster.call_api(Method::PATCH, &path, Some(&json!({ "role": role }))).await?;
+            let body = json!(SetRoleRequest { role: role.clone() });
+            let response = cluster.call_api(Method::PATCH, &path, Some(&body)).await?;
             print_outcome(scope, &response, &format!("user {name} now has the role {role}"));
         }
         User::Delete { name } => {
@@ -39,11 +46,11 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
             print_outcome(scope, &response, &format!("user {name} deleted; all their sessions have ended"));
         }
         User::ResetPassword { name, password_file } => {
-            let new_password = password_file.map(|file| secret::read_new(&file)).transpose()?;
-            let body = new_password.map_or_else(|| json!({}), |password| json!({ "password": password }));
+            let password = password_file.map(|file| secret::read_new(&file)).transpose()?.map(SecretString);
+            let body = json!(ResetPasswordRequest { password });
             let path = format!("/api/v1/users/{}/password", percent_encode(&name));
             let response = cluster.call_api(Method::POST, &path, Some(&body)).await?;
-            let password = response["password"].as_str().unwrap_or("from the file");
+            let password = describe_password(parse::<ResetPassword>(&response)?.password);
             print_outcome(
                 scope,
                 &response,
@@ -52,4 +59,9 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
         }
     }
     Ok(())
+}
+
+/// Returns the generated password, or where the given one came from.
+fn describe_password(generated: Option<SecretString>) -> String {
+    generated.map_or_else(|| "from the file".to_owned(), |password| password.0)
 }

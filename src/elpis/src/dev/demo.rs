@@ -12,10 +12,12 @@ use super::layout::Layout;
 use super::up::{self, Progress};
 use super::{cluster_dir, control};
 use crate::cli::{Demo, GlobalOptions, Up};
+use crate::commands::api::parse;
 use crate::commands::monitor;
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail};
+use elpis_api::checks::{AddCheckRequest, RunHistoryReport};
 use jiff::Timestamp;
 use round::Round;
 use serde_json::{Value, json};
@@ -72,19 +74,18 @@ async fn run_rounds(
     sleep(Duration::from_secs(u64::from(options.interval) + 2)).await;
     let end = Timestamp::now().as_second() - i64::from(options.interval);
     let run_history = monitor::fetch_run_history(&cluster, Some(started), Some(end.max(started + 1))).await?;
-    Ok(print_verdict(scope, &rounds, &run_history))
+    print_verdict(scope, &rounds, &run_history)
 }
 
 /// Adds one check for each of many loopback addresses. Each check creates its own agent, which spreads them
 /// over all shards. Existing checks are kept.
 async fn add_checks(layout: &Layout, cluster: &ClusterClient, options: &Demo) -> Result<()> {
     let sink = layout.ports()?.sink;
-    let checks = (0..options.checks).map(|number| {
-        json!({
-            "check": format!("tcp 127.1.{}.{}:{sink}", number / 250, 1 + number % 250),
-            "name": "sink",
-            "interval_s": options.interval,
-        })
+    let checks = (0..options.checks).map(|number| AddCheckRequest {
+        check: format!("tcp 127.1.{}.{}:{sink}", number / 250, 1 + number % 250),
+        agent: None,
+        name: Some("sink".to_owned()),
+        interval_s: Some(options.interval).into(),
     });
     monitor::add_checks_in_bulk(cluster, checks.collect()).await?;
     Ok(())
@@ -98,8 +99,8 @@ async fn wait_for_results(cluster: &ClusterClient, from: i64, count: u64, interv
         // Without an explicit end time, the run history omits the last 30 s.
         let now = Timestamp::now().as_second() + 1;
         let run_history = monitor::fetch_run_history(cluster, Some(from), Some(now)).await;
-        let recorded =
-            run_history.as_ref().ok().and_then(|run_history| run_history["recorded"].as_u64()).unwrap_or(0);
+        let run_history = run_history.and_then(|response| parse::<RunHistoryReport>(&response));
+        let recorded = run_history.as_ref().map_or(0, |report| report.recorded);
         if recorded >= count {
             return Ok(recorded);
         }
@@ -114,23 +115,19 @@ async fn wait_for_results(cluster: &ClusterClient, from: i64, count: u64, interv
     }
 }
 
-fn print_verdict(scope: &GlobalOptions, rounds: &[Round], run_history: &Value) -> ExitCode {
+fn print_verdict(scope: &GlobalOptions, rounds: &[Round], run_history: &Value) -> Result<ExitCode> {
+    let report: RunHistoryReport = parse(run_history)?;
     let longest = rounds.iter().map(|round| round.reassigned).max().unwrap_or_default();
-    let duplicates = run_history["recorded_twice"].as_u64();
+    let duplicates = report.recorded_twice;
     // A run history in which no run was due proves nothing.
-    let has_due_runs = run_history["due"].as_u64().is_some_and(|due| due > 0);
-    let passed = has_due_runs && longest <= MAX_UNOWNED_TIME && duplicates == Some(0);
+    let passed = report.due > 0 && longest <= MAX_UNOWNED_TIME && duplicates == 0;
     if scope.json {
         let rounds: Vec<Value> = rounds.iter().map(Round::to_json).collect();
         output::print_json(&json!({ "good": passed, "rounds": rounds, "ledger": run_history }));
     } else {
         output::print_line(&format!(
             "\nrun history: {} due, {} recorded, {} missed, {} recorded twice, longest gap {} ms",
-            output::cell(run_history, "due"),
-            output::cell(run_history, "recorded"),
-            output::cell(run_history, "missed"),
-            output::cell(run_history, "recorded_twice"),
-            output::cell(run_history, "longest_gap_ms"),
+            report.due, report.recorded, report.missed, report.recorded_twice, report.longest_gap_ms,
         ));
         output::print_line(
             "(recorded may exceed due: runs in the first 5 s of a new check are recorded but do not \
@@ -141,8 +138,8 @@ fn print_verdict(scope: &GlobalOptions, rounds: &[Round], run_history: &Value) -
             "{}: longest time without an owner {:.1} s (target {target} s), recorded twice {} (target 0)",
             if passed { "PASSED" } else { "FAILED" },
             longest.as_secs_f32(),
-            duplicates.map_or_else(|| "unknown".to_owned(), |t| t.to_string()),
+            duplicates,
         ));
     }
-    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
