@@ -1,9 +1,10 @@
 //! The state shared by all request handlers.
 
 use crate::ConsoleConfig;
-use crate::access::Db;
-use crate::access::rate_limit::RateLimiter;
-use crate::access::sessions::SessionCache;
+use crate::auth::Db;
+use crate::auth::rate_limit::RateLimiter;
+use crate::auth::sessions::SessionCache;
+use crate::feature::Feature;
 use crate::health::Health;
 use crate::metrics::Metrics;
 use crate::node_status::StatusClient;
@@ -20,6 +21,8 @@ const MAX_CONCURRENT_HASHES: usize = 2;
 pub(crate) const MAX_LIVE_STREAMS: usize = 64;
 
 pub(crate) struct App {
+    /// The features from which routes and menus are built.
+    pub(crate) features: &'static [&'static Feature],
     pub(crate) link: NodeClient,
     pub(crate) db: Db,
     pub(crate) node: StatusClient,
@@ -45,6 +48,7 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) fn new(
+        features: &'static [&'static Feature],
         link: NodeClient,
         config: &ConsoleConfig,
         metrics_token: String,
@@ -52,6 +56,7 @@ impl App {
         stop: CancellationToken,
     ) -> App {
         App {
+            features,
             db: Db::new(link.lease_guard()),
             node: StatusClient::new(config.socket.clone()),
             health: Health::default(),

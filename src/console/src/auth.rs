@@ -21,7 +21,8 @@ pub(crate) use sessions::SessionUser;
 pub(crate) use sign_in::CsrfForm;
 
 use crate::app::App;
-use crate::error::ApiError;
+use crate::http::error::ApiError;
+use crate::http::operation::Operation;
 use aws_lc_rs::rand;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -55,9 +56,7 @@ pub(crate) struct Principal {
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     principal: Principal,
-    /// The operation's name in the audit log.
-    operation: &'static str,
-    permission: Permission,
+    operation: &'static Operation,
 }
 
 impl FromRequestParts<Arc<App>> for Caller {
@@ -74,10 +73,29 @@ impl FromRequestParts<Arc<App>> for Caller {
 impl Caller {
     /// Creates the caller for the acknowledgement link in a notification. The link authorizes acknowledging
     /// that notification's problems and nothing else.
-    pub(crate) fn from_ack_link(name: &str, address: Option<IpAddr>) -> Caller {
+    pub(crate) fn from_ack_link(
+        operation: &'static Operation,
+        name: &str,
+        address: Option<IpAddr>,
+    ) -> Caller {
         let address = address.map_or_else(String::new, |ip| ip.to_string());
         let principal = Principal { name: name.to_owned(), auth_method: "link", address, role: Role::Viewer };
-        Caller { principal, operation: "problem ack", permission: Permission::Change }
+        Caller { principal, operation }
+    }
+
+    /// Returns whether the caller was authorized for `operation`. The handler of a form with several actions
+    /// branches on this, so that the change that it makes is the one that was authorized and is audited.
+    pub(crate) fn performs(&self, operation: &Operation) -> bool {
+        self.operation.name == operation.name
+    }
+
+    /// Returns a caller for a further operation within the same request, if the principal may perform it.
+    pub(crate) fn for_operation(&self, operation: &'static Operation) -> Result<Caller, ApiError> {
+        let caller = Caller { operation, ..self.clone() };
+        match caller.principal.role.has_permission(operation.permission) {
+            true => Ok(caller),
+            false => Err(guard::denial(&caller)),
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -120,12 +138,16 @@ impl Caller {
     }
 
     fn audit_context(&self) -> Result<AuditContext, ApiError> {
-        if self.permission == Permission::Read {
+        if self.operation.permission == Permission::Read {
             return Err(ApiError::internal(format!(
                 "{} is a read-only operation and cannot make changes",
-                self.operation
+                self.operation.name
             )));
         }
+        self.new_audit_context()
+    }
+
+    fn new_audit_context(&self) -> Result<AuditContext, ApiError> {
         let mut key = [0; 16];
         rand::fill(&mut key).map_err(|_| {
             ApiError::internal("the system's random number generator failed; restart this machine")
@@ -135,7 +157,7 @@ impl Caller {
             user: name,
             source: auth_method,
             address,
-            operation: self.operation.to_owned(),
+            operation: self.operation.name.to_owned(),
             key,
         })
     }
@@ -191,7 +213,7 @@ impl Caller {
         });
         // The change has already been made and logged to the journal, so do not fail the request.
         if let Err(error) = write.await {
-            tracing::warn!(operation = self.operation, why = %error.message, "cannot write the change to the audit log");
+            tracing::warn!(operation = self.operation.name, why = %error.message, "cannot write the change to the audit log");
         }
         Ok(())
     }
@@ -224,7 +246,7 @@ impl Caller {
 
     fn log_command(&self, done: bool) {
         let Principal { name, auth_method: means, address, .. } = &self.principal;
-        tracing::info!(user = %name, means, %address, operation = self.operation, done, "command executed");
+        tracing::info!(user = %name, means, %address, operation = self.operation.name, done, "command executed");
     }
 }
 

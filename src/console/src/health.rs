@@ -2,7 +2,7 @@
 //! consult it, so that a cluster that has stopped monitoring never looks healthy.
 
 use crate::app::App;
-use crate::error::ApiError;
+use crate::http::error::ApiError;
 use crate::node_status::Status;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};

@@ -8,51 +8,44 @@
 //!
 //! Pages are rendered on the server. A small script keeps them up to date, but they all work without it. The
 //! stylesheet and the script are embedded, and the Content-Security-Policy forbids external resources.
+//!
+//! Each feature has its own folder in `features`. The code that they share is in `http`, `auth` and `ui`.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod access;
-mod api;
 mod app;
-mod assets;
-mod certificate;
-mod check_form;
-mod cluster_admin;
-mod csv;
-mod download;
-pub mod emergency;
-mod error;
-mod graph;
+mod auth;
+mod feature;
+mod features;
 mod health;
-mod join;
+mod http;
 mod link_thread;
 mod metrics;
 mod node_status;
 pub mod operations;
-mod pages;
-pub mod parse_check;
-mod purge;
-mod query;
-mod request_limits;
-mod retention;
-mod retry;
-mod routes;
-mod serve;
-mod sse;
-mod update;
+mod ui;
 
-pub use download::{Download, DownloadOutcome, download};
+pub use features::checks::parse as parse_check;
+pub use features::update::download::{Download, DownloadOutcome, download};
 
-/// Returns the path and the audit operation name of each console form that makes a change.
-pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
-    routes::FORMS.iter().map(|form| (form.path, form.operation))
+/// Emergency login at an appliance's local screen.
+pub mod emergency {
+    pub use crate::features::emergency::service::redeem;
 }
 
-use access::{secrets, sign_in};
+/// Returns the path and the audit operation name of each console form that makes a change. For a form
+/// with several actions, this is the default operation.
+pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
+    FEATURES.iter().flat_map(|feature| feature.forms).map(|form| (form.path, form.operation.name))
+}
+
 use app::App;
+use auth::{secrets, sign_in};
 use elpis_monitor::Role as Rights;
 use elpis_node_api::NodeApiError;
 use elpis_tls::{CertResolver, custom_cert};
+use features::FEATURES;
+use http::{router, serve};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -178,7 +171,8 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
         TlsAcceptor::from(Arc::new(cert_resolver.server_config(None, &[b"http/1.1"]).map_err(tls_error)?));
     let token = config.data.join("metrics.token");
     let (token, _) = secrets::read_or_create(&token, secrets::random_hex).map_err(file_error(&token))?;
-    let app = Arc::new(App::new(link.clone(), &config, token, cert_resolver.clone(), shutdown.clone()));
+    let app =
+        Arc::new(App::new(FEATURES, link.clone(), &config, token, cert_resolver.clone(), shutdown.clone()));
     let origin = if config.admin_password_is_chosen {
         sign_in::PasswordOrigin::Chosen
     } else {
@@ -204,17 +198,17 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             app.db.clone().follow(link.clone(), shutdown.clone()),
             cert_resolver.watch(shutdown.clone()),
             sign_in::bootstrap_admin(app.clone(), config.admin_password.clone(), origin),
-            serve::local(Some(local), Rights::Admin, routes::local(app.clone()), shutdown.clone()),
-            serve::local(viewer_socket, Rights::Viewer, routes::local(app.clone()), shutdown.clone()),
+            serve::local(Some(local), Rights::Admin, router::local(app.clone()), shutdown.clone()),
+            serve::local(viewer_socket, Rights::Viewer, router::local(app.clone()), shutdown.clone()),
             health::monitor(&app),
-            access::sync_cluster_audit(&app),
-            access::sync_agents_password(&app, &config.custom_cert_dir),
-            access::sync_certificate(&app, &config.custom_cert_dir),
+            auth::sync_cluster_audit(&app),
+            auth::sync_agents_password(&app, &config.custom_cert_dir),
+            auth::sync_certificate(&app, &config.custom_cert_dir),
             serve::tls_by_role(
                 &link,
                 (port, config.listen),
                 acceptor,
-                routes::web(app.clone()),
+                router::web(app.clone()),
                 shutdown.clone()
             ),
         );

@@ -1,7 +1,7 @@
 //! The console's database connection. It follows the endpoint that the node daemon announces and maintains
 //! the console's fence row.
 
-use crate::error::ApiError;
+use crate::http::error::ApiError;
 use axum::http::StatusCode;
 use elpis_node_api::{LeaseGuard, NodeClient};
 use elpis_store::{CommitError, Endpoint, Secret, SelfMonitoringState, Store, StoreError, Writer};
@@ -58,7 +58,7 @@ impl Db {
     }
 
     /// Returns the store for reading.
-    pub(in crate::access) fn store(&self) -> Result<Store, ApiError> {
+    pub(in crate::auth) fn store(&self) -> Result<Store, ApiError> {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         state.store.clone().ok_or_else(|| {
             ApiError::unavailable(format!(
@@ -93,10 +93,7 @@ impl Db {
     }
 
     /// Runs a write, and retries it if its outcome is unknown.
-    pub(in crate::access) async fn write<T, F>(
-        &self,
-        work: impl Fn(Store, Writer) -> F,
-    ) -> Result<T, ApiError>
+    pub(in crate::auth) async fn write<T, F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<T, ApiError>
     where
         F: Future<Output = Result<T, CommitError>>,
     {
@@ -123,7 +120,7 @@ impl Db {
 
     /// Runs a deletion. "Not found" on a retry counts as success, because the first attempt deleted the
     /// object.
-    pub(in crate::access) async fn delete<F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<(), ApiError>
+    pub(in crate::auth) async fn delete<F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<(), ApiError>
     where
         F: Future<Output = Result<(), CommitError>>,
     {

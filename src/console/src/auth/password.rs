@@ -1,23 +1,12 @@
-//! Changing and resetting passwords, and removing the initial password file once that password is no longer
+//! Password validation and storage, and removal of the initial password file once that password is no longer
 //! valid.
 
-use super::sign_in::{ADMIN_USER, PasswordOrigin, hash_password, rate_limited, redirect, verify_password};
-use super::{Caller, CsrfForm, SessionUser};
-use crate::api::{ApiResult, parse_body};
+use super::sign_in::{ADMIN_USER, PasswordOrigin, hash_password, verify_password};
+use super::{Caller, secrets};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{self, ErrorPage};
-use crate::query::Query;
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
-use bytes::Bytes;
+use crate::http::error::ApiError;
 use elpis_node_api::atomic_file;
 use elpis_store::SetPassword;
-use serde::Deserialize;
-use serde_json::json;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Minimum length of a new password, in characters. Length matters most, so there are no complexity rules.
@@ -37,7 +26,7 @@ pub(crate) fn is_allowed_before_change(path: &str) -> bool {
 }
 
 /// Returns the reason why a new password is unacceptable, if any.
-fn validation_error(new: &str, user: &str) -> Option<String> {
+pub(crate) fn validation_error(new: &str, user: &str) -> Option<String> {
     let length = new.chars().count();
     match () {
         () if length < MIN_PASSWORD_CHARS => Some(format!(
@@ -54,44 +43,7 @@ fn validation_error(new: &str, user: &str) -> Option<String> {
     }
 }
 
-/// Changes the signed-in user's password. Attempts are rate-limited so that a stolen session cannot be used
-/// to guess the current password.
-async fn change_password(
-    app: &App,
-    caller: &Caller,
-    user: &SessionUser,
-    current: String,
-    new: String,
-) -> Result<(), ApiError> {
-    let limit_key = format!("change {}", user.name);
-    let attempt = verify_and_change(app, caller, user, &current, new);
-    rate_limited(app, &limit_key, &user.name, StatusCode::FORBIDDEN, attempt).await
-}
-
-async fn verify_and_change(
-    app: &App,
-    caller: &Caller,
-    user: &SessionUser,
-    current: &str,
-    new: String,
-) -> Result<(), ApiError> {
-    if let Some(why) = validation_error(&new, &user.name) {
-        return Err(ApiError::bad_request(why));
-    }
-    if new == current {
-        return Err(ApiError::bad_request("The new password must be different from the current one."));
-    }
-    let account = caller.store(app)?.user(&user.name).await?;
-    let account = account.ok_or_else(|| ApiError::not_found("The user no longer exists."))?;
-    if !verify_password(app, current, account.password.expose()).await? {
-        return Err(ApiError::new(StatusCode::FORBIDDEN, "The current password is incorrect."));
-    }
-    set_password(app, caller, &user.name, new, PasswordOrigin::Chosen, Some(user.token.hash())).await?;
-    tracing::warn!(user = %user.name, "user changed their password; all their other sessions were ended");
-    Ok(())
-}
-
-async fn set_password(
+pub(crate) async fn set_password(
     app: &App,
     caller: &Caller,
     user: &str,
@@ -116,92 +68,10 @@ pub(crate) fn given_or_generated(
             None => Ok((given, PasswordOrigin::Chosen)),
         },
         None => {
-            let generated =
-                super::secrets::random_hex().map_err(|error| ApiError::internal(error.to_string()))?;
+            let generated = secrets::random_hex().map_err(|error| ApiError::internal(error.to_string()))?;
             Ok((generated, PasswordOrigin::Generated))
         }
     }
-}
-
-#[derive(Deserialize)]
-pub(crate) struct ChangePasswordForm {
-    current: String,
-    new: String,
-    again: String,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct AccountQuery {
-    changed: Option<String>,
-}
-
-pub(crate) async fn page(
-    view: pages::View,
-    State(app): State<Arc<App>>,
-    Query(query): Query<AccountQuery>,
-) -> Response {
-    view.account_page("", query.changed.is_some(), &app.metrics_token)
-}
-
-pub(crate) async fn submit(
-    view: pages::View,
-    State(app): State<Arc<App>>,
-    CsrfForm(form): CsrfForm<ChangePasswordForm>,
-) -> Result<Response, ErrorPage> {
-    let result = match form.new == form.again {
-        true => change_password(&app, &view.caller, &view.person, form.current, form.new).await,
-        false => Err(ApiError::bad_request("The new passwords do not match.")),
-    };
-    Ok(match result {
-        Ok(()) => redirect("/account?changed=1"),
-        Err(error) => {
-            (error.status, view.account_page(&error.message, false, &app.metrics_token)).into_response()
-        }
-    })
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ChangePasswordRequest {
-    current: String,
-    new: String,
-}
-
-/// `POST /api/v1/password`: changes the password of the signed-in API client.
-pub(crate) async fn api_change(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Extension(user): Extension<SessionUser>,
-    body: Bytes,
-) -> ApiResult {
-    let request: ChangePasswordRequest = parse_body(&body)?;
-    change_password(&app, &caller, &user, request.current, request.new).await?;
-    Ok(Json(json!({ "changed": user.name })).into_response())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ResetPasswordRequest {
-    password: Option<String>,
-}
-
-/// `POST /api/v1/users/NAME/password`, on the local socket only: resets a lost password. Generates one if the
-/// body has none.
-pub(crate) async fn api_reset(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> ApiResult {
-    let request: ResetPasswordRequest = parse_body(&body)?;
-    let mut response = json!({ "user": name });
-    let (password, origin) = given_or_generated(request.password, &name)?;
-    if origin == PasswordOrigin::Generated {
-        response["password"] = password.as_str().into();
-    }
-    set_password(&app, &caller, &name, password, origin, None).await?;
-    tracing::warn!(user = %name, "password reset on this machine; all of the user's sessions were ended");
-    Ok(Json(response).into_response())
 }
 
 /// Removes the initial password file once the password has been changed on any node.

@@ -3,7 +3,7 @@
 
 use super::sign_in::{PasswordOrigin, origin};
 use crate::app::App;
-use crate::error::ApiError;
+use crate::http::error::ApiError;
 use aws_lc_rs::{constant_time, digest, hmac, rand};
 use elpis_monitor::Role;
 use std::collections::HashMap;

@@ -1,13 +1,12 @@
 //! Signing in and out, the authentication middleware of the TLS port, and CSRF-protected forms.
 
-use super::sessions::{self, LIFETIME_S, SessionToken, SessionUser, constant_time_eq};
-use super::{Principal, password};
+use super::sessions::{LIFETIME_S, SessionToken, SessionUser, constant_time_eq};
+use super::{Principal, password, secrets, sessions};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{self, ErrorPage};
-use crate::query::Query;
-use crate::serve::Peer;
-
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::http::serve::Peer;
+use crate::ui::{ErrorPage, layout, url_encode};
 use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, AssociatedData, Params, ParamsBuilder, PasswordHasher, PasswordVerifier};
 use axum::body::Body;
@@ -155,7 +154,7 @@ async fn authenticate(app: &App, request: &mut Request, path: &str) -> Result<()
                 ApiError::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
                     .into_response()
             }
-            false => redirect(&format!("/sign-in?next={}", pages::url_encode(path_and_query))),
+            false => redirect(&format!("/sign-in?next={}", url_encode(path_and_query))),
         });
     };
     let given = request.headers().get("x-csrf-token").and_then(|value| value.to_str().ok()).unwrap_or("");
@@ -215,7 +214,7 @@ pub(crate) struct SignInQuery {
 }
 
 pub(crate) async fn sign_in_page(headers: HeaderMap, Query(query): Query<SignInQuery>) -> Response {
-    pages::sign_in(&headers, safe_redirect_path(query.next.as_deref()), "", "")
+    layout::sign_in(&headers, safe_redirect_path(query.next.as_deref()), "", "")
 }
 
 #[derive(Deserialize)]
@@ -247,7 +246,7 @@ pub(crate) async fn sign_in(
             app.metrics.sign_in_failed();
             let name: String = form.name.chars().take(150).collect();
             tracing::warn!(user = ?name, %address, reason = %error.message, "sign-in failed");
-            (error.status, pages::sign_in(&headers, next, &name, &error.message)).into_response()
+            (error.status, layout::sign_in(&headers, next, &name, &error.message)).into_response()
         }
     }
 }
@@ -435,7 +434,7 @@ async fn create_initial_admin(
     if !app.db.can_write() {
         return Err(ApiError::unavailable("this node holds no lease yet"));
     }
-    let (password, generated) = super::secrets::read_or_create(file, super::secrets::random_hex)
+    let (password, generated) = secrets::read_or_create(file, secrets::random_hex)
         .map_err(|error| ApiError::internal(format!("{}: {error}", file.display())))?;
     let user = User {
         name: ADMIN_USER.to_owned(),

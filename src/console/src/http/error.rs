@@ -1,6 +1,6 @@
 //! The error type of request handlers.
 
-use crate::retry::TransientFailure;
+use super::retry::TransientFailure;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -58,7 +58,7 @@ impl From<NodeApiError> for ApiError {
 }
 
 impl ApiError {
-    /// Marks the response as a transient failure, if it is one, so that [`retry`](crate::retry) repeats the
+    /// Marks the response as a transient failure, if it is one, so that [`retry`](crate::http::retry) repeats the
     /// request.
     pub(crate) fn mark_transient(&self, mut response: Response) -> Response {
         if self.is_transient {

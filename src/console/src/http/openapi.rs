@@ -1,6 +1,7 @@
-//! Generates the OpenAPI document from the operations table.
+//! Generates the OpenAPI document from the features' operations.
 
-use super::{Field, OPERATIONS, ParamLocation};
+use super::operation::{Field, ParamLocation};
+use crate::feature::Feature;
 use elpis_monitor::Permission;
 use elpis_monitor::setting::FieldType;
 use serde_json::{Map, Value, json};
@@ -30,9 +31,9 @@ fn object(fields: &[&Field]) -> Value {
 }
 
 /// Returns the OpenAPI document.
-pub(crate) fn document() -> Value {
+pub(crate) fn document(features: &[&Feature]) -> Value {
     let mut paths: Map<String, Value> = Map::new();
-    for op in OPERATIONS.iter().filter(|op| !op.local) {
+    for op in features.iter().flat_map(|feature| feature.operations).filter(|op| !op.local) {
         let fields = op.fields();
         let fields_in = |location: ParamLocation| {
             fields.iter().filter(|field| field.location == location).collect::<Vec<_>>()

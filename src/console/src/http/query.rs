@@ -1,7 +1,7 @@
 //! Query-string extractor that reports invalid input in the console's own error format, as a page or as JSON.
 
-use crate::error::ApiError;
-use crate::pages::ErrorPage;
+use super::error::ApiError;
+use crate::ui::ErrorPage;
 use axum::extract::{FromRequestParts, Query as Plain};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};

@@ -4,9 +4,9 @@
 //! When a client disconnects, hyper drops the handler's future, which also cancels the database query of a
 //! read.
 
-use crate::error::ApiError;
-use crate::operations::{Operation, ParamLocation};
-use crate::query::error_response;
+use super::error::ApiError;
+use super::operation::{Operation, ParamLocation};
+use super::query::error_response;
 use axum::extract::{Query, Request};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
@@ -38,7 +38,7 @@ const PAGING_PARAMETERS: [&str; 12] = [
 ];
 
 /// Runs an operation's handler within these limits.
-pub(crate) async fn run(operation: &'static str, request: Request, next: Next) -> Response {
+pub(crate) async fn run(operation: &Operation, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
     if let Err(error) = check_parameters(operation, &uri) {
         return error_response(uri.path(), error);
@@ -68,11 +68,11 @@ async fn without_blocking<F: Future>(handler: F) -> F::Output {
 
 /// Rejects unknown API query parameters. If they were ignored, a script would mistake the result for filtered
 /// or paged.
-fn check_parameters(operation: &str, uri: &Uri) -> Result<(), ApiError> {
-    if uri.query().is_none() || !uri.path().starts_with("/api/") || operation == OPERATION_WITH_SETTINGS {
+fn check_parameters(operation: &Operation, uri: &Uri) -> Result<(), ApiError> {
+    if uri.query().is_none() || !uri.path().starts_with("/api/") || operation.name == OPERATION_WITH_SETTINGS
+    {
         return Ok(());
     }
-    let Some(operation) = Operation::by_name(operation) else { return Ok(()) };
     let fields = operation.fields();
     let known: Vec<&str> = fields
         .iter()

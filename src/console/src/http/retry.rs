@@ -1,6 +1,6 @@
 //! Retries reads that fail during a database failover, so that a page requested at that moment loads a second
 //! later instead of showing an error. Writes are not retried here; they have their own rules
-//! ([`Caller::execute`](crate::access::Caller::execute)).
+//! ([`Caller::execute`](crate::auth::Caller::execute)).
 
 use axum::body::Body;
 use axum::extract::Request;

@@ -1,7 +1,7 @@
 //! Listeners and connections, with limits on the number of connections, the TLS handshake time and the time
 //! to read request headers.
 
-use crate::access::Principal;
+use crate::auth::Principal;
 use axum::body::Body;
 use axum::{Extension, Router};
 use elpis_monitor::Role;

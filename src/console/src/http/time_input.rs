@@ -1,11 +1,6 @@
 //! Durations and times in requests. JSON may send either as a number or as text.
 
-use super::{ApiResult, json_response};
-use crate::access::Caller;
-use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
-use axum::extract::State;
+use super::error::ApiError;
 use elpis_monitor::time::{
     Direction, Unit, format_time, format_time_range, parse_duration_in, parse_time, parse_time_of_day,
     zone_name,
@@ -13,9 +8,8 @@ use elpis_monitor::time::{
 use elpis_store::Store;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 /// An unparsed duration or time; empty if it was omitted.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -106,24 +100,4 @@ impl ClusterClock {
     pub(crate) fn format(&self, at: i64) -> String {
         format!("{}, {}", format_time(at, self.now, &self.zone), zone_name(&self.zone))
     }
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct RangeQuery {
-    from: TimeInput,
-    to: TimeInput,
-}
-
-/// `GET /api/v1/time?from=yesterday&to=2h`: returns how the cluster interprets a time range.
-pub(crate) async fn resolve(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Query(query): Query<RangeQuery>,
-) -> ApiResult {
-    let clock = ClusterClock::read(&caller.store(&app)?, app.now()).await?;
-    let (from, to) = clock.parse_range(&query.from, &query.to)?;
-    Ok(json_response(&json!({
-        "now": clock.now, "timezone": zone_name(&clock.zone), "from": from, "to": to, "summary": clock.format_range((from, to)),
-    })))
 }

@@ -1,7 +1,7 @@
 //! The embedded stylesheet, script and icon. Their file names contain a content hash, so browsers can cache
 //! them until they change.
 
-use crate::access::sessions::hex;
+use crate::auth::sessions::hex;
 use aws_lc_rs::digest;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -22,21 +22,27 @@ fn asset(stem: &str, extension: &str, content_type: &'static str, text: &'static
 }
 
 static STYLE: LazyLock<Asset> =
-    LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", include_str!("../web/style.css")));
-static SCRIPT: LazyLock<Asset> =
-    LazyLock::new(|| asset("live", "js", "text/javascript; charset=utf-8", include_str!("../web/live.js")));
+    LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", include_str!("../../web/style.css")));
+
+static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
+    asset("live", "js", "text/javascript; charset=utf-8", include_str!("../../web/live.js"))
+});
+
 static ICON: LazyLock<Asset> =
-    LazyLock::new(|| asset("icon", "svg", "image/svg+xml", include_str!("../web/icon.svg")));
+    LazyLock::new(|| asset("icon", "svg", "image/svg+xml", include_str!("../../web/icon.svg")));
 
 fn path(asset: &Asset) -> String {
     format!("/static/{}", asset.name)
 }
+
 pub(crate) fn style() -> String {
     path(&STYLE)
 }
+
 pub(crate) fn script() -> String {
     path(&SCRIPT)
 }
+
 pub(crate) fn icon() -> String {
     path(&ICON)
 }

@@ -1,17 +1,13 @@
 //! Flash messages: the confirmation of an action, shown on the page that follows the redirect. The
 //! confirmation of a settings change has an Undo button.
 
+use super::ellipsize;
 use super::layout::View;
-use crate::access::sign_in::{CsrfForm, redirect, safe_redirect_path};
-use crate::app::App;
-use crate::pages::ErrorPage;
-use axum::extract::State;
+use crate::auth::sign_in::redirect;
 use axum::response::Response;
-use elpis_store::{CommandResult, Undo};
+use elpis_store::CommandResult;
 use maud::{Markup, html};
-use serde::Deserialize;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
 
 /// Maximum length of a confirmation that is passed in a URL, in characters.
 const MAX_TEXT_LEN: usize = 500;
@@ -112,7 +108,7 @@ pub(crate) fn redirect_with(page: &str, value: &str) -> Response {
 
 /// Redirects to a page, which shows `text` as a confirmation.
 pub(crate) fn redirect_with_text(view: &View, page: &str, text: &str) -> Response {
-    let text = super::ellipsize(text, MAX_TEXT_LEN);
+    let text = ellipsize(text, MAX_TEXT_LEN);
     let hex: Vec<String> = text.bytes().map(|byte| format!("{byte:02x}")).collect();
     redirect_with(page, &format!("{}-{}", sign_text(view, &text), hex.concat()))
 }
@@ -135,22 +131,4 @@ fn sign_text(view: &View, text: &str) -> u64 {
 /// Redirects to a settings page, which states whether anything changed.
 pub(crate) fn redirect_after_save<D>(page: &str, result: &CommandResult<D>) -> Response {
     redirect_with(page, if result.affected.is_empty() { "same" } else { "saved" })
-}
-
-#[derive(Deserialize)]
-pub(crate) struct UndoForm {
-    id: u64,
-    back: Option<String>,
-}
-
-pub(crate) async fn undo(
-    view: View,
-    State(app): State<Arc<App>>,
-    CsrfForm(form): CsrfForm<UndoForm>,
-) -> Result<Response, ErrorPage> {
-    let is_complete = view.caller.execute(&app, &Undo(form.id)).await?.output;
-    Ok(redirect_with(
-        safe_redirect_path(form.back.as_deref()),
-        if is_complete { "undone" } else { "undone-but" },
-    ))
 }

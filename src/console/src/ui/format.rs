@@ -103,6 +103,11 @@ pub(crate) fn url_encode(text: &str) -> String {
     out
 }
 
+/// Renders a notice, formatting the parts between backticks as code.
+pub(crate) fn with_code(notice: &str) -> Markup {
+    html! { @for (index, part) in notice.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,13 @@
 //! The layout shared by all pages, the sign-in page, error pages and the theme switch.
 
-use super::flash;
-use crate::access::sign_in::{cookie, redirect, safe_redirect_path};
-use crate::access::{Caller, SessionUser};
+use super::format::with_code;
+use super::menu::{self, Menu};
+use super::{assets, flash, format_utc, labelled_badge};
 use crate::app::App;
-use crate::assets;
-use crate::error::ApiError;
+use crate::auth::sign_in::{cookie, redirect, safe_redirect_path};
+use crate::auth::{Caller, SessionUser};
+use crate::feature::Feature;
+use crate::http::error::ApiError;
 use crate::node_status::Status;
 use axum::extract::{Form, FromRequestParts};
 use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
@@ -18,14 +20,6 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 const THEME_COOKIE: &str = "elpis-theme";
-/// Path and label of each navigation entry. The Cluster entry also shows the cluster's status.
-const NAV_ENTRIES: [(&str, &str); 5] = [
-    ("/", "Problems"),
-    ("/agents", "Agents"),
-    ("/events", "Events"),
-    ("/cluster", "Cluster"),
-    ("/settings", "Settings"),
-];
 
 /// The context for rendering a page: the user, the request and the state of this node.
 pub(crate) struct View {
@@ -41,6 +35,7 @@ pub(crate) struct View {
     /// Whether the request is a live update, which needs only the page's content.
     is_live_update: bool,
     url: String,
+    features: &'static [&'static Feature],
     /// The confirmation of the action that redirected to this page.
     flash: Option<flash::Flash>,
 }
@@ -59,6 +54,7 @@ impl FromRequestParts<Arc<App>> for View {
             writable: app.db.can_write(),
             fault: app.health.fault(),
             now: app.now(),
+            features: app.features,
             is_live_update: parts.headers.contains_key("x-live"),
             url: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |url| url.as_str().to_owned()),
             flash: flash::Flash::from_query(parts.uri.query().unwrap_or_default()),
@@ -66,7 +62,7 @@ impl FromRequestParts<Arc<App>> for View {
     }
 }
 
-pub(super) fn theme(headers: &HeaderMap) -> Option<&'static str> {
+pub(crate) fn theme(headers: &HeaderMap) -> Option<&'static str> {
     match cookie(headers, THEME_COOKIE) {
         Some("dark") => Some("dark"),
         Some("light") => Some("light"),
@@ -74,11 +70,11 @@ pub(super) fn theme(headers: &HeaderMap) -> Option<&'static str> {
     }
 }
 
-pub(super) fn html_response(markup: Markup) -> Response {
+pub(crate) fn html_response(markup: Markup) -> Response {
     ([(CONTENT_TYPE, "text/html; charset=utf-8")], markup.into_string()).into_response()
 }
 
-pub(super) fn html_document(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
+pub(crate) fn html_document(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" data-theme=[theme] {
@@ -127,7 +123,7 @@ impl View {
                 (self.nav_bar(nav_entry))
                 main #main { (content) }
                 footer.foot {
-                    span { "Times are in UTC. " (super::format_utc(self.now, "%a %-d %b, %H:%M:%S")) }
+                    span { "Times are in UTC. " (format_utc(self.now, "%a %-d %b, %H:%M:%S")) }
                     span #live-state role="status" {}
                     span.end { a href="/keys" data-dialog { kbd { "?" } " Keyboard shortcuts" } }
                 }
@@ -142,9 +138,9 @@ impl View {
             header.bar { div {
                 a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" @if !name.is_empty() { " " small { (name) } } }
                 @if !self.person.must_change {
-                    nav aria-label="Main" { @for (path, label) in NAV_ENTRIES {
-                        a href=(path) aria-current=[(nav_entry == label).then_some("page")] {
-                            @if label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref())) } } @else { (label) }
+                    nav aria-label="Main" { @for entry in menu::entries(self.features, Menu::Main, self.person.role) {
+                        a href=(entry.path) aria-current=[(nav_entry == entry.label).then_some("page")] {
+                            @if entry.label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref())) } } @else { (entry.label) }
                         }
                     } }
                 }
@@ -217,11 +213,6 @@ impl View {
     }
 }
 
-/// Renders text, formatting the parts between backticks as code.
-fn with_code(text: &str) -> Markup {
-    html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
-}
-
 /// Renders the Cluster navigation entry, with the cluster's status as shape and colour, and as text for
 /// screen readers.
 fn cluster_badge(cluster: Option<&Status>) -> Markup {
@@ -233,7 +224,7 @@ fn cluster_badge(cluster: Option<&Status>) -> Markup {
         }
         Some(status) => (status.tolerance_state(), format_fault_tolerance(status.can_lose)),
     };
-    html! { (super::labelled_badge(state, "Cluster")) span.vh { ": " (description) } }
+    html! { (labelled_badge(state, "Cluster")) span.vh { ": " (description) } }
 }
 
 /// Renders the cluster badge as a template within the live content. The script copies it into the navigation
@@ -253,7 +244,7 @@ pub(crate) fn sign_in(headers: &HeaderMap, next: &str, name: &str, error: &str) 
         body.door {
             main.card {
                 h1.mark { img src=(assets::icon()) alt=""; span { "Elpis" small { "Sign in to this cluster" } } }
-                @if !error.is_empty() { p.error role="alert" { (super::labelled_badge("critical", "")) " " (error) } }
+                @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
                 form method="post" action="/sign-in" {
                     input type="hidden" name="next" value=(next);
                     div.field { label for="name" { "Username" } input #name type="text" name="name" value=(name) autocomplete="username" required autofocus[name.is_empty()]; }
@@ -299,6 +290,7 @@ impl From<ApiError> for ErrorPage {
         ErrorPage(error)
     }
 }
+
 impl From<StoreError> for ErrorPage {
     fn from(error: StoreError) -> ErrorPage {
         ErrorPage(error.into())
@@ -325,4 +317,12 @@ impl IntoResponse for ErrorPage {
         self.0
             .mark_transient((self.0.status, html_response(html_document(title, None, &body))).into_response())
     }
+}
+
+pub(crate) fn breadcrumbs() -> Markup {
+    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } } }
+}
+
+pub(crate) fn error_banner(error: &str) -> Markup {
+    html! { @if !error.is_empty() { p.note.bad role="alert" { strong { "The change failed. " } (error) } } }
 }

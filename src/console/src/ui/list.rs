@@ -1,5 +1,6 @@
 //! Table components shared by all pages: sortable column headers, selectable rows and pagination.
 
+use super::ellipsize;
 use super::layout::View;
 use maud::{Markup, html};
 
@@ -69,7 +70,7 @@ pub(crate) fn selectable_table(
 
 /// Renders the checkbox cell at the start of a row.
 pub(crate) fn checkbox_cell(view: &View, id: u32, name: &str) -> Markup {
-    html! { @if view.may_change() { td.mark { input type="checkbox" name="id" value=(id) aria-label={"Select " (super::ellipsize(name, 80))}; } } }
+    html! { @if view.may_change() { td.mark { input type="checkbox" name="id" value=(id) aria-label={"Select " (ellipsize(name, 80))}; } } }
 }
 
 /// Links to the previous and the next page.

@@ -1,16 +1,17 @@
 //! API handlers that list, add, change and delete agents.
 
-use super::{ApiResult, changes_json, command_json, json_response, parse_body, parse_settings};
-use crate::access::Caller;
+use super::service::{changes, find_by_key, load_settings};
 use crate::app::App;
-use crate::error::ApiError;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, changes_json, command_json, json_response, parse_body, parse_settings};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_monitor::AgentId;
 use elpis_monitor::setting::AGENT_SETTINGS;
-use elpis_monitor::{AgentId, AgentSettings, SettingValues};
 use elpis_store::{
     AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, SetAgents, SettingsUpdate, Store,
 };
@@ -28,42 +29,6 @@ fn agent_json(row: &AgentRow) -> Value {
     json!({
         "id": agent.id.0, "name": agent.name, "alias": agent.alias, "group": row.group, "status": row.status.as_str(),
         "last_contact": agent.last_contact, "modules": row.counts.total(),
-    })
-}
-
-/// Looks up the agent of an optional query parameter.
-pub(super) async fn find_optional(
-    store: &Store,
-    key: Option<&str>,
-    now: i64,
-) -> Result<Option<AgentRow>, ApiError> {
-    let Some(key) = key else { return Ok(None) };
-    Ok(Some(find_by_key(store, key, now).await?))
-}
-
-/// Looks up an agent by name, `id:ID` or alias. A bare ID also matches, so use this only for reads.
-pub(crate) async fn find_by_key(store: &Store, key: &str, now: i64) -> Result<AgentRow, ApiError> {
-    let found = store.agent(key, now).await?;
-    found.ok_or_else(|| {
-        ApiError::not_found(format!("agent {key} not found; `elpis agent list` shows all agents"))
-    })
-}
-
-/// Returns the agent's configurable settings.
-pub(crate) async fn load_settings(
-    store: &Store,
-    row: &AgentRow,
-    now: i64,
-) -> Result<AgentSettings, ApiError> {
-    let parent = match row.agent.parent {
-        AgentId(0) => None,
-        parent => store.resolve_agent(&format!("id:{parent}"), now).await?,
-    };
-    Ok(AgentSettings {
-        agent: row.agent.clone(),
-        group: row.group.clone(),
-        parent: parent.map(|row| row.agent.name).unwrap_or_default(),
-        overrides: store.agent_overrides(row.agent.id).await?,
     })
 }
 
@@ -151,13 +116,6 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
     };
     response["matched"] = found.len().into();
     Ok(Json(response).into_response())
-}
-
-pub(crate) fn changes<Id>(
-    ids: impl Iterator<Item = Id>,
-    settings: &SettingValues,
-) -> Vec<SettingsUpdate<Id>> {
-    ids.map(|id| SettingsUpdate::new(id, settings.clone())).collect()
 }
 
 #[derive(Deserialize)]

@@ -1,11 +1,12 @@
 //! The agent list, sorted by severity by default, and the page of a single agent.
 
-use super::layout::{LiveUpdate, View};
-use super::list::{self, Column, Pager};
-use super::{ErrorPage, badge, relative_time, url_encode};
-use crate::api;
+use super::service;
 use crate::app::App;
-use crate::query::Query;
+use crate::features::events;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::list::{Column, Pager};
+use crate::ui::{ErrorPage, badge, ellipsize, format, list, relative_time, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, GroupId, Remark, RollupStatus, safe_mode};
@@ -181,7 +182,7 @@ fn list_body(
                     @if let Some(group) = group { input type="hidden" name="group" value=(group.id); }
                     input type="search" name="q" value=(query.search()) placeholder="Name or address" aria-label="Name or address" maxlength="200";
                     select name="state" aria-label="State" { option value="" { "Any state" } @for state in STATES {
-                        option value=(state.as_str()) selected[query.state() == Some(state)] { (super::format::state_label(state.as_str())) }
+                        option value=(state.as_str()) selected[query.state() == Some(state)] { (format::state_label(state.as_str())) }
                     } }
                     button.button { "Filter" }
                 }
@@ -198,7 +199,7 @@ fn list_body(
                         td.less { (row.group) }
                         td.less.num { (row.counts.total()) }
                         td.num { (problem_count(row)) }
-                        td.less.wide.mono { (super::ellipsize(&row.agent.address, 40)) }
+                        td.less.wide.mono { (ellipsize(&row.agent.address, 40)) }
                         td.less.num.muted { (relative_time(view.now, row.agent.last_contact)) }
                     } } }))
                 }
@@ -221,7 +222,7 @@ pub(crate) async fn one(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let row = api::agents::find_by_key(&store, &key, view.now).await?;
+    let row = service::find_by_key(&store, &key, view.now).await?;
     let (search, page) = (query.search(), query.page());
     let event_filter = EventFilter { agent: Some(row.agent.id), limit: 10, ..EventFilter::default() };
     let (modules, events, systems, info, overrides) = tokio::try_join!(
@@ -266,7 +267,7 @@ pub(crate) async fn one(
                 section.panel { header { h2 { "Details" } } div.pad { (details(&row, &system, (&info, &overrides), parent.as_ref(), view.now)) } }
                 section.panel {
                     header { h2 { "Recent events" } a.end href={"/events?agent=id:" (row.agent.id)} { "View all" } }
-                    (super::events::compact_list(view.now, &events))
+                    (events::page::compact_list(view.now, &events))
                 }
             }
         }
@@ -280,7 +281,7 @@ pub(super) fn page_header(view: &View, row: &AgentRow, tab: &str) -> Markup {
     html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (row.group) } } }
         div.head {
-            h1 { (row.agent.alias) } (super::format::emphasized_badge(row.status.as_str(), super::format::state_label(row.status.as_str())))
+            h1 { (row.agent.alias) } (format::emphasized_badge(row.status.as_str(), format::state_label(row.status.as_str())))
             @if row.agent.disabled { span.sub { "disabled" } }
             @if view.may_change() { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
         }
@@ -297,7 +298,7 @@ pub(super) fn page_header(view: &View, row: &AgentRow, tab: &str) -> Markup {
 fn report_errors(list: &[Remark]) -> Markup {
     html! {
         table { tbody { @for remark in list.iter().take(20) { tr {
-            td.text { @if !remark.module.is_empty() { strong { (super::ellipsize(&remark.module, 60)) } ": " } (super::ellipsize(&remark.text, 300)) }
+            td.text { @if !remark.module.is_empty() { strong { (ellipsize(&remark.module, 60)) } ": " } (ellipsize(&remark.text, 300)) }
         } } } }
         @if list.len() > 20 { div.empty { (list.len() - 20) " more" } }
     }
@@ -305,7 +306,7 @@ fn report_errors(list: &[Remark]) -> Markup {
 
 /// Formats an agent's clock skew, such as `5 min behind`.
 fn format_clock_skew(behind_s: i64) -> String {
-    let skew = super::format::format_elapsed(behind_s.abs() + 1, 1);
+    let skew = format::format_elapsed(behind_s.abs() + 1, 1);
     format!("{skew} {}", if behind_s > 0 { "behind" } else { "ahead" })
 }
 
@@ -327,16 +328,16 @@ fn details(
         dl.facts {
             dt { "Name" } dd.mono { (agent.name) }
             dt { "Address" } dd.mono { @if agent.address.is_empty() { "–" } @else { (agent.address) } }
-            @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (super::ellipsize(&other_addresses.join(", "), 500)) } }
+            @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (ellipsize(&other_addresses.join(", "), 500)) } }
             @if let Some(parent) = parent { dt { "Parent" } dd { a href={"/agents/id:" (parent.agent.id)} { (parent.agent.alias) } } }
             dt { "Group" } dd { (row.group) }
             dt { "Operating system" } dd { (system) " " (agent.os_version) }
             dt { "Interval" } dd { (agent.interval_s) " s" }
             dt { "Last contact" } dd { (relative_time(now, agent.last_contact)) @if agent.last_contact > 0 { " ago" } }
             @if info.clock_behind_s != 0 { dt { "Clock skew" } dd { (format_clock_skew(info.clock_behind_s)) "; timestamps are corrected" } }
-            @for (name, value) in overrides.fields.iter().chain(reported_fields) { dt { (super::ellipsize(name, 60)) } dd { (custom_field_value(value)) } }
+            @for (name, value) in overrides.fields.iter().chain(reported_fields) { dt { (ellipsize(name, 60)) } dd { (custom_field_value(value)) } }
             @if !agent.agent_version.is_empty() { dt { "Agent version" } dd { (agent.agent_version) } }
-            @if !agent.comments.is_empty() { dt { "Description" } dd { (super::ellipsize(&agent.comments, 500)) } }
+            @if !agent.comments.is_empty() { dt { "Description" } dd { (ellipsize(&agent.comments, 500)) } }
         }
     }
 }
@@ -345,7 +346,7 @@ fn details(
 fn custom_field_value(value: &str) -> Markup {
     let is_url = (value.starts_with("https://") || value.starts_with("http://"))
         && !value.contains(char::is_whitespace);
-    html! { @if is_url { a href=(value) rel="noreferrer" { (super::ellipsize(value, 300)) } } @else { (super::ellipsize(value, 300)) } }
+    html! { @if is_url { a href=(value) rel="noreferrer" { (ellipsize(value, 300)) } } @else { (ellipsize(value, 300)) } }
 }
 
 fn module_table(view: &View, rows: &[ModuleRow]) -> Markup {
@@ -363,9 +364,9 @@ fn module_table(view: &View, rows: &[ModuleRow]) -> Markup {
         @else { (list::selectable_table(view, "/modules/change", "modules", &columns, &html! { @for row in rows { tr class=(row.state.status.as_str()) {
             (list::checkbox_cell(view, row.module.id.0, &row.module.name))
             td { (badge(row.state.status.as_str())) @if row.fired { " " (badge("alert_fired")) } }
-            td.name { a href={"/modules/" (row.module.id)} title=(row.module.name) { (super::ellipsize(&row.module.name, 120)) } @if row.module.disabled { small { "disabled" } } }
+            td.name { a href={"/modules/" (row.module.id)} title=(row.module.name) { (ellipsize(&row.module.name, 120)) } @if row.module.disabled { small { "disabled" } } }
             td.less.wide.nowrap.muted { (row.module.module_type.name()) }
-            td.num.value title=(super::ellipsize(&row.state.data, 300)) { (row.module.format_value(&row.state.data)) small { (row.module.describe_threshold(row.state.status)) } }
+            td.num.value title=(ellipsize(&row.state.data, 300)) { (row.module.format_value(&row.state.data)) small { (row.module.describe_threshold(row.state.status)) } }
             td.less.num { (relative_time(view.now, row.state.last_status_change)) }
             td.less.num.muted { (relative_time(view.now, row.state.utimestamp)) }
             td.less.wide.nowrap { (row.running_by) }

@@ -1,26 +1,22 @@
-//! API handlers for notification channels, alert rules, delivery settings and the notification log.
+//! API handlers for notification channels, alert rules, compound alerts, commands and delivery settings.
 
-use super::problems::local_offset_s;
-use super::{
-    ApiResult, MAX_ROWS, command_json, json_response, modules, parse_body, parse_module_id, parse_settings,
-};
-use crate::access::Caller;
+use super::service::{list, save_rule, setup_command};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::Caller;
+use crate::features::modules;
+use crate::features::modules::service::parse_module_id;
+use crate::features::problems::service::local_offset_s;
+use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_monitor::SettingValues;
 use elpis_monitor::alert::Condition;
 use elpis_monitor::setting::{FieldType, Setting};
-use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{
-    AlertMode, CHANNEL_SETTINGS, COMPOUND_SETTINGS, CommandResult, CompoundAlert, DELIVERY_SETTINGS,
-    DeleteChannel, DeleteCompound, DeleteRule, NotificationChannel, NotificationFilter, NotificationRow,
-    OnCallShift, PutChannel, PutCompound, PutRule, RULE_SETTINGS, ReviewNotification, SetDelivery,
-    SetUpAlerts, TestChannels,
+    AlertMode, CHANNEL_SETTINGS, COMPOUND_SETTINGS, CompoundAlert, DELIVERY_SETTINGS, DeleteChannel,
+    DeleteCompound, DeleteRule, NotificationChannel, OnCallShift, PutChannel, PutCompound, PutRule,
+    RULE_SETTINGS, SetDelivery, TestChannels,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -92,26 +88,6 @@ pub(crate) async fn put_rule(
     Ok(Json(command_json(&save_rule(&caller, &app, &command).await?)).into_response())
 }
 
-/// Saves a rule, unless a node runs a release that cannot parse its condition: that node could then read no rule at all.
-pub(crate) async fn save_rule(
-    caller: &Caller,
-    app: &App,
-    command: &PutRule,
-) -> Result<CommandResult<u32>, ApiError> {
-    let condition = command.values.get("when").and_then(|text| Condition::parse(text).ok());
-    let is_new = matches!(
-        condition,
-        Some(Condition::GreaterOrEqual { .. } | Condition::LessOrEqual { .. } | Condition::Complex { .. })
-    );
-    if is_new && app.link.lease_guard().lease().level < SELF_MONITORING_LEVEL {
-        return Err(ApiError::unavailable(
-            "when: this condition requires the current version on every node. Finish the update, or \
-             try again in a minute if the master has just changed",
-        ));
-    }
-    caller.execute(app, command).await
-}
-
 pub(crate) async fn delete_rule(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -160,13 +136,6 @@ pub(crate) async fn set_delivery(caller: Caller, State(app): State<Arc<App>>, bo
     Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
 }
 
-/// Builds the initial alert setup command from the values of a form or an API request.
-pub(crate) fn setup_command(mut values: SettingValues) -> SetUpAlerts {
-    let mut take = |name: &str| values.remove(name).unwrap_or_default();
-    let (mail, web) = (take("mail"), take("webhook"));
-    SetUpAlerts { email: mail, webhook_url: web, delivery: values }
-}
-
 pub(crate) async fn setup(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let channels = caller.execute(&app, &setup_command(parse_settings(&parse_body(&body)?)?)).await?.output;
     Ok(Json(json!({ "ways": channels })).into_response())
@@ -186,59 +155,6 @@ pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Byte
     Ok(Json(json!({ "ways": channels, "queued_ms": now_ms })).into_response())
 }
 
-#[derive(Deserialize)]
-pub(crate) struct NotificationQuery {
-    state: Option<String>,
-    module: Option<String>,
-    before: Option<u64>,
-    limit: Option<u32>,
-}
-
-fn notification_json(notification: &NotificationRow) -> Value {
-    json!({
-        "id": notification.id, "way": notification.channel, "kind": notification.kind.as_str(), "agent": notification.payload.agent,
-        "module": notification.payload.module, "id_module": notification.module.0, "status": notification.payload.status.as_str(),
-        "state": notification.state, "queued_ms": notification.queued_ms, "sent_ms": notification.sent_ms, "tries": notification.attempts,
-        "possible_repeat": notification.repeated, "result": notification.result, "modules": notification.module_count,
-        "rule": notification.payload.rule, "priority": notification.payload.priority,
-    })
-}
-
-pub(crate) async fn list_notifications(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Query(query): Query<NotificationQuery>,
-) -> ApiResult {
-    let modules = query.module.as_deref().map(parse_module_id).transpose()?.into_iter().collect();
-    let filter = NotificationFilter {
-        modules,
-        state: query.state.unwrap_or_default(),
-        before: query.before,
-        limit: query.limit.unwrap_or(100).clamp(1, MAX_ROWS),
-    };
-    let rows = caller.store(&app)?.notifications(&filter).await?;
-    Ok(json_response(&rows.iter().map(notification_json).collect()))
-}
-
-/// Parses a notification ID from a URL path.
-fn parse_notification_id(input: &str) -> Result<u64, ApiError> {
-    input.parse().map_err(|_| ApiError::bad_request(format!("{input:?} is not a valid notification ID")))
-}
-
-pub(crate) async fn resend(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
-    let command = ReviewNotification::Resend(parse_notification_id(&id)?, app.now_ms());
-    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
-}
-
-pub(crate) async fn dismiss(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(id): Path<String>,
-) -> ApiResult {
-    let command = ReviewNotification::Dismiss(parse_notification_id(&id)?);
-    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
-}
-
 /// Returns the channels that would be notified of a module's problem. Sends nothing.
 pub(crate) async fn recipients(
     caller: Caller,
@@ -246,7 +162,7 @@ pub(crate) async fn recipients(
     Path(id): Path<String>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let row = modules::find_by_id(&store, parse_module_id(&id)?).await?;
+    let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
     let (alerts, rules) = tokio::try_join!(store.module_alerts(&row), store.rules())?;
     let applies = |one: &&elpis_store::RuleSettings| {
         alerts.iter().any(|alert| alert.rule.id == one.rule.id && alert.mode == AlertMode::Enabled)
@@ -256,4 +172,9 @@ pub(crate) async fn recipients(
         rule.recipients.iter().map(recipient).collect::<Vec<_>>()
     };
     Ok(json_response(&rules.iter().filter(applies).flat_map(rule_recipients).collect()))
+}
+
+pub(crate) async fn commands(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    let channels = caller.store(&app)?.channels().await?;
+    Ok(json_response(&json!(list(&app, &channels).await?)))
 }

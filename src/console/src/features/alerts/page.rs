@@ -1,14 +1,14 @@
 //! The alert settings: rules, compound alerts, notification channels and delivery settings.
 
-use super::breadcrumbs;
-use crate::access::CsrfForm;
-use crate::api::alerts::setup_command;
-use crate::api::commands::{self, AlertCommand};
-use crate::api::problems::local_offset_s;
+use super::service;
+use super::service::{AlertCommand, setup_command};
+use super::{DELETE_CHANNEL, DELETE_COMPOUND, DELETE_RULE, TEST};
 use crate::app::App;
-use crate::pages::layout::{LiveUpdate, View};
-use crate::pages::{ErrorPage, ellipsize, flash, form, format_utc, labelled_badge, url_encode};
-use crate::query::Query;
+use crate::auth::CsrfForm;
+use crate::features::problems::service::local_offset_s;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
+use crate::ui::{ErrorPage, ellipsize, flash, form, format_utc, labelled_badge, url_encode};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;
@@ -33,7 +33,7 @@ async fn render_page(
     let (rules, channels) = (store.rules().await?, view.caller.channels(app).await?);
     let (delivery, compounds) = (view.caller.delivery(app).await?, store.compounds().await?);
     let local_s = app.now() + local_offset_s(&store, app.now()).await?;
-    let commands = commands::list(app, &store.channels().await?).await;
+    let commands = service::list(app, &store.channels().await?).await;
     let body = html! {
         (breadcrumbs()) div.head { h1 { "Alerts" } span.sub { "rules, notification channels and delivery" } a.end href="/messages" { "Notifications" } }
         div.stack {
@@ -189,7 +189,10 @@ pub(crate) async fn setup(
 ) -> Result<Response, ErrorPage> {
     input.remove("csrf");
     view.caller.execute(&app, &setup_command(input)).await?;
-    view.caller.execute(&app, &TestChannels { channel: String::new(), now_ms: app.now_ms() }).await?;
+    view.caller
+        .for_operation(&TEST)?
+        .execute(&app, &TestChannels { channel: String::new(), now_ms: app.now_ms() })
+        .await?;
     Ok(flash::redirect_with("/messages", "tested"))
 }
 
@@ -324,35 +327,33 @@ async fn save(kind: ObjectKind, view: &View, app: &App, input: SettingValues) ->
         let form = render_form(kind, view, app, &input, ("", &error)).await?;
         return Ok((axum::http::StatusCode::CONFLICT, form).into_response());
     }
-    let result = match (kind, input.get("order").map(String::as_str)) {
-        (ObjectKind::Compound, Some("delete")) => {
+    let result = match kind {
+        ObjectKind::Compound if caller.performs(&DELETE_COMPOUND) => {
             caller.execute_delete(app, &DeleteCompound(name.clone())).await.map(|()| "deleted")
         }
-        (ObjectKind::Rule, Some("delete")) => {
+        ObjectKind::Rule if caller.performs(&DELETE_RULE) => {
             caller.execute_delete(app, &DeleteRule(name.clone())).await.map(|()| "deleted")
         }
-        (ObjectKind::Channel, Some("delete")) => {
+        ObjectKind::Channel if caller.performs(&DELETE_CHANNEL) => {
             caller.execute_delete(app, &DeleteChannel(name.clone())).await.map(|()| "deleted")
         }
-        (ObjectKind::Channel, Some("test")) => {
+        ObjectKind::Channel if caller.performs(&TEST) => {
             caller.execute(app, &TestChannels { channel: name, now_ms: app.now_ms() }).await?;
             return Ok(flash::redirect_with("/messages", "tested"));
         }
-        (ObjectKind::Compound, _) => {
+        ObjectKind::Compound => {
             caller.execute(app, &PutCompound { name: name.clone(), values }).await.map(|_| "saved")
         }
-        (ObjectKind::Rule, _) => {
-            match crate::api::alerts::save_rule(caller, app, &PutRule { name: name.clone(), values }).await {
+        ObjectKind::Rule => {
+            match service::save_rule(caller, app, &PutRule { name: name.clone(), values }).await {
                 Ok(saved) => return Ok(flash::redirect_saved(view, "/settings/alerts", saved.summary())),
                 Err(error) => Err(error),
             }
         }
-        (ObjectKind::Channel, _) => {
-            match caller.execute(app, &PutChannel { name: name.clone(), values }).await {
-                Ok(saved) => return Ok(flash::redirect_saved(view, "/settings/alerts", saved.summary())),
-                Err(error) => Err(error),
-            }
-        }
+        ObjectKind::Channel => match caller.execute(app, &PutChannel { name: name.clone(), values }).await {
+            Ok(saved) => return Ok(flash::redirect_saved(view, "/settings/alerts", saved.summary())),
+            Err(error) => Err(error),
+        },
     };
     Ok(match result {
         Ok(flash_key) => flash::redirect_with("/settings/alerts", flash_key),

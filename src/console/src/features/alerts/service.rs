@@ -1,18 +1,44 @@
-//! The alert commands that are installed on this node, with the channels that use them.
+//! Logic for alert rules, compound alerts, channels and delivery settings that the API and the pages share.
 
-use super::{ApiResult, json_response};
-use crate::access::Caller;
 use crate::app::App;
-use crate::error::ApiError;
-use axum::extract::State;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
 use axum::http::StatusCode;
 use elpis_command_runner::InstalledCommand;
+use elpis_monitor::SettingValues;
+use elpis_monitor::alert::Condition;
 use elpis_monitor::channel::Target;
-use elpis_store::NotificationChannel;
+use elpis_node_api::SELF_MONITORING_LEVEL;
+use elpis_store::{CommandResult, NotificationChannel, PutRule, SetUpAlerts};
 use serde::Serialize;
-use serde_json::json;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+
+/// Saves a rule, unless a node runs a release that cannot parse its condition: that node could then read no rule at all.
+pub(crate) async fn save_rule(
+    caller: &Caller,
+    app: &App,
+    command: &PutRule,
+) -> Result<CommandResult<u32>, ApiError> {
+    let condition = command.values.get("when").and_then(|text| Condition::parse(text).ok());
+    let is_new = matches!(
+        condition,
+        Some(Condition::GreaterOrEqual { .. } | Condition::LessOrEqual { .. } | Condition::Complex { .. })
+    );
+    if is_new && app.link.lease_guard().lease().level < SELF_MONITORING_LEVEL {
+        return Err(ApiError::unavailable(
+            "when: this condition requires the current version on every node. Finish the update, or \
+             try again in a minute if the master has just changed",
+        ));
+    }
+    caller.execute(app, command).await
+}
+
+/// Builds the initial alert setup command from the values of a form or an API request.
+pub(crate) fn setup_command(mut values: SettingValues) -> SetUpAlerts {
+    let mut take = |name: &str| values.remove(name).unwrap_or_default();
+    let (mail, web) = (take("mail"), take("webhook"));
+    SetUpAlerts { email: mail, webhook_url: web, delivery: values }
+}
 
 /// A command that is installed or that a channel refers to.
 #[derive(Debug, Serialize)]
@@ -53,9 +79,4 @@ pub(crate) async fn list(app: &App, channels: &[NotificationChannel]) -> Result<
         commands.entry(name.to_owned()).or_insert_with(missing).channels.push(channel.name.clone());
     }
     Ok(commands.into_values().collect())
-}
-
-pub(crate) async fn commands(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let channels = caller.store(&app)?.channels().await?;
-    Ok(json_response(&json!(list(&app, &channels).await?)))
 }

@@ -1,10 +1,10 @@
 //! API handlers that read the audit log and undo changes.
 
-use super::{ApiResult, command_json, json_response};
-use crate::access::Caller;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, command_json, json_response};
+use crate::http::query::Query;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;

@@ -1,16 +1,35 @@
 //! The audit log page.
 
-use super::breadcrumbs;
 use crate::app::App;
-use crate::pages::layout::{LiveUpdate, View};
-use crate::pages::{ErrorPage, format_utc};
-use crate::query::Query;
+use crate::auth::sign_in::{CsrfForm, safe_redirect_path};
+use crate::http::query::Query;
+use crate::ui::flash::redirect_with;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
+use crate::ui::{ErrorPage, ellipsize, format_utc, labelled_badge, url_encode};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_store::{AuditFilter, AuditRow};
+use elpis_store::{AuditFilter, AuditRow, Undo};
 use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
+
+#[derive(Deserialize)]
+pub(crate) struct UndoForm {
+    id: u64,
+    back: Option<String>,
+}
+
+pub(crate) async fn undo(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<UndoForm>,
+) -> Result<Response, ErrorPage> {
+    let is_complete = view.caller.execute(&app, &Undo(form.id)).await?.output;
+    Ok(redirect_with(
+        safe_redirect_path(form.back.as_deref()),
+        if is_complete { "undone" } else { "undone-but" },
+    ))
+}
 
 /// Number of records per page.
 const PAGE_SIZE: u32 = 100;
@@ -34,9 +53,9 @@ pub(crate) async fn show(
     let row = |row: &AuditRow| {
         html! { tr {
             td.nowrap { time datetime=(format_utc(row.timestamp, "%Y-%m-%dT%H:%M:%SZ")) { (format_utc(row.timestamp, "%Y-%m-%d %H:%M:%S")) } }
-            td.name { (crate::pages::ellipsize(&row.user, 80)) small { (row.source) @if !row.address.is_empty() { " from " (row.address) } } }
-            td { (row.operation) @if row.refused { " " (crate::pages::labelled_badge("critical", "rejected")) } }
-            td.text { (crate::pages::ellipsize(&row.summary, 400)) }
+            td.name { (ellipsize(&row.user, 80)) small { (row.source) @if !row.address.is_empty() { " from " (row.address) } } }
+            td { (row.operation) @if row.refused { " " (labelled_badge("critical", "rejected")) } }
+            td.text { (ellipsize(&row.summary, 400)) }
             @if view.may_change() { td {
                 @if !row.refused && row.objects > 0 && matches!(row.operation.as_str(), "module set" | "module set many" | "agent set" | "agent set many" | "undo") {
                     form method="post" action="/undo" {
@@ -59,7 +78,7 @@ pub(crate) async fn show(
                 thead { tr { th { "Time (UTC)" } th { "User" } th { "Operation" } th { "Result" } @if view.may_change() { th { span.vh { "Undo" } } } } }
                 tbody { @for record in &rows { (row(record)) } }
             } } }
-            @if let Some(before) = older_cursor { nav.pager aria-label="Pagination" { a.button href={"/settings/audit?user=" (crate::pages::url_encode(&user)) "&before=" (before)} rel="next" { "Older" } } }
+            @if let Some(before) = older_cursor { nav.pager aria-label="Pagination" { a.button href={"/settings/audit?user=" (url_encode(&user)) "&before=" (before)} rel="next" { "Older" } } }
         }
     };
     Ok(view.render("Audit log", "Settings", &LiveUpdate::Refresh(0), &body))

@@ -1,12 +1,12 @@
 //! The Backups page: the last and the next backup, the backup destination, and how to restore.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, ellipsize, flash, form, format_utc, labelled_badge, relative_time};
-use crate::access::CsrfForm;
-use crate::access::sign_in::EmptyForm;
-use crate::api::jobs::load_jobs;
-use crate::api::settings::save;
 use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::features::jobs::service::load_jobs;
+use crate::features::settings::service::save;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, ellipsize, flash, form, format_utc, labelled_badge, relative_time};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;

@@ -1,11 +1,67 @@
 //! The Certificate page: shows the certificate that this node presents to browsers and agents, and installs a
 //! custom one.
 
-use super::layout::{LiveUpdate, View};
-use super::{format_utc, labelled_badge};
-use crate::certificate::{ActiveCertificate, StoredCertificate};
-use axum::response::Response;
+use super::service::{
+    ActiveCertificate, SetCertificateRequest, StoredCertificate, install, reset, stored_certificates,
+};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::http::error::ApiError;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{format_utc, labelled_badge};
+use axum::extract::State;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use std::sync::Arc;
+
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Response {
+    render(&view, &app, "").await
+}
+
+/// Renders the certificate page. If the database is unavailable, the stored certificates are omitted so that
+/// the page still works.
+async fn render(view: &View, app: &App, error: &str) -> Response {
+    let stored = stored_certificates(&view.caller, app).await.unwrap_or_default();
+    view.certificate_page(&ActiveCertificate::load(app), &stored, error)
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<SetCertificateRequest>,
+) -> Response {
+    let result = install(&view.caller, &app, form).await;
+    form_response(&view, &app, result).await
+}
+
+pub(crate) async fn submit_reset(
+    view: View,
+    State(app): State<Arc<App>>,
+    _: CsrfForm<EmptyForm>,
+) -> Response {
+    let result = reset(&view.caller, &app).await;
+    form_response(&view, &app, result).await
+}
+
+async fn form_response(view: &View, app: &App, result: Result<(), ApiError>) -> Response {
+    match result {
+        Ok(()) => Redirect::to("/cluster/certificate").into_response(),
+        // Do not echo the submitted text: it contains a private key.
+        Err(error) => (error.status, render(view, app, &error.message).await).into_response(),
+    }
+}
+
+/// Serves the certificate as a file, for agents that verify it.
+pub(crate) async fn download(_: View, State(app): State<Arc<App>>) -> Response {
+    let name = format!("attachment; filename=\"{}.pem\"", app.link.welcome().name);
+    (
+        [(CONTENT_TYPE, "application/x-pem-file".to_owned()), (CONTENT_DISPOSITION, name)],
+        app.cert_resolver.pem(),
+    )
+        .into_response()
+}
 
 impl View {
     /// Renders the Certificate page. `error` is the reason why the last certificate was rejected, or empty.

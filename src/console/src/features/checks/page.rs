@@ -1,9 +1,50 @@
 //! The form for adding a network check.
 
-use super::labelled_badge;
-use super::layout::{LiveUpdate, View};
-use axum::response::Response;
+use super::service::{AddCheckRequest, add_one};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::http::query::Query;
+use crate::http::time_input::TimeInput;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, labelled_badge, url_encode};
+use axum::extract::State;
+use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
+use serde::Deserialize;
+use std::sync::Arc;
+
+#[derive(Default, Deserialize)]
+pub(crate) struct AddCheckQuery {
+    agent: Option<String>,
+}
+
+pub(crate) async fn show(view: View, Query(query): Query<AddCheckQuery>) -> Response {
+    view.add_check_page("", query.agent.as_deref().unwrap_or_default(), "")
+}
+
+#[derive(Deserialize)]
+pub(crate) struct AddCheckForm {
+    check: String,
+    agent: String,
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<AddCheckForm>,
+) -> Result<Response, ErrorPage> {
+    let (check, agent) = (form.check.trim().to_owned(), form.agent.trim().to_owned());
+    let request = AddCheckRequest {
+        check: check.clone(),
+        agent: Some(agent.clone()).filter(|agent| !agent.is_empty()),
+        name: None,
+        interval_s: TimeInput::default(),
+    };
+    Ok(match add_one(&view.caller, &app, request).await {
+        Ok(added) => Redirect::to(&format!("/agents/{}", url_encode(&added.agent))).into_response(),
+        Err(error) => (error.status, view.add_check_page(&check, &agent, &error.message)).into_response(),
+    })
+}
 
 /// Example checks, each with a description of what it measures.
 const EXAMPLES: [(&str, &str); 8] = [
@@ -57,7 +98,7 @@ mod tests {
     #[test]
     fn all_examples_parse() {
         for (text, _) in EXAMPLES {
-            assert!(crate::parse_check::parse(text, None, 0).is_ok(), "{text}");
+            assert!(crate::features::checks::parse::parse(text, None, 0).is_ok(), "{text}");
         }
     }
 }

@@ -1,28 +1,17 @@
-//! API handlers that list and add network checks.
+//! Logic for network checks that the API and the pages share.
 
-use super::time_input::TimeInput;
-use super::{ApiResult, json_response, parse_body};
-use crate::access::Caller;
+use super::parse;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::operations::{Field, ParamLocation};
-use crate::parse_check;
-use axum::Json;
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::IntoResponse;
-use bytes::Bytes;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::operation::{Field, ParamLocation};
+use crate::http::time_input::TimeInput;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::time::Unit;
-use elpis_monitor::{AgentId, Module, effective_interval};
-use elpis_store::{AddChecks, AgentFilter, ModuleFilter, ModuleRow, NewCheck, ServerKind, Store};
+use elpis_monitor::{AgentId, Module};
+use elpis_store::{AddChecks, ModuleRow, NewCheck, Store};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
-
-/// Maximum number of checks in one bulk request.
-const MAX_BULK_CHECKS: usize = 5_000;
 
 /// Returns the parameters of the `check add` operation.
 pub(crate) fn fields() -> Vec<Field> {
@@ -51,24 +40,6 @@ pub(crate) fn fields() -> Vec<Field> {
              interval",
         ),
     ]
-}
-
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let store = caller.store(&app)?;
-    let agents = store.agents(&AgentFilter::default(), app.now()).await?;
-    let agents: HashMap<_, _> = agents.into_iter().map(|row| (row.agent.id, row.agent)).collect();
-    let filter = ModuleFilter { kind: Some(ServerKind::Network), ..ModuleFilter::default() };
-    let rows = store.modules(&filter).await?;
-    let check = |row: &ModuleRow| {
-        let interval = agents
-            .get(&row.module.agent)
-            .map_or(row.module.interval_s, |agent| effective_interval(agent, &row.module));
-        json!({
-            "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
-            "target": target(row), "interval": interval, "status": row.state.status.as_str(),
-        })
-    };
-    Ok(json_response(&rows.iter().map(check).collect()))
 }
 
 /// Returns the check's target as `host`, or `host:port` if it has a port.
@@ -101,12 +72,6 @@ pub(crate) struct AddedCheck {
     pub(crate) name: String,
     /// `false` if the check already existed and nothing was changed.
     pub(crate) new: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BulkAddRequest {
-    checks: Vec<AddCheckRequest>,
 }
 
 /// An index of agents by ID, name and alias, so that a bulk request needs only one query.
@@ -153,7 +118,10 @@ impl AgentIndex {
 }
 
 /// Parses check requests and resolves their agents.
-async fn parse_requests(store: &Store, requests: Vec<AddCheckRequest>) -> Result<Vec<NewCheck>, ApiError> {
+pub(crate) async fn parse_requests(
+    store: &Store,
+    requests: Vec<AddCheckRequest>,
+) -> Result<Vec<NewCheck>, ApiError> {
     let is_bulk = requests.len() > 1;
     let names = match requests.iter().any(|request| request.agent.is_some()) {
         true => AgentIndex::new(store.agent_names().await?),
@@ -162,19 +130,15 @@ async fn parse_requests(store: &Store, requests: Vec<AddCheckRequest>) -> Result
     let mut checks = Vec::with_capacity(requests.len());
     for (number, request) in (1..).zip(requests) {
         let interval_s =
-            request.interval_s.duration("interval_s", Unit::Seconds, 0..=parse_check::MAX_INTERVAL_S)?;
-        let module = parse_check::parse(&request.check, request.name.as_deref(), interval_s.unwrap_or(0))
-            .map_err(|e| {
+            request.interval_s.duration("interval_s", Unit::Seconds, 0..=parse::MAX_INTERVAL_S)?;
+        let module =
+            parse::parse(&request.check, request.name.as_deref(), interval_s.unwrap_or(0)).map_err(|e| {
                 ApiError::bad_request(if is_bulk { format!("check {number}: {e}") } else { e.to_string() })
             })?;
         let agent = request.agent.map(|key| names.resolve(key)).transpose()?;
         checks.push(NewCheck { agent, module });
     }
     Ok(checks)
-}
-
-pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    Ok((StatusCode::CREATED, Json(add_one(&caller, &app, parse_body(&body)?).await?)).into_response())
 }
 
 /// Adds a check. If the agent already has a check of that name, it is left unchanged.
@@ -193,22 +157,9 @@ pub(crate) async fn add_one(
     Ok(AddedCheck { id: module.id.0, agent, name: module.name.clone(), new: *new })
 }
 
-pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let request: BulkAddRequest = parse_body(&body)?;
-    if request.checks.len() > MAX_BULK_CHECKS {
-        return Err(ApiError::bad_request(format!(
-            "a request may contain at most {MAX_BULK_CHECKS} checks; split them into several requests"
-        )));
-    }
-    let checks = parse_requests(&caller.store(&app)?, request.checks).await?;
-    let stored = insert_checks(&caller, &app, &checks).await?;
-    let new = stored.iter().filter(|(_, new)| *new).count();
-    Ok(Json(json!({ "added": stored.len(), "new": new })).into_response())
-}
-
 /// Adds checks in batches and returns each stored module with `true` if it is new. After an error, the
 /// batches already committed remain; repeating the whole request is safe.
-async fn insert_checks(
+pub(crate) async fn insert_checks(
     caller: &Caller,
     app: &App,
     checks: &[NewCheck],

@@ -1,9 +1,9 @@
 //! The managed database on the Cluster page: the primary, the ack set, replication lag and the history of
 //! primary changes.
 
-use super::MAX_ENTRIES;
+use super::page::MAX_ENTRIES;
 use crate::node_status::{Database, Disk, Node, PrimaryChange, PrimaryWait, ReplicaStatus, Status};
-use crate::pages::{format_utc, labelled_badge, relative_time};
+use crate::ui::{format_utc, labelled_badge, relative_time};
 use maud::{Markup, html};
 
 /// Renders the database status in the page's summary, as one short statement that an on-call operator can

@@ -1,30 +1,32 @@
 //! The live Cluster page: nodes, leases, shards, shard moves, and failovers with their measured timings.
 //! Works without the database.
 
-mod database;
-
-use super::join;
-use super::layout::{LiveUpdate, View, format_fault_tolerance};
-use super::{format_utc, labelled_badge, relative_time};
+use super::database;
 use crate::app::App;
+use crate::features::FEATURES;
+use crate::features::join;
 use crate::node_status::{Event, Failover, Node, Profile, Status};
+use crate::ui::layout::{LiveUpdate, View, format_fault_tolerance};
+use crate::ui::menu::{self, Menu};
+use crate::ui::{ellipsize, format_utc, labelled_badge, relative_time};
 use axum::extract::State;
 use axum::response::Response;
+use elpis_monitor::Role;
 use elpis_node_api::NodeApiError;
 use maud::{Markup, html};
 use std::sync::Arc;
 
 /// Maximum number of failovers and events to show.
-const MAX_ENTRIES: usize = 12;
+pub(crate) const MAX_ENTRIES: usize = 12;
 
 pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
     let status = app.node.get().await;
-    let content = body(status.as_deref(), app.link.cluster_now_ms(), view.may_change());
+    let content = body(status.as_deref(), app.link.cluster_now_ms(), view.person.role);
     view.render("Cluster", "Cluster", &LiveUpdate::Stream("/live/cluster"), &content)
 }
 
 /// Renders the part of the page that is updated live.
-pub(crate) fn body(status: Result<&Status, &NodeApiError>, now_ms: i64, may_change: bool) -> Markup {
+pub(crate) fn body(status: Result<&Status, &NodeApiError>, now_ms: i64, role: Role) -> Markup {
     let status = match status {
         Ok(status) => status,
         Err(error) => {
@@ -39,16 +41,7 @@ pub(crate) fn body(status: Result<&Status, &NodeApiError>, now_ms: i64, may_chan
             h1 { "Cluster " (status.cluster) }
             span.sub { "generation " (status.generation) " · term " (status.term) }
             div.tools.end {
-                a.button href="/cluster/servers" { "Servers" }
-                a.button href="/cluster/jobs" { "Jobs" }
-                a.button href="/cluster/storage" { "Storage" }
-                a.button href="/cluster/backups" { "Backups" }
-                a.button href="/cluster/certificate" { "Certificate" }
-                @if may_change {
-                    a.button href="/cluster/update" { "Update" }
-                    a.button href="/cluster/accept" { "Add a node" }
-                    a.button href="/cluster/orders" { "Actions" }
-                }
+                @for entry in menu::entries(FEATURES, Menu::Cluster, role) { a.button href=(entry.path) { (entry.label) } }
             }
         }
         @if status.state == "given-up" { p.note.bad { (status.reason) } }
@@ -57,7 +50,7 @@ pub(crate) fn body(status: Result<&Status, &NodeApiError>, now_ms: i64, may_chan
         div.stack {
             @if !status.waiting.is_empty() || status.accept.is_some() {
                 section.panel { header { h2 { "Machines waiting to join" } span.muted { "as announced by the machines on this network" } }
-                    (join::waiting_machines(status)) }
+                    (join::page::waiting_machines(status)) }
             }
             section.panel { header { h2 { "Nodes" } span.muted { "viewed from " (local_node_name(status)) } } (node_table(status)) }
             section.panel {
@@ -289,7 +282,7 @@ fn event_table(list: &[Event], now: i64) -> Markup {
         td.nowrap.muted { (relative_time(now, event.at_ms / 1000)) }
         td.nowrap { (event.role) }
         td.nowrap { (event.kind) }
-        td.text { (super::ellipsize(&event.text, 400)) }
+        td.text { (ellipsize(&event.text, 400)) }
     } } } } } }
 }
 
@@ -309,7 +302,7 @@ mod tests {
             ..Node::default()
         };
         let mut status = Status { state: "member".into(), nodes: vec![node], ..Status::default() };
-        let render = |status: &Status| body(Ok(status), 0, true).into_string();
+        let render = |status: &Status| body(Ok(status), 0, Role::Admin).into_string();
         let page = render(&status);
         for expected in
             ["disabled roles: console", "cannot run checks: network-server is &lt;down&gt;", "</svg>9"]
@@ -326,7 +319,7 @@ mod tests {
     #[test]
     fn shows_quorum_loss_with_recovery_command() {
         let mut status = Status { state: "member".into(), ..Status::default() };
-        let render = |status: &Status| body(Ok(status), 0, true).into_string();
+        let render = |status: &Status| body(Ok(status), 0, Role::Admin).into_string();
         assert!(render(&status).contains("an election is in progress"));
         status.majority = Some(QuorumLoss {
             text: "no majority: n<1> does not answer".into(),

@@ -1,14 +1,14 @@
 //! Server-sent events that update the cluster page, at most every half second and only when it has changed.
 
-use crate::access::{SessionUser, sessions};
+use super::page;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{cluster, layout};
+use crate::auth::{SessionUser, sessions};
+use crate::http::error::ApiError;
+use crate::ui::layout;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::Permission;
 use futures_util::{StreamExt, stream};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -57,11 +57,7 @@ async fn next_event(mut state: StreamState) -> Option<(Result<Event, Infallible>
         }
         state.ticks = state.ticks.wrapping_add(1);
         let status = state.app.node.get().await;
-        let body = cluster::body(
-            status.as_deref(),
-            state.app.link.cluster_now_ms(),
-            state.user.role.has_permission(Permission::Change),
-        );
+        let body = page::body(status.as_deref(), state.app.link.cluster_now_ms(), state.user.role);
         let fragment =
             layout::cluster_badge_template(status.as_deref().ok()).into_string() + &body.into_string();
         if fragment != state.last {

@@ -1,19 +1,10 @@
 //! Administrative cluster actions from the console and the API, which the node daemon performs. Callers over
 //! TLS are authenticated against the database, so only the CLI works while the database is down.
 
-use crate::access::{Caller, CsrfForm, node_error};
-use crate::api::{ApiResult, parse_body};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{ErrorPage, View};
-use axum::Json;
-use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use elpis_node_api::Method;
-use serde::Deserialize;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
 use serde_json::{Value, json};
-use std::sync::Arc;
 
 /// An administrative action on the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +65,7 @@ impl ClusterAction {
         }
     }
 
-    fn from_name(name: &str) -> Result<ClusterAction, ApiError> {
+    pub(crate) fn from_name(name: &str) -> Result<ClusterAction, ApiError> {
         let found = ClusterAction::ALL.into_iter().find(|action| action.name() == name);
         found.ok_or_else(|| {
             let known: Vec<&str> = ClusterAction::ALL.iter().map(|action| action.name()).collect();
@@ -95,7 +86,7 @@ impl ClusterAction {
 
 /// Sends an action to the node daemon and returns its response. `node` is a node name or a virtual IP;
 /// `roles` is used only by the `roles` action.
-async fn perform(
+pub(crate) async fn perform(
     caller: &Caller,
     app: &App,
     action: ClusterAction,
@@ -122,104 +113,4 @@ async fn perform(
     let roles = roles.filter(|_| action == ClusterAction::Roles).unwrap_or_default();
     let description = format!("{} {} {roles}", action.name(), node.unwrap_or_default());
     caller.cluster_command(app, &action.path(), &body, description.trim_end()).await
-}
-
-/// `GET /api/v1/cluster`: returns the node daemon's status response unchanged.
-pub(crate) async fn status(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let status = elpis_node_api::request::<Value>(&app.node.socket, Method::GET, "/v1/status", None::<&()>);
-    Ok(Json(status.await.map_err(node_error)?).into_response())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ActionRequest {
-    node: Option<String>,
-    roles: Option<String>,
-}
-
-/// `POST /api/v1/cluster/ACTION`.
-pub(crate) async fn api_perform(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(action): Path<String>,
-    body: Bytes,
-) -> ApiResult {
-    let request: ActionRequest = parse_body(&body)?;
-    let (node, roles) = (request.node.as_deref(), request.roles.as_deref());
-    let response = perform(&caller, &app, ClusterAction::from_name(&action)?, node, roles).await?;
-    Ok(Json(response).into_response())
-}
-
-#[derive(Deserialize)]
-pub(crate) struct ActionForm {
-    #[serde(rename = "order")]
-    action: String,
-    node: String,
-    roles: Option<String>,
-}
-
-pub(crate) async fn page(view: View) -> Response {
-    view.actions_page(None, "", "")
-}
-
-pub(crate) async fn submit(
-    view: View,
-    State(app): State<Arc<App>>,
-    CsrfForm(form): CsrfForm<ActionForm>,
-) -> Result<Response, ErrorPage> {
-    let action = ClusterAction::from_name(&form.action)?;
-    let node = form.node.trim();
-    Ok(match perform(&view.caller, &app, action, Some(node), form.roles.as_deref()).await {
-        Ok(response) => view.actions_page(Some(action), &result_message(action, node, &response), ""),
-        Err(error) => (error.status, view.actions_page(Some(action), "", &error.message)).into_response(),
-    })
-}
-
-/// Returns the message that describes the result of an action.
-fn result_message(action: ClusterAction, node: &str, response: &Value) -> String {
-    let text = |name: &str| response[name].as_str().unwrap_or_default();
-    let (address, join_code) = (text("address"), text("words"));
-    match action {
-        ClusterAction::AddNode => {
-            format!("On the new machine, press j or run elpis join, and enter: {address} {join_code}")
-        }
-        ClusterAction::Replace => {
-            format!(
-                "On the machine that replaces {node}, press j or run elpis join, and enter: {address} \
-                 {join_code}"
-            )
-        }
-        ClusterAction::Drain => format!("{node} is being drained."),
-        ClusterAction::Undrain => format!("{node} accepts work again."),
-        ClusterAction::Switchover => format!("{node} is becoming the primary database."),
-        ClusterAction::Remove => format!("{node} was removed from the cluster."),
-        ClusterAction::AddAddress => {
-            format!("The virtual IP {node} will be assigned to a node shortly; the Cluster page shows which.")
-        }
-        ClusterAction::RemoveAddress => format!("The virtual IP {node} was removed."),
-        ClusterAction::Roles => {
-            format!("The roles of {node} were set; its other work is moving to other nodes.")
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shows_join_code_and_parses_action_names() {
-        let text = result_message(
-            ClusterAction::AddNode,
-            "",
-            &json!({ "address": "10.0.0.1:7946", "words": "a b" }),
-        );
-        assert_eq!(text, "On the new machine, press j or run elpis join, and enter: 10.0.0.1:7946 a b");
-        assert!(
-            ClusterAction::ALL
-                .iter()
-                .all(|action| ClusterAction::from_name(action.name()).is_ok_and(|parsed| parsed == *action))
-        );
-        assert!(ClusterAction::from_name("reboot").is_err());
-    }
 }

@@ -1,14 +1,14 @@
 //! Exports and applies the whole configuration as one document. The document contains only settings that
 //! differ from the defaults of a new agent or module.
 
-use super::{
+use crate::app::App;
+use crate::auth::Caller;
+use crate::features::checks;
+use crate::http::error::ApiError;
+use crate::http::json::{
     ApiResult, MAX_BODY_BYTES, changes_json, command_json, json_response, parse_body, parse_settings,
 };
-use crate::access::Caller;
-use crate::app::App;
-use crate::error::ApiError;
-use crate::parse_check;
-use crate::query::Query;
+use crate::http::query::Query;
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
@@ -245,7 +245,7 @@ fn parse_module(agent: &str, object: Value) -> Result<ConfigModule, ApiError> {
     if let Some(Value::String(check)) = object.get("check") {
         let name = object.get("name").and_then(Value::as_str);
         let base =
-            parse_check::parse(check, name, 0).map_err(|error| invalid(format!("{check}: {error}")))?;
+            checks::parse::parse(check, name, 0).map_err(|error| invalid(format!("{check}: {error}")))?;
         // Settings implied by the check definition also apply to an existing module.
         let defaults = default_module(&base);
         let implied = MODULE_SETTINGS

@@ -1,13 +1,13 @@
 //! The Downtimes page: lists, schedules and ends downtimes.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, ellipsize, flash, labelled_badge};
-use crate::access::CsrfForm;
-use crate::access::sign_in::EmptyForm;
-use crate::api::downtimes::{DowntimeRequest, group_name, schedule};
-use crate::api::time_input::TimeInput;
+use super::service::{DowntimeRequest, group_name, schedule};
 use crate::app::App;
-use crate::query::Query;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::http::query::Query;
+use crate::http::time_input::TimeInput;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, ellipsize, flash, labelled_badge};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;

@@ -1,10 +1,44 @@
 //! The Emergency login page: shows whether this machine has a login code for its local screen, and generates
 //! or revokes one.
 
-use super::format_utc;
-use super::layout::{LiveUpdate, View};
+use super::service::{code_created_at, issue_code, revoke_code};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::http::error::ApiError;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, format_utc};
+use axum::extract::State;
 use axum::response::Response;
 use maud::html;
+use serde::Deserialize;
+use std::sync::Arc;
+
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    Ok(view.emergency_page(&app.link.welcome().name, code_created_at(&app).await?, None))
+}
+
+#[derive(Deserialize)]
+pub(crate) struct EmergencyForm {
+    /// `make` or `take-back`.
+    #[serde(rename = "order")]
+    action: String,
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<EmergencyForm>,
+) -> Result<Response, ErrorPage> {
+    let code = match form.action.as_str() {
+        "make" => Some(issue_code(&view.caller, &app).await?),
+        "take-back" => {
+            revoke_code(&view.caller, &app).await?;
+            None
+        }
+        _ => return Err(ApiError::bad_request("Unknown action; use make or take-back.").into()),
+    };
+    Ok(view.emergency_page(&app.link.welcome().name, code_created_at(&app).await?, code.as_deref()))
+}
 
 impl View {
     /// Renders the Emergency login page. `created_at` is when the current code was generated, if there is

@@ -2,24 +2,17 @@
 //! code for this machine. Only the code's hash is stored, in the console's data directory, where the status
 //! screen verifies and consumes it. This works without the cluster and the database.
 
-use crate::access::sign_in::{PasswordOrigin, hash, password_matches};
-use crate::access::{Caller, CsrfForm, secrets};
-use crate::api::ApiResult;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{ErrorPage, View};
-use axum::Json;
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
+use crate::auth::sign_in::{PasswordOrigin, hash, password_matches};
+use crate::auth::{Caller, secrets};
+use crate::http::error::ApiError;
 use elpis_node_api::atomic_file;
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{Error, ErrorKind, Read, Result, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 const CODE_FILE: &str = "emergency.json";
 const FORMAT_VERSION: u32 = 1;
@@ -139,71 +132,20 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 /// Returns the creation time of the current code in Unix seconds, or `None` if there is no code.
-async fn code_created_at(app: &App) -> std::result::Result<Option<i64>, ApiError> {
+pub(crate) async fn code_created_at(app: &App) -> std::result::Result<Option<i64>, ApiError> {
     run_blocking(app, |dir| Ok(open_code_file(dir)?.map(|(_, stored)| stored.created_at))).await
 }
 
-async fn issue_code(caller: &Caller, app: &App) -> std::result::Result<String, ApiError> {
+pub(crate) async fn issue_code(caller: &Caller, app: &App) -> std::result::Result<String, ApiError> {
     let now = app.now();
     let code = run_blocking(app, move |dir| create_code(dir, now)).await?;
     caller.audit_local_change(app, "created an emergency login code for this machine's screen").await?;
     Ok(code)
 }
 
-async fn revoke_code(caller: &Caller, app: &App) -> std::result::Result<(), ApiError> {
+pub(crate) async fn revoke_code(caller: &Caller, app: &App) -> std::result::Result<(), ApiError> {
     run_blocking(app, remove_code).await?;
     caller.audit_local_change(app, "revoked the emergency login code").await
-}
-
-fn status_json(app: &App, created_at: Option<i64>) -> Value {
-    json!({ "node": app.link.welcome().name, "made": created_at })
-}
-
-pub(crate) async fn api_show(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    Ok(Json(status_json(&app, code_created_at(&app).await?)).into_response())
-}
-
-/// `POST /api/v1/emergency-login`: creates a code. The response is the only place where the code appears.
-pub(crate) async fn api_create(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let code = issue_code(&caller, &app).await?;
-    let mut response = status_json(&app, code_created_at(&app).await?);
-    response["code"] = code.into();
-    Ok(Json(response).into_response())
-}
-
-pub(crate) async fn api_revoke(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    revoke_code(&caller, &app).await?;
-    Ok(Json(status_json(&app, None)).into_response())
-}
-
-pub(crate) async fn page(
-    view: View,
-    State(app): State<Arc<App>>,
-) -> std::result::Result<Response, ErrorPage> {
-    Ok(view.emergency_page(&app.link.welcome().name, code_created_at(&app).await?, None))
-}
-
-#[derive(Deserialize)]
-pub(crate) struct EmergencyForm {
-    /// `make` or `take-back`.
-    #[serde(rename = "order")]
-    action: String,
-}
-
-pub(crate) async fn submit(
-    view: View,
-    State(app): State<Arc<App>>,
-    CsrfForm(form): CsrfForm<EmergencyForm>,
-) -> std::result::Result<Response, ErrorPage> {
-    let code = match form.action.as_str() {
-        "make" => Some(issue_code(&view.caller, &app).await?),
-        "take-back" => {
-            revoke_code(&view.caller, &app).await?;
-            None
-        }
-        _ => return Err(ApiError::bad_request("Unknown action; use make or take-back.").into()),
-    };
-    Ok(view.emergency_page(&app.link.welcome().name, code_created_at(&app).await?, code.as_deref()))
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! API handlers that list events, as JSON or CSV, and set their status.
 
-use super::modules::HISTORY_UNREACHABLE_HEADER;
-use super::{ApiResult, MAX_ROWS, agents, json_response, parse_body};
-use crate::access::Caller;
 use crate::app::App;
-use crate::csv;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::Caller;
+use crate::features::agents;
+use crate::features::modules::service::HISTORY_UNREACHABLE_HEADER;
+use crate::http::csv;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, MAX_ROWS, json_response, parse_body};
+use crate::http::query::Query;
+use crate::ui::format_utc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
@@ -35,7 +37,7 @@ pub(crate) async fn list(
 ) -> ApiResult {
     let store = caller.store(&app)?;
     let agent = query.agent.as_deref().filter(|agent| !agent.is_empty());
-    let agent = agents::find_optional(&store, agent, app.now()).await?.map(|row| row.agent.id);
+    let agent = agents::service::find_optional(&store, agent, app.now()).await?.map(|row| row.agent.id);
     let filter = EventFilter {
         agent,
         kind: query.kind.unwrap_or_default(),
@@ -96,7 +98,7 @@ pub(crate) async fn mark(
 
 fn to_csv(rows: &[EventRow], history_unreachable: bool) -> String {
     let line = |row: &EventRow| {
-        let time = crate::pages::format_utc(row.utimestamp, "%Y-%m-%dT%H:%M:%SZ");
+        let time = format_utc(row.utimestamp, "%Y-%m-%dT%H:%M:%SZ");
         let severity = row.severity.to_string();
         [&time, &severity, &row.event_type, &row.agent_alias, &row.module_name, &row.text]
             .map(|text| csv::cell(text))

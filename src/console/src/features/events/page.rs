@@ -1,12 +1,12 @@
 //! The Events page: the event log, newest first.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, flash, format_utc, labelled_badge, relative_time, url_encode};
-use crate::access::sign_in::{CsrfForm, safe_redirect_path};
-use crate::api;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::sign_in::{CsrfForm, safe_redirect_path};
+use crate::features::agents;
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, ellipsize, flash, format_utc, labelled_badge, relative_time, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{
@@ -49,7 +49,7 @@ pub(crate) async fn list(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let agent = match query.agent.as_deref().filter(|key| !key.is_empty()) {
-        Some(key) => Some(api::agents::find_by_key(&store, key, view.now).await?.agent),
+        Some(key) => Some(agents::service::find_by_key(&store, key, view.now).await?.agent),
         None => None,
     };
     let filter = EventFilter {
@@ -123,11 +123,11 @@ fn table(view: &View, rows: &[EventRow]) -> Markup {
         div.scroll { table {
             thead { tr { @if view.may_change() { th.mark { span.vh { "Select" } } } th { "Time" span.less { " (UTC)" } } th { "Severity" } th { "Event" } th.less { "Agent" } th.less { "Module" } th.less.num { "Age" } th.less { "Status" } } }
             tbody { @for row in rows { tr {
-                @if view.may_change() { td.mark { @if !row.archived { input type="checkbox" name="id" value=(row.id) form="several" aria-label={"Select " (super::ellipsize(&row.text, 80))}; } } }
+                @if view.may_change() { td.mark { @if !row.archived { input type="checkbox" name="id" value=(row.id) form="several" aria-label={"Select " (ellipsize(&row.text, 80))}; } } }
                 td.nowrap { span.less { (format_utc(row.utimestamp, "%Y-%m-%d ")) } (format_utc(row.utimestamp, "%H:%M")) span.less { (format_utc(row.utimestamp, ":%S")) } }
                 td { (severity(row)) }
                 td.text {
-                    (super::ellipsize(&row.text, 400))
+                    (ellipsize(&row.text, 400))
                     @for note in &row.notes { small { (note.user) ": " (note.note) } }
                 }
                 td.name.less { @if row.agent.0 > 0 && !row.agent_alias.is_empty() { a href={"/agents/id:" (row.agent)} { (row.agent_alias) } } }
@@ -164,7 +164,7 @@ pub(crate) fn compact_list(now: i64, rows: &[EventRow]) -> Markup {
     html! {
         @if rows.is_empty() { div.empty { "No events." } }
         @else { table { tbody { @for row in rows { tr {
-            td { (severity(row)) div { (super::ellipsize(&row.text, 160)) } }
+            td { (severity(row)) div { (ellipsize(&row.text, 160)) } }
             td.num.muted { (relative_time(now, row.utimestamp)) }
         } } } } }
     }

@@ -1,13 +1,16 @@
 //! A module's history as the time series that its graph shows, in JSON or CSV.
 
-use super::time_input::{ClusterClock, TimeInput};
-use super::{ApiResult, json_response, modules, parse_module_id};
-use crate::access::Caller;
+use super::service::warnings;
 use crate::app::App;
-use crate::csv;
-use crate::error::ApiError;
-use crate::pages::format_utc;
-use crate::query::Query;
+use crate::auth::Caller;
+use crate::features::modules;
+use crate::features::modules::service::parse_module_id;
+use crate::http::csv;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, json_response};
+use crate::http::query::Query;
+use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::ui::format_utc;
 use axum::extract::{Path, State};
 use elpis_monitor::graph::{Point, Window};
 use elpis_store::ModuleHistory;
@@ -50,7 +53,7 @@ pub(crate) async fn show(
         None => store.graph_points().await?,
     };
     let window = Window::new((from, to), now, points).map_err(ApiError::bad_request)?;
-    let row = modules::find_by_id(&store, parse_module_id(&id)?).await?;
+    let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
     let series = store.sample_reader().module_history(&row.module, window).await?;
     if is_csv {
         return Ok(csv::response(&format!("module-{}.csv", row.module.id), &to_csv(&series)));
@@ -66,16 +69,6 @@ pub(crate) async fn show(
 /// Returns the number of seconds within a point's interval during which the module was unknown.
 fn unknown_s(point: &Point, unknown: &[(i64, i64)]) -> i64 {
     unknown.iter().map(|(begin, end)| (point.to.min(*end) - point.from.max(*begin)).max(0)).sum()
-}
-
-/// Returns the warnings that an export must include if the time series is incomplete.
-pub(crate) fn warnings(series: &ModuleHistory) -> impl Iterator<Item = &'static str> {
-    let unreachable =
-        series.history_unavailable.then_some("older values are missing: the history database is unreachable");
-    let truncated = series
-        .truncated
-        .then_some("too many values: the end of the time range is missing; choose a shorter range");
-    unreachable.into_iter().chain(truncated)
 }
 
 fn to_csv(series: &ModuleHistory) -> String {

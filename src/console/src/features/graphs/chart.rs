@@ -1,5 +1,6 @@
 //! Renders a module's history as an SVG chart, embedded in a page or as a standalone file. Performs no I/O.
 
+use crate::ui::format_utc;
 use elpis_monitor::format::format_number;
 use elpis_monitor::graph::Point;
 use maud::{Markup, PreEscaped, html};
@@ -58,7 +59,7 @@ impl Chart<'_> {
         let height = FILE_CHART_SIZE.1 + 60 + legend.len() * LEGEND_ROW_HEIGHT;
         let markup = html! {
             svg xmlns="http://www.w3.org/2000/svg" width=(FILE_CHART_SIZE.0 + 40) height=(height) {
-                style { (PreEscaped(include_str!("../web/graph.css"))) }
+                style { (PreEscaped(include_str!("../../../web/graph.css"))) }
                 rect width="100%" height="100%" fill="#fff" {}
                 text.title x="20" y="26" { (self.title) }
                 svg x="20" y="40" width=(FILE_CHART_SIZE.0) height=(FILE_CHART_SIZE.1) overflow="visible" { (self.draw()) }
@@ -155,7 +156,7 @@ impl Chart<'_> {
                 @for at in ticks.into_iter().filter(|at| *at > from && *at < to) {
                     line.grid x1=(percent(x(at))) x2=(percent(x(at))) y1=(percent(PLOT_TOP)) y2=(percent(PLOT_BOTTOM)) {}
                     // A label at the very edge would overflow the chart.
-                    @if (4.0..=96.0).contains(&x(at)) { text.time x=(percent(x(at))) y="98%" text-anchor="middle" { (crate::pages::format_utc(at, format)) } }
+                    @if (4.0..=96.0).contains(&x(at)) { text.time x=(percent(x(at))) y="98%" text-anchor="middle" { (format_utc(at, format)) } }
                 }
                 svg viewBox="0 0 1000 100" preserveAspectRatio="none" width="100%" height="100%" {
                     @if let Some(band) = band { polygon.band points=(band) {} }

@@ -1,15 +1,15 @@
 //! A module's history: the graph with its overlays, the table of values, and the export links.
 
-mod query;
-
-use super::module::parse_module_id;
-use super::{ErrorPage, View, ellipsize, format_utc};
-use crate::api;
-use crate::api::time_input::ClusterClock;
+use super::chart::{Chart, Marker, Series};
+use super::query::{GraphOptions, GraphQuery};
+use super::{query, service};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::graph::{Chart, Marker, Series};
-use crate::query::Query;
+use crate::features::modules;
+use crate::features::modules::page::parse_module_id;
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::http::time_input::ClusterClock;
+use crate::ui::{ErrorPage, View, ellipsize, format_utc};
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
@@ -19,7 +19,6 @@ use elpis_monitor::time::{format_time_range, offset_at, zone_name};
 use elpis_monitor::{Module, ModuleId, Threshold, ValueKind};
 use elpis_store::{ModuleEvent, ModuleFilter, ModuleHistory, ModuleRow, Store};
 use maud::{Markup, html};
-pub(crate) use query::{GraphOptions, GraphQuery};
 use std::sync::Arc;
 
 /// Maximum number of event markers; more could not be distinguished in the graph.
@@ -106,7 +105,7 @@ impl ModuleGraph {
         }
         let mut added_modules = Vec::new();
         for id in options.added_modules.iter().filter(|id| **id != row.module.id.0) {
-            let other = api::modules::find_by_id(store, ModuleId(*id)).await?;
+            let other = modules::service::find_by_id(store, ModuleId(*id)).await?;
             if let Some(text) = [row, &other].into_iter().find(|one| one.module.is_text()) {
                 return Err(ApiError::bad_request(format!(
                     "{} is a text module, and only numeric modules can share a graph. Remove {id} from \
@@ -367,7 +366,7 @@ pub(crate) async fn download_svg(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let (store, id) = (view.caller.store(&app)?, parse_module_id(&id)?);
-    let row = api::modules::find_by_id(&store, id).await?;
+    let row = modules::service::find_by_id(&store, id).await?;
     let options = query.to_options(&ClusterClock::read(&store, view.now).await?)?;
     let plot = ModuleGraph::load(&store, &row, options, view.now).await?;
     let title = plot.title();
@@ -381,7 +380,7 @@ pub(crate) async fn download_svg(
         truncated: plot.history.truncated,
         ..ModuleHistory::default()
     };
-    legend.extend(api::series::warnings(&combined).map(|text| ("missing".to_owned(), text.to_owned())));
+    legend.extend(service::warnings(&combined).map(|text| ("missing".to_owned(), text.to_owned())));
     Ok((headers, picture.to_svg_file(&legend)).into_response())
 }
 

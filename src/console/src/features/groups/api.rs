@@ -1,9 +1,9 @@
 //! API handlers for agent groups.
 
-use super::{ApiResult, command_json, json_response, parse_body, parse_settings};
-use crate::access::Caller;
 use crate::app::App;
-use crate::error::ApiError;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;

@@ -1,10 +1,10 @@
 //! The Groups page: lists, adds, edits and deletes agent groups.
 
-use super::{breadcrumbs, error_banner};
-use crate::access::CsrfForm;
+use super::{ADD, DELETE};
 use crate::app::App;
-use crate::pages::layout::{LiveUpdate, View};
-use crate::pages::{ErrorPage, flash};
+use crate::auth::CsrfForm;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
+use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;
@@ -74,10 +74,14 @@ pub(crate) async fn submit(
 ) -> Result<Response, ErrorPage> {
     let get = |name: &str| input.get(name).map(|value| value.trim().to_owned()).unwrap_or_default();
     let mut values: SettingValues = [("parent".to_owned(), get("parent"))].into();
-    let result = match get("order").as_str() {
-        "add" => view.caller.execute(&app, &AddGroup { name: get("name"), values }).await.map(|_| "added"),
-        "delete" => view.caller.execute_delete(&app, &DeleteGroup(get("group"))).await.map(|()| "deleted"),
-        _ => {
+    let result = match () {
+        () if view.caller.performs(&ADD) => {
+            view.caller.execute(&app, &AddGroup { name: get("name"), values }).await.map(|_| "added")
+        }
+        () if view.caller.performs(&DELETE) => {
+            view.caller.execute_delete(&app, &DeleteGroup(get("group"))).await.map(|()| "deleted")
+        }
+        () => {
             values.insert("name".to_owned(), get("name"));
             match get("group_password").as_str() {
                 "" => {}

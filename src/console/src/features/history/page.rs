@@ -1,12 +1,11 @@
 //! The History database page: the archiving settings and the archiving progress.
 
-use super::breadcrumbs;
-use crate::access::CsrfForm;
-use crate::access::sign_in::EmptyForm;
-use crate::api::history::{Confirmations, configure, load_status, stop_archiving};
+use super::service::{Confirmations, configure, load_status, stop_archiving};
 use crate::app::App;
-use crate::pages::layout::{LiveUpdate, View};
-use crate::pages::{ErrorPage, flash, form, format_utc, restore};
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
+use crate::ui::{ErrorPage, flash, form, format, format_utc};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;
@@ -29,7 +28,7 @@ async fn render_page(
         (breadcrumbs()) div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
         @if let Some(notice) = history.hold_notice() {
             form.note method="post" action="/settings/history/release-hold" {
-                p { (restore::with_code(&notice)) }
+                p { (format::with_code(&notice)) }
                 @if view.may_change() && !history.hold.paused {
                     (view.csrf())
                     div.tools { button.button.danger disabled[!view.writable] { "Let retention delete this data" } }

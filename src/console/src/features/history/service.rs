@@ -1,32 +1,23 @@
-//! API handlers for the history database, to which old samples and events are archived.
+//! Logic for the history database that the API and the pages share.
 
-use super::{ApiResult, command_json, json_response, parse_body, parse_settings};
-use crate::access::Caller;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
-use axum::Json;
-use axum::extract::State;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
 use axum::http::StatusCode;
-use axum::response::IntoResponse;
-use bytes::Bytes;
 use elpis_monitor::SettingValues;
-use elpis_monitor::setting::{apply_changes, parse_bool};
+use elpis_monitor::setting::apply_changes;
 use elpis_store::{
-    CommandResult, HISTORY_RETENTION_SETTINGS, HistoryInspection, HistoryRetention, HistorySettings,
-    ReleaseRetentionHold, Secret, SetHistory, claim_history, create_history_schema, inspect_history,
-    set_history_retention,
+    CommandResult, HISTORY_RETENTION_SETTINGS, HistoryInspection, HistoryRetention, HistorySettings, Secret,
+    SetHistory, claim_history, create_history_schema, inspect_history, set_history_retention,
 };
-use serde::Deserialize;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Timeouts for inspecting the history server: the short one for reads, which must respond within 3 s, and
 /// the long one for commands, which have 30 s.
 const READ_INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
-const COMMAND_INSPECT_TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const COMMAND_INSPECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long to wait for the first instance of a cluster-managed history database, and the interval between
 /// polls.
@@ -79,50 +70,6 @@ pub(crate) async fn load_status(
         "keep": inspection.retention.numeric_days, "text_keep": inspection.retention.text_days, "event_keep": inspection.retention.event_days,
     });
     Ok((history, inspection.retention, json))
-}
-
-pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    Ok(json_response(&load_status(&caller, &app).await?.2))
-}
-
-#[derive(Default, Deserialize)]
-pub(crate) struct HistoryFlags {
-    same_host: Option<String>,
-    anew: Option<String>,
-    take_over: Option<String>,
-    forget: Option<String>,
-}
-
-fn parse_flag(input: Option<&String>) -> Result<bool, ApiError> {
-    input.map_or(Ok(false), |input| parse_bool(input)).map_err(ApiError::bad_request)
-}
-
-pub(crate) async fn set(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Query(flags): Query<HistoryFlags>,
-    body: Bytes,
-) -> ApiResult {
-    let confirmations = Confirmations {
-        same_host: parse_flag(flags.same_host.as_ref())?,
-        anew: parse_flag(flags.anew.as_ref())?,
-        take_over: parse_flag(flags.take_over.as_ref())?,
-    };
-    let result = configure(&caller, &app, &parse_settings(&parse_body(&body)?)?, confirmations).await?;
-    change_response(&caller, &app, &result).await
-}
-
-/// Builds the response to a change: the changed objects, and a notice about any data still under the
-/// retention hold.
-async fn change_response(caller: &Caller, app: &App, result: &CommandResult<()>) -> ApiResult {
-    let mut response = command_json(result);
-    response["notice"] = caller.store(app)?.history_settings().await?.hold_notice().into();
-    Ok(Json(response).into_response())
-}
-
-pub(crate) async fn release_hold(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let result = caller.execute(&app, &ReleaseRetentionHold).await?;
-    change_response(&caller, &app, &result).await
 }
 
 /// Explicit confirmations for configurations that would otherwise be rejected as likely mistakes.
@@ -323,35 +270,6 @@ async fn stop_managed(caller: &Caller, app: &App) -> Result<(), ApiError> {
         .cluster_command(app, "/v1/history/rest", &json!({}), "stop the history database on the nodes")
         .await
         .map(drop)
-}
-
-/// Tests a history database. Without settings in the body, tests the configured one.
-pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let values = if body.is_empty() { SettingValues::new() } else { parse_settings(&parse_body(&body)?)? };
-    let store = caller.store(&app)?;
-    let history = store.history_settings().await?.with_values(&values)?;
-    if !history.is_configured() {
-        return Err(ApiError::bad_request("specify the database to test, as mysql://USER@HOST:3306/NAME"));
-    }
-    if history.runs_on_nodes() && history.user.is_empty() {
-        return Err(ApiError::bad_request(
-            "there is nothing to test yet: the nodes create their history database when you enable it",
-        ));
-    }
-    let inspection = inspect_history(&history, COMMAND_INSPECT_TIMEOUT).await;
-    let mut json = json!(inspection);
-    json["url"] = history.url().into();
-    json["same_host"] = (inspection.reachable && inspection.host == store.host_name().await?).into();
-    Ok(json_response(&json))
-}
-
-pub(crate) async fn off(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Query(flags): Query<HistoryFlags>,
-) -> ApiResult {
-    let result = stop_archiving(&caller, &app, parse_flag(flags.forget.as_ref())?).await?;
-    change_response(&caller, &app, &result).await
 }
 
 pub(crate) async fn stop_archiving(

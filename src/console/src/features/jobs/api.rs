@@ -1,9 +1,9 @@
 //! API handlers that list the cluster-wide jobs and run them on demand.
 
-use super::{ApiResult, json_response, parse_body};
-use crate::access::Caller;
+use super::service::load_jobs;
 use crate::app::App;
-use crate::error::ApiError;
+use crate::auth::Caller;
+use crate::http::json::{ApiResult, json_response, parse_body};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -12,19 +12,6 @@ use elpis_store::{JobRow, RunHousekeeping, RunJob};
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
-
-/// Returns all jobs. Each job's node comes from the cluster map, which is more recent than the row that the
-/// worker writes.
-pub(crate) async fn load_jobs(caller: &Caller, app: &App) -> Result<Vec<JobRow>, ApiError> {
-    let mut jobs = caller.store(app)?.jobs().await?;
-    let map = app.link.map().borrow().clone();
-    for job in &mut jobs {
-        if let Some(node) = map.jobs.get(&job.name).and_then(|assignment| map.nodes.get(&assignment.node)) {
-            job.node.clone_from(&node.name);
-        }
-    }
-    Ok(jobs)
-}
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let job = |job: &JobRow| {

@@ -1,11 +1,11 @@
 //! The Jobs page: the cluster-wide jobs, each with its last result, its next run and a button to run it now.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, ellipsize, flash, format_utc, labelled_badge, relative_time};
-use crate::access::CsrfForm;
-use crate::access::sign_in::EmptyForm;
-use crate::api::jobs::load_jobs;
+use super::service::load_jobs;
 use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, ellipsize, flash, format_utc, labelled_badge, relative_time, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_store::{JobRow, JobState, RunJob};
@@ -32,7 +32,7 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
                     td.text { (ellipsize(&job.result, 400)) }
                     td.nowrap { (next_run_label(job, view.now)) }
                     @if view.may_change() { td {
-                        form method="post" action={"/cluster/jobs/" (super::url_encode(&job.name)) "/run"} {
+                        form method="post" action={"/cluster/jobs/" (url_encode(&job.name)) "/run"} {
                             (view.csrf()) button.button disabled[!view.writable] { "Run now" }
                         }
                     } }

@@ -1,10 +1,46 @@
 //! The "Add a node" page: lists the machines that are waiting to join, and accepts one by its join code.
 
-use super::labelled_badge;
-use super::layout::{LiveUpdate, View};
+use super::service::{JoinRequest, start_join};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::http::query::Query;
 use crate::node_status::{JoinProgress, Status};
-use axum::response::Response;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, labelled_badge};
+use axum::extract::State;
+use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use serde::Deserialize;
+use std::sync::Arc;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct JoinQuery {
+    address: String,
+}
+
+pub(crate) async fn show(view: View, Query(query): Query<JoinQuery>) -> Response {
+    view.join_page(&query.address, "")
+}
+
+#[derive(Deserialize)]
+pub(crate) struct JoinForm {
+    address: String,
+    words: String,
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<JoinForm>,
+) -> Result<Response, ErrorPage> {
+    let request = JoinRequest { address: form.address, words: form.words };
+    Ok(match start_join(&view.caller, &app, &request).await {
+        // The cluster page updates live and shows the progress of the join.
+        Ok(_) => Redirect::to("/cluster").into_response(),
+        Err(error) => (error.status, view.join_page(&request.address, &error.message)).into_response(),
+    })
+}
 
 /// Warning for a machine that runs from its install media.
 const LIVE_MEDIA_WARNING: &str = "It is running from its install media and loses all data on restart. Install it first: press i on \
@@ -39,7 +75,7 @@ impl View {
 }
 
 /// Renders the machines that are waiting to join, and the progress of the most recent join.
-pub(super) fn waiting_machines(status: &Status) -> Markup {
+pub(crate) fn waiting_machines(status: &Status) -> Markup {
     html! {
         @if let Some(accept) = &status.accept { (join_progress(accept)) }
         @if !status.waiting.is_empty() { table { tbody { @for candidate in &status.waiting { tr {

@@ -1,9 +1,11 @@
 //! API handlers for a module's alert rules: list them, put them on standby, disable them or force them to
 //! fire.
 
-use super::{ApiResult, command_json, json_response, modules, parse_body, parse_module_id};
-use crate::access::Caller;
 use crate::app::App;
+use crate::auth::Caller;
+use crate::features::modules;
+use crate::features::modules::service::parse_module_id;
+use crate::http::json::{ApiResult, command_json, json_response, parse_body};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -15,7 +17,8 @@ use std::sync::Arc;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let store = caller.store(&app)?;
-    let alerts = store.module_alerts(&modules::find_by_id(&store, parse_module_id(&id)?).await?).await?;
+    let alerts =
+        store.module_alerts(&modules::service::find_by_id(&store, parse_module_id(&id)?).await?).await?;
     let alert = |ModuleAlert { rule, mode, fired_since, last_fired }: &ModuleAlert| {
         json!({
             "rule": rule.template.name, "when": rule.template.condition.format(), "priority": rule.priority_name(),

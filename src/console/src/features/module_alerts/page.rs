@@ -1,10 +1,10 @@
 //! The panel of a module's page that lists its alert rules, and the forms in it.
 
-use super::layout::View;
-use super::module::parse_module_id;
-use super::{ErrorPage, badge, ellipsize, flash, relative_time, url_encode};
-use crate::access::CsrfForm;
 use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::features::modules::page::parse_module_id;
+use crate::ui::layout::View;
+use crate::ui::{ErrorPage, badge, ellipsize, flash, relative_time, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::ModuleId;
@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-pub(super) fn panel(view: &View, module: ModuleId, alerts: &[ModuleAlert]) -> Markup {
+pub(crate) fn panel(view: &View, module: ModuleId, alerts: &[ModuleAlert]) -> Markup {
     html! {
         section.panel #alert-rules {
             header { h2 { "Alert rules" } a.end href="/settings/alerts" { "View all" } }

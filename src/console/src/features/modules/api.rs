@@ -1,33 +1,28 @@
 //! API handlers that list, change (singly or in bulk), run and delete modules.
 
-use super::time_input::{ClusterClock, TimeInput};
-use super::{
-    AgentQuery, ApiResult, MAX_ROWS, agents, changes_json, command_json, json_response, parse_body,
-    parse_module_id, parse_settings,
-};
-use crate::access::Caller;
+use super::service::{HISTORY_UNREACHABLE_HEADER, find_by_id, parse_module_id, preview_thresholds};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::Caller;
+use crate::features::agents;
+use crate::http::error::ApiError;
+use crate::http::json::{
+    ApiResult, MAX_ROWS, changes_json, command_json, json_response, parse_body, parse_settings,
+};
+use crate::http::query::Query;
+use crate::http::time_input::{ClusterClock, TimeInput};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::{HeaderName, HeaderValue};
+use axum::http::HeaderValue;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_monitor::setting::{FieldType, MODULE_SETTINGS, apply_changes};
-use elpis_monitor::{ModuleId, SettingValues, ThresholdPreview, preview_counts};
+use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
+use elpis_monitor::{ModuleId, SettingValues};
 use elpis_store::{
     DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ServerKind, SetModules, SettingsUpdate,
-    Store,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// Length of the history on which thresholds are previewed, in seconds.
-const PREVIEW_RANGE_S: i64 = 86_400;
-/// Maximum number of samples in a threshold preview.
-const MAX_PREVIEW_SAMPLES: u32 = 50_000;
 
 pub(crate) async fn list(
     caller: Caller,
@@ -35,8 +30,9 @@ pub(crate) async fn list(
     Query(query): Query<AgentQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let agent =
-        agents::find_optional(&store, query.agent.as_deref(), app.now()).await?.map(|row| row.agent.id);
+    let agent = agents::service::find_optional(&store, query.agent.as_deref(), app.now())
+        .await?
+        .map(|row| row.agent.id);
     let rows = store.modules(&ModuleFilter { agent, ..ModuleFilter::default() }).await?;
     Ok(json_response(&rows.iter().map(module_json).collect()))
 }
@@ -60,13 +56,6 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): 
     Ok(json_response(&response))
 }
 
-pub(crate) async fn find_by_id(store: &Store, id: ModuleId) -> Result<ModuleRow, ApiError> {
-    let row = store.module(id).await?;
-    row.ok_or_else(|| {
-        ApiError::not_found(format!("module {id} not found; `elpis module list` shows all modules"))
-    })
-}
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct HistoryQuery {
@@ -74,10 +63,6 @@ pub(crate) struct HistoryQuery {
     to: TimeInput,
     limit: Option<u32>,
 }
-
-/// Response header that is set if the history database was unreachable, so older samples or events may be
-/// missing.
-pub(super) const HISTORY_UNREACHABLE_HEADER: HeaderName = HeaderName::from_static("x-history-away");
 
 /// Returns a module's stored samples, newest first.
 pub(crate) async fn history(
@@ -112,29 +97,6 @@ pub(crate) async fn history(
         response.headers_mut().insert(HISTORY_UNREACHABLE_HEADER, HeaderValue::from_static("true"));
     }
     Ok(response)
-}
-
-/// Evaluates the last day's samples with other thresholds.
-pub(crate) async fn preview_thresholds(
-    store: &Store,
-    row: &ModuleRow,
-    settings: &SettingValues,
-    now: i64,
-) -> Result<ThresholdPreview, ApiError> {
-    let mut module = row.module.clone();
-    apply_changes(MODULE_SETTINGS, &mut module, settings).map_err(ApiError::bad_request)?;
-    let agent = store.resolve_agent(&format!("id:{}", module.agent), now).await?;
-    let agent = agent.map(|row| row.agent).unwrap_or_default();
-    let stored = store.samples(&module, now - PREVIEW_RANGE_S, now, MAX_PREVIEW_SAMPLES).await?;
-    if stored.truncated && module.is_text() {
-        return Err(ApiError::bad_request(
-            "the module stored too much text in the last day to preview thresholds",
-        ));
-    }
-    // The value in effect at the start of the day is the first sample.
-    let before = stored.before.map(|(_, value)| (now - PREVIEW_RANGE_S, value));
-    let samples: Vec<_> = before.into_iter().chain(stored.rows).collect();
-    Ok(preview_counts(&agent, &module, &samples, now))
 }
 
 /// `GET /api/v1/modules/7/try?critical=90..`: previews thresholds without changing anything.
@@ -203,7 +165,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
             request.name
         )));
     }
-    let command = SetModules(agents::changes(ids.iter().copied(), &settings));
+    let command = SetModules(agents::service::changes(ids.iter().copied(), &settings));
     let mut response = match request.dry_run {
         true => changes_json(&caller.dry_run(&app, &command).await?.affected),
         false => command_json(&caller.execute(&app, &command).await?),
@@ -222,4 +184,9 @@ pub(crate) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(id)
     let id = parse_module_id(&id)?;
     caller.execute_delete(&app, &DeleteModule(id)).await?;
     Ok(Json(json!({ "deleted": id.0 })).into_response())
+}
+
+#[derive(Deserialize)]
+pub(crate) struct AgentQuery {
+    agent: Option<String>,
 }

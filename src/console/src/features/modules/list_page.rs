@@ -1,10 +1,10 @@
 //! The list of all modules, with search and bulk editing.
 
-use super::layout::{LiveUpdate, View};
-use super::list::{self, Column, Pager};
-use super::{ErrorPage, badge, relative_time, url_encode};
 use crate::app::App;
-use crate::query::Query;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::list::{Column, Pager};
+use crate::ui::{ErrorPage, badge, ellipsize, format, list, relative_time, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::Status;
@@ -87,7 +87,7 @@ pub(crate) async fn list(
                 input type="search" name="name" value=(ModulesQuery::search_term(query.name.as_ref())) placeholder="Module, e.g. disk*" aria-label="Module" maxlength="200";
                 input type="search" name="agent" value=(ModulesQuery::search_term(query.agent.as_ref())) placeholder="Agent" aria-label="Agent" maxlength="200";
                 select name="state" aria-label="State" { option value="" { "Any state" } @for status in STATES {
-                    option value=(status.as_str()) selected[query.state() == Some(status)] { (super::format::state_label(status.as_str())) }
+                    option value=(status.as_str()) selected[query.state() == Some(status)] { (format::state_label(status.as_str())) }
                 } }
                 select name="kind" aria-label="Type" { option value="" { "All types" } option value="checks" selected[name_filter.kind.is_some()] { "Network checks" } }
                 button.button { "Filter" }
@@ -118,7 +118,7 @@ fn table(view: &View, rows: &[ModuleRow]) -> Markup {
         &html! { @for row in rows { tr class=(row.state.status.as_str()) {
             (list::checkbox_cell(view, row.module.id.0, &row.module.name))
             td { (badge(row.state.status.as_str())) @if row.fired { " " (badge("alert_fired")) } }
-            td.name { a href={"/modules/" (row.module.id)} title=(row.module.name) { (super::ellipsize(&row.module.name, 120)) } @if row.module.disabled { small { "disabled" } } }
+            td.name { a href={"/modules/" (row.module.id)} title=(row.module.name) { (ellipsize(&row.module.name, 120)) } @if row.module.disabled { small { "disabled" } } }
             td.less { a href={"/agents/id:" (row.module.agent)} title=(row.agent) { (row.agent_alias) } }
             td.num.value { (row.module.format_value(&row.state.data)) small { (row.module.describe_threshold(row.state.status)) } }
             td.less.num.muted { (relative_time(view.now, row.state.utimestamp)) }

@@ -1,16 +1,18 @@
 //! The page of a single module: its state and the reason for it, its history, and its thresholds with a
 //! preview.
 
-use super::layout::{LiveUpdate, View};
-use super::module_graph::{GraphQuery, ModuleGraph};
-use super::{ErrorPage, flash, format_utc, relative_time, url_encode};
-use crate::access::CsrfForm;
-use crate::access::sign_in::EmptyForm;
-use crate::api;
-use crate::api::time_input::ClusterClock;
+use super::service;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::features::graphs::page::ModuleGraph;
+use crate::features::graphs::query::GraphQuery;
+use crate::features::{checks, events, module_alerts, notifications};
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::http::time_input::ClusterClock;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, badge, ellipsize, flash, form, format, format_utc, relative_time, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::setting::MODULE_SETTINGS;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 
 /// Maximum number of past text values to show.
 const MAX_TEXT_VALUES: u32 = 50;
+
 #[derive(Default, Deserialize)]
 pub(crate) struct ModuleQuery {
     #[serde(flatten)]
@@ -47,7 +50,7 @@ impl ModuleQuery {
     }
 }
 
-pub(super) fn parse_module_id(text: &str) -> Result<ModuleId, ErrorPage> {
+pub(crate) fn parse_module_id(text: &str) -> Result<ModuleId, ErrorPage> {
     text.parse()
         .map(ModuleId)
         .map_err(|_| ApiError::not_found(format!("module {text} does not exist")).into())
@@ -78,7 +81,7 @@ pub(crate) async fn show(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let (store, id) = (view.caller.store(&app)?, parse_module_id(&id)?);
-    let row = api::modules::find_by_id(&store, id).await?;
+    let row = service::find_by_id(&store, id).await?;
     let options = query.graph.to_options(&ClusterClock::read(&store, view.now).await?)?;
     let event_filter = EventFilter { module: Some(id), limit: 10, ..EventFilter::default() };
     let events = store.events(&event_filter).await?;
@@ -110,7 +113,7 @@ pub(crate) async fn show(
     let thresholds = query.thresholds();
     let preview = match thresholds.is_empty() {
         true => Ok(ThresholdPreview::default()),
-        false => api::modules::preview_thresholds(&store, &row, &thresholds, view.now)
+        false => service::preview_thresholds(&store, &row, &thresholds, view.now)
             .await
             .map_err(|error| error.message),
     };
@@ -139,7 +142,7 @@ fn body(view: &View, data: &PageData<'_>) -> Markup {
         (page_header(view, row, "module"))
         @if !row.state.last_error.is_empty() { p.note { strong { "Last error: " } (row.state.last_error) } }
         @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }
-        p.lead { (super::format::describe_value(module, &row.state)) }
+        p.lead { (format::describe_value(module, &row.state)) }
         @if let Some(CompoundAlert { name, when: condition, .. }) = &data.compound {
             p.note { strong { "Compound alert, critical while " } a href={"/settings/compound?name=" (url_encode(name))} { (condition) } }
         }
@@ -151,7 +154,7 @@ fn body(view: &View, data: &PageData<'_>) -> Markup {
                         details open { summary { "Value history" } div.scroll { table {
                             thead { tr { th { "Since (UTC)" } th { "Value" } } }
                             tbody { @for (at, value) in &data.texts { @if let Value::Text(text) = value { tr {
-                                td.nowrap { (format_utc(*at, "%Y-%m-%d %H:%M:%S")) } td.text { (super::ellipsize(text, 1000)) }
+                                td.nowrap { (format_utc(*at, "%Y-%m-%d %H:%M:%S")) } td.text { (ellipsize(text, 1000)) }
                             } } } }
                         } } }
                     }
@@ -159,11 +162,11 @@ fn body(view: &View, data: &PageData<'_>) -> Markup {
                 @if view.may_change() { (threshold_form(view, data)) }
             }
             div.stack {
-                section.panel { header { h2 { "Why " (super::format::state_label(row.state.status.as_str())) "?" } } (state_explanation(view, row)) }
-                (super::module_alerts::panel(view, module.id, &data.alerts))
-                section.panel { header { h2 { "Notifications" } a.end href="/messages" { "View all" } } (super::notifications::compact_list(&data.notifications)) }
+                section.panel { header { h2 { "Why " (format::state_label(row.state.status.as_str())) "?" } } (state_explanation(view, row)) }
+                (module_alerts::page::panel(view, module.id, &data.alerts))
+                section.panel { header { h2 { "Notifications" } a.end href="/messages" { "View all" } } (notifications::page::compact_list(&data.notifications)) }
                 section.panel { header { h2 { "Details" } } div.pad { (details(row, data.parent.as_ref())) } }
-                section.panel { header { h2 { "Recent events" } } (super::events::compact_list(view.now, data.events)) }
+                section.panel { header { h2 { "Recent events" } } (events::page::compact_list(view.now, data.events)) }
             }
         }
     }
@@ -176,10 +179,10 @@ pub(super) fn page_header(view: &View, row: &ModuleRow, tab: &str) -> Markup {
     html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } " / " a href={"/agents/id:" (module.agent)} { (row.agent_alias) } }
         div.head {
-            h1 { (super::ellipsize(&module.name, 200)) }
-            (super::format::emphasized_badge(row.state.status.as_str(), super::format::state_label(row.state.status.as_str())))
+            h1 { (ellipsize(&module.name, 200)) }
+            (format::emphasized_badge(row.state.status.as_str(), format::state_label(row.state.status.as_str())))
             @if row.state.last_status_change > 0 { span.sub { "for " (relative_time(view.now, row.state.last_status_change)) } }
-            @if row.fired { (super::badge("alert_fired")) }
+            @if row.fired { (badge("alert_fired")) }
             @if module.disabled { span.sub { "disabled" } }
             @if (row.fired || matches!(row.state.status, Status::Critical | Status::Warning | Status::Unknown)) && view.may_change() {
                 form.end method="post" action="/problems/ack" {
@@ -214,10 +217,10 @@ fn threshold_form(view: &View, data: &PageData<'_>) -> Markup {
         section.panel #limits {
             header { h2 { "Thresholds" } span.muted.small { "90.. means ≥ 90; ..10 means < 10; 10..20 means ≥ 10 and < 20" } }
             form.pad method="post" action={"/modules/" (module.id) "/settings"} data-try={"/api/v1/modules/" (module.id) "/try"} {
-                (super::form::error_summary(MODULE_SETTINGS, error))
+                (form::error_summary(MODULE_SETTINGS, error))
                 (view.csrf())
                 input type="hidden" name="back" value={"/modules/" (module.id)};
-                div.cols.even { @for setting in settings { (super::form::field(setting, &(setting.get)(module), &data.thresholds, error)) } }
+                div.cols.even { @for setting in settings { (form::field(setting, &(setting.get)(module), &data.thresholds, error)) } }
                 p.note.info role="status" data-preview hidden[data.thresholds.is_empty() || !error.is_empty()] {
                     @if let Ok(preview) = &data.preview { (format_preview(*preview)) }
                 }
@@ -254,7 +257,7 @@ fn state_explanation(view: &View, row: &ModuleRow) -> Markup {
             li class=(state.status.as_str()) {
                 @match state.status {
                     Status::NotInit => { "No data received yet" }
-                    Status::Unknown if !state.last_error.is_empty() => { (super::ellipsize(&state.last_error, 300)) }
+                    Status::Unknown if !state.last_error.is_empty() => { (ellipsize(&state.last_error, 300)) }
                     Status::Unknown => { "No data received for more than twice the module's interval" }
                     _ if threshold.is_empty() && state.status == Status::Normal => { "The last value, " (module.format_value(&state.data)) ", does not cross any threshold" }
                     _ if threshold.is_empty() => { "The last value is " (module.format_value(&state.data)) }
@@ -273,19 +276,19 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>) -> Markup {
         dl.facts {
             dt { "Type" } dd { (module.module_type.name()) }
             @if let Some(check) = &module.check {
-                dt { "Target" } dd.mono { (api::checks::target(row)) }
+                dt { "Target" } dd.mono { (checks::service::target(row)) }
                 @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) } }
-                @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono { (super::ellipsize(&check.send, 120)) } }
-                @if !check.expect.is_empty() { dt { "Expects" } dd.mono { (super::ellipsize(&check.expect, 120)) } }
+                @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono { (ellipsize(&check.send, 120)) } }
+                @if !check.expect.is_empty() { dt { "Expects" } dd.mono { (ellipsize(&check.expect, 120)) } }
             }
             @if let Some(parent) = parent { dt { "Parent module" } dd { a href={"/modules/" (parent.module.id)} { (parent.module.name) } } }
             dt { "Interval" } dd { @if !module.cron.is_empty() { (module.cron) } @else if module.interval_s == 0 { "same as the agent" } @else { (module.interval_s) " s" } }
             @for (label, threshold) in [("Warning", &module.warning), ("Critical", &module.critical)] {
-                dt { (label) } dd { @if threshold.is_enabled() { (super::ellipsize(&threshold.describe(&module.unit), 120)) } @else { "off" } }
+                dt { (label) } dd { @if threshold.is_enabled() { (ellipsize(&threshold.describe(&module.unit), 120)) } @else { "off" } }
             }
-            dt { "Last value" } dd { (super::ellipsize(&row.state.data, 500)) }
-            @if !module.description.is_empty() { dt { "Description" } dd { (super::ellipsize(&module.description, 500)) } }
-            @if !module.extended_info.is_empty() { dt { "Additional information" } dd { @for line in module.extended_info.lines().take(20) { (super::ellipsize(line, 200)) br; } } }
+            dt { "Last value" } dd { (ellipsize(&row.state.data, 500)) }
+            @if !module.description.is_empty() { dt { "Description" } dd { (ellipsize(&module.description, 500)) } }
+            @if !module.extended_info.is_empty() { dt { "Additional information" } dd { @for line in module.extended_info.lines().take(20) { (ellipsize(line, 200)) br; } } }
             dt { "ID" } dd { (module.id) }
         }
     }

@@ -1,12 +1,12 @@
 //! The Notifications page: each notification with its channel and delivery status.
 
-use super::layout::{LiveUpdate, View};
-use super::problems::delivery_status;
-use super::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge};
-use crate::access::CsrfForm;
-use crate::access::sign_in::EmptyForm;
 use crate::app::App;
-use crate::query::Query;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::features::problems::page::delivery_status;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::Status;
@@ -128,7 +128,7 @@ fn state(row: &NotificationRow) -> Markup {
 }
 
 /// Renders a compact notification list for a module's page.
-pub(super) fn compact_list(rows: &[NotificationRow]) -> Markup {
+pub(crate) fn compact_list(rows: &[NotificationRow]) -> Markup {
     html! {
         @if rows.is_empty() { div.empty { "No notifications have been sent for this module." } }
         @else { table { tbody { @for row in rows { tr {

@@ -1,13 +1,13 @@
 //! The page behind a notification's acknowledgement link: lists the problems and has one button to
 //! acknowledge them. It requires no sign-in.
 
-use super::layout::{ErrorPage, html_document, html_response, theme};
-use super::{badge, relative_time};
-use crate::access::Caller;
+use super::ACK;
 use crate::app::App;
-use crate::assets;
-use crate::error::ApiError;
-use crate::serve::Peer;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::serve::Peer;
+use crate::ui::layout::{ErrorPage, html_document, html_response, theme};
+use crate::ui::{assets, badge, relative_time};
 use axum::extract::{Extension, Path, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
@@ -31,7 +31,7 @@ fn card(headers: &HeaderMap, title: &str, body: &Markup) -> Response {
 /// Returns the channel that received the link with this token, and the notification's problems that are still
 /// open.
 async fn resolve_link(app: &App, peer: Peer, token: &str) -> Result<(String, Vec<LinkedProblem>), ApiError> {
-    let linked = Caller::from_ack_link("", peer.0).store(app)?.linked_problems(token).await?;
+    let linked = Caller::from_ack_link(&ACK, "", peer.0).store(app)?.linked_problems(token).await?;
     let expired_message =
         "This link has already been used or has expired. Sign in to see the current problems.";
     linked.ok_or_else(|| ApiError::not_found(expired_message))
@@ -77,7 +77,8 @@ pub(crate) async fn acknowledge(
     Path(token): Path<String>,
 ) -> Result<Response, ErrorPage> {
     let (channel, _) = resolve_link(&app, peer, &token).await?;
-    let result = Caller::from_ack_link(&channel, peer.0).execute(&app, &AcknowledgeByLink { token }).await?;
+    let result =
+        Caller::from_ack_link(&ACK, &channel, peer.0).execute(&app, &AcknowledgeByLink { token }).await?;
     let body = html! { p { "Notifications stop until the problem is resolved or gets worse." } };
     Ok(card(&headers, &format!("Acknowledged by {}", result.output), &body))
 }

@@ -1,32 +1,24 @@
 //! API handlers that list, acknowledge and unacknowledge current problems.
 
-use super::{ApiResult, json_response, parse_body, parse_module_id};
-use crate::access::Caller;
-use crate::api::time_input::{ClusterClock, TimeInput};
+use super::service::snooze_end;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::Caller;
+use crate::features::modules::service::parse_module_id;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, json_response, parse_body};
+use crate::http::query::Query;
+use crate::http::time_input::{ClusterClock, TimeInput};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_monitor::time::{Direction, Unit};
-use elpis_store::{
-    Acknowledge, FiredAlert, NotificationRow, Problem, ProblemQuery, Store, StoreError, Unacknowledge,
-};
+use elpis_store::{Acknowledge, FiredAlert, NotificationRow, Problem, ProblemQuery, Unacknowledge};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The maximum and default number of problems in one response.
 const MAX_LIMIT: u32 = 10_000;
-/// Maximum snooze duration, in seconds: ten years.
-const MAX_SNOOZE_S: u32 = 3650 * 86_400;
-
-/// Returns the UTC offset of the cluster's time zone, in seconds. Downtimes are scheduled in that time zone.
-pub(crate) async fn local_offset_s(store: &Store, now: i64) -> Result<i64, StoreError> {
-    Ok(elpis_store::local_offset_s(&store.general_settings().await?.monitoring, now))
-}
 
 pub(crate) fn notification_json(notification: &NotificationRow) -> Value {
     let at = if notification.sent_ms > 0 { notification.sent_ms } else { notification.due_ms };
@@ -98,19 +90,6 @@ struct AckRequest {
     /// Alternative to `until`: a duration from now, such as `2 h`.
     #[serde(rename = "for")]
     length: TimeInput,
-}
-
-/// Returns the Unix time at which an acknowledgement ends, from `length` or else from `until`; 0 means when
-/// the problem is resolved.
-pub(crate) fn snooze_end(
-    clock: &ClusterClock,
-    length: &TimeInput,
-    until: &TimeInput,
-) -> Result<i64, ApiError> {
-    Ok(match length.duration("for", Unit::Seconds, 1..=MAX_SNOOZE_S)? {
-        Some(seconds) => clock.now + i64::from(seconds),
-        None => clock.parse("until", until, Direction::Future)?.unwrap_or(0),
-    })
 }
 
 pub(crate) async fn acknowledge(

@@ -1,7 +1,7 @@
 //! The overview panels on the Problems page: fault tolerance, modules by state, and groups.
 
-use super::layout::{View, format_fault_tolerance};
-use super::{badge, labelled_badge};
+use crate::ui::layout::{View, format_fault_tolerance};
+use crate::ui::{badge, format, labelled_badge};
 use elpis_monitor::StatusCounts;
 use elpis_store::{GroupRow, Overview};
 use maud::{Markup, html};
@@ -24,7 +24,7 @@ fn fault_tolerance(view: &View) -> Markup {
     let state = status.tolerance_state();
     let up = status.nodes.iter().filter(|node| node.state == "up").count();
     html! {
-        p { (super::format::emphasized_badge(state, &format_fault_tolerance(status.can_lose))) }
+        p { (format::emphasized_badge(state, &format_fault_tolerance(status.can_lose))) }
         @if !status.reason.is_empty() { p.muted { (status.reason) } }
         dl.facts {
             dt { "Nodes up" } dd { (up) " of " (status.nodes.len()) }

@@ -1,18 +1,17 @@
 //! The Problems page: one row per cause, with who acknowledged it and which channel was notified.
 
-use super::layout::{LiveUpdate, View};
-use super::list::Pager;
-use super::{
-    ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge, overview, relative_time, restore,
-    url_encode,
-};
-use crate::access::CsrfForm;
-use crate::access::sign_in::safe_redirect_path;
-use crate::api::problems::snooze_end;
-use crate::api::time_input::{ClusterClock, TimeInput};
+use super::overview;
+use super::service::snooze_end;
 use crate::app::App;
-use crate::error::ApiError;
-use crate::query::Query;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::safe_redirect_path;
+use crate::features::restore;
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::list::Pager;
+use crate::ui::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge, relative_time, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::ModuleId;
@@ -64,7 +63,7 @@ pub(crate) async fn show(
         store.undelivered(view.now),
         store.channels()
     )?;
-    let restore_banner = restore::banner(&view, &store).await?;
+    let restore_banner = restore::page::banner(&view, &store).await?;
     let monitors_anything = store.monitors_anything().await?;
     let data = PageData {
         overview,
@@ -261,7 +260,7 @@ fn notified_cell(data: &PageData, problem: &Problem) -> Markup {
 }
 
 /// Returns a short description of a notification's delivery status.
-pub(super) fn delivery_status(notification: &NotificationRow) -> String {
+pub(crate) fn delivery_status(notification: &NotificationRow) -> String {
     let format_time = |ms: i64| format_utc(ms.div_euclid(1000), "%H:%M");
     match notification.state.as_str() {
         "sent" if notification.repeated => {

@@ -1,20 +1,14 @@
 //! API handlers that show and resume the activities paused by a restore.
 
-use super::{ApiResult, command_json, json_response, parse_body};
-use crate::access::Caller;
+use super::service::ResumeRequest;
 use crate::app::App;
+use crate::auth::Caller;
+use crate::http::json::{ApiResult, command_json, json_response, parse_body};
 use axum::extract::State;
 use bytes::Bytes;
-use elpis_store::{RestoredNotifications, ResumeAfterRestore};
-use serde::Deserialize;
+use elpis_store::ResumeAfterRestore;
 use serde_json::json;
 use std::sync::Arc;
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ResumeRequest {
-    pub(crate) notifications: RestoredNotifications,
-}
 
 pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let pause = caller.store(&app)?.restore_pause().await?;

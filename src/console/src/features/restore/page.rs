@@ -1,10 +1,11 @@
 //! The banner that shows what a restore has paused, with the buttons that resume it.
 
-use super::layout::View;
-use super::{ErrorPage, flash};
-use crate::access::CsrfForm;
-use crate::api::restore::ResumeRequest;
+use super::service::ResumeRequest;
 use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::ui::format::with_code;
+use crate::ui::layout::View;
+use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{ResumeAfterRestore, Store};
@@ -12,7 +13,7 @@ use maud::{Markup, html};
 use std::sync::Arc;
 
 /// Renders the banner, which is empty unless something is still paused.
-pub(super) async fn banner(view: &View, store: &Store) -> Result<Markup, ErrorPage> {
+pub(crate) async fn banner(view: &View, store: &Store) -> Result<Markup, ErrorPage> {
     let (pause, history) = (store.restore_pause().await?, store.history_settings().await?);
     let button = |choice: &str, action: &str| {
         let label =
@@ -32,11 +33,6 @@ pub(super) async fn banner(view: &View, store: &Store) -> Result<Markup, ErrorPa
             p.note { (with_code(&notice)) " " a href="/settings/history" { "History database" } }
         }
     })
-}
-
-/// Renders a notice, formatting the parts between backticks as code.
-pub(super) fn with_code(notice: &str) -> Markup {
-    html! { @for (index, part) in notice.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
 pub(crate) async fn resume(

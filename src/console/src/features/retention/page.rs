@@ -1,13 +1,131 @@
 //! The Retention page: retention periods, downsampling, and manual purging of old data.
 
-use super::labelled_badge;
-use super::layout::{LiveUpdate, View};
-use crate::purge::PurgeForm;
-use crate::retention::RetentionOverview;
-use axum::response::Response;
+use super::service::{PurgeRequest, RetentionRequest, prepare_purge, save};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::http::error::ApiError;
+use crate::http::time_input::TimeInput;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, flash, format, labelled_badge};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use elpis_monitor::ModuleType;
-use elpis_store::{CompactionSkipReason, RequestPurge};
+use elpis_store::{CompactionSettings, CompactionSkipReason, RequestPurge, Retention, Store, StoreError};
 use maud::{Markup, html};
+use serde::Deserialize;
+use std::sync::Arc;
+
+/// The current retention settings, and the context that the page shows with them.
+#[derive(Debug)]
+pub(crate) struct RetentionOverview {
+    pub(crate) days: Retention,
+    pub(crate) compaction: CompactionSettings,
+    /// Whether numeric samples are archived to the history database.
+    pub(crate) archives_samples: bool,
+    /// Whether events are archived to the history database.
+    pub(crate) archives_events: bool,
+    /// A notice about the data that the retention hold exempts from these settings.
+    pub(crate) hold_notice: Option<String>,
+    pub(crate) groups: Vec<String>,
+    pub(crate) modules: i64,
+}
+
+impl RetentionOverview {
+    pub(crate) async fn read(store: &Store, now: i64) -> Result<RetentionOverview, StoreError> {
+        let (days, compaction) = (store.retention().await?, store.compaction().await?);
+        let groups = store.groups().await?.into_iter().map(|group| group.name).collect();
+        let modules = store.overview(now).await?.groups.iter().map(|group| group.counts.total()).sum();
+        let history = store.history_settings().await?;
+        let (archives_samples, archives_events) =
+            (history.enabled, history.enabled && history.event_days > 0);
+        Ok(RetentionOverview {
+            days,
+            compaction,
+            archives_samples,
+            archives_events,
+            hold_notice: history.hold_notice(),
+            groups,
+            modules,
+        })
+    }
+}
+
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    Ok(view.retention_page(&RetentionOverview::read(&view.caller.store(&app)?, view.now).await?, false, ""))
+}
+
+#[derive(Deserialize)]
+pub(crate) struct RetentionForm {
+    samples: String,
+    texts: String,
+    events: String,
+    compact_after: Option<String>,
+    compact_step: Option<String>,
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<RetentionForm>,
+) -> Result<Response, ErrorPage> {
+    let request = RetentionRequest {
+        samples: TimeInput(form.samples),
+        texts: TimeInput(form.texts),
+        events: TimeInput(form.events),
+        compact_after: TimeInput(form.compact_after.unwrap_or_default()),
+        compact_step: TimeInput(form.compact_step.unwrap_or_default()),
+    };
+    let result = match [&request.samples, &request.texts, &request.events]
+        .iter()
+        .all(|input| input.non_empty().is_some())
+    {
+        true => save(&view.caller, &app, &request).await,
+        false => Err(ApiError::bad_request(
+            "retention must not be empty; enter a number of days, or 0 to keep data forever",
+        )),
+    };
+    let overview = RetentionOverview::read(&view.caller.store(&app)?, view.now).await?;
+    Ok(match result {
+        Ok(()) => view.retention_page(&overview, true, ""),
+        Err(error) => (error.status, view.retention_page(&overview, false, &error.message)).into_response(),
+    })
+}
+
+/// The purge form.
+#[derive(Debug, Deserialize)]
+pub(crate) struct PurgeForm {
+    #[serde(default)]
+    pub(crate) agent: String,
+    #[serde(default)]
+    pub(crate) group: String,
+    #[serde(default, rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) older_than: String,
+    /// The row count that was shown, and the user's input to confirm it.
+    rows: Option<String>,
+    confirm: Option<String>,
+}
+
+pub(crate) async fn submit_purge(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<PurgeForm>,
+) -> Result<Response, ErrorPage> {
+    let older_than = TimeInput(form.older_than.clone());
+    let (agent, group, kind) = (form.agent.clone(), form.group.clone(), form.kind.clone());
+    let command =
+        prepare_purge(&view.caller, &app, &PurgeRequest { agent, group, kind, older_than, dry_run: false })
+            .await?;
+    let error = match (&form.rows, &form.confirm) {
+        (Some(rows), Some(confirm)) if confirm.trim() == rows => {
+            view.caller.execute(&app, &command).await?;
+            return Ok(flash::redirect_with("/cluster/jobs", "purging"));
+        }
+        (_, Some(confirm)) => format!("{confirm:?} does not match the number of rows; nothing was deleted"),
+        _ => String::new(),
+    };
+    Ok(view.purge_page(&form, &command, &error))
+}
 
 /// Module count above which a history database is recommended instead of downsampling.
 const MAX_MODULES_TO_DOWNSAMPLE: i64 = 100_000;
@@ -25,7 +143,7 @@ impl View {
             div.head { h1 { "Retention" } a href="/cluster" { "Back to cluster" } }
             @if retention.archives_samples { p.note.info { @if retention.archives_events { "Numeric data and events are" } @else { "Numeric data is" } " archived to the " a href="/settings/history" { "history database" } " and then removed from the main database, so the retention set here does not currently \
              apply to that data." } }
-            @if let Some(notice) = &retention.hold_notice { p.note { (super::restore::with_code(notice)) " " a href="/settings/history" { "History database" } } }
+            @if let Some(notice) = &retention.hold_notice { p.note { (format::with_code(notice)) " " a href="/settings/history" { "History database" } } }
             @if saved { p.note role="status" { "Saved. Expired data will be deleted within an hour." } }
             section.panel.account {
                 header { h2 { "Retention periods" } span.muted { "in days, or with a unit such as 6 weeks; 0 = forever" } }

@@ -1,37 +1,74 @@
-//! The form and the API for manually purging old data of selected modules before its retention expires. The
-//! rows are counted first, then the purge is requested.
+//! Logic for data retention and manual purges that the API and the pages share.
 
-use crate::access::{Caller, CsrfForm};
-use crate::api::time_input::TimeInput;
-use crate::api::{ApiResult, parse_body};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{ErrorPage, View, flash};
-use crate::retention::MAX_DAYS;
-use axum::Json;
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::time_input::TimeInput;
 use elpis_monitor::ModuleType;
 use elpis_monitor::time::Unit;
-use elpis_store::{PurgeSelection, RequestPurge};
+use elpis_store::{Command, PurgeSelection, RequestPurge, Retention, SetCompaction, SetRetention};
 use serde::Deserialize;
-use serde_json::json;
-use std::sync::Arc;
+
+/// Maximum retention, in days.
+pub(crate) const MAX_DAYS: u32 = 36_500;
+
+/// A request to change retention. Values without a unit are days, or hours for the downsampling step. Omitted
+/// values are left unchanged.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct RetentionRequest {
+    pub(crate) samples: TimeInput,
+    pub(crate) texts: TimeInput,
+    pub(crate) events: TimeInput,
+    pub(crate) compact_after: TimeInput,
+    pub(crate) compact_step: TimeInput,
+}
+
+pub(crate) async fn save(caller: &Caller, app: &App, request: &RetentionRequest) -> Result<(), ApiError> {
+    let store = caller.store(app)?;
+    let (current, compaction) = (store.retention().await?, store.compaction().await?);
+    let in_days = |field, input: &TimeInput| {
+        let days = input.duration(field, Unit::Days, 0..=MAX_DAYS);
+        days.map_err(|error| ApiError::bad_request(format!("{}; use 0 to keep data forever", error.message)))
+    };
+    let days = SetRetention(Retention {
+        samples: in_days("samples", &request.samples)?.unwrap_or(current.samples),
+        texts: in_days("texts", &request.texts)?.unwrap_or(current.texts),
+        events: in_days("events", &request.events)?.unwrap_or(current.events),
+    });
+    let after = in_days("compact_after", &request.compact_after)?;
+    let step_h = request.compact_step.duration("compact_step", Unit::Hours, 1..=24)?;
+    let downsampling = SetCompaction {
+        days: after.unwrap_or(compaction.days),
+        step_h: step_h.unwrap_or(compaction.step_h.max(1)),
+    };
+    // Validate both commands first, so that invalid input changes nothing.
+    days.check()?;
+    downsampling.check()?;
+    caller.execute(app, &days).await?;
+    if after.is_some() || step_h.is_some() {
+        caller.execute(app, &downsampling).await?;
+    }
+    Ok(())
+}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct PurgeRequest {
-    agent: String,
-    group: String,
+pub(crate) struct PurgeRequest {
+    pub(crate) agent: String,
+    pub(crate) group: String,
     #[serde(rename = "type")]
-    kind: String,
-    older_than: TimeInput,
-    dry_run: bool,
+    pub(crate) kind: String,
+    pub(crate) older_than: TimeInput,
+    pub(crate) dry_run: bool,
 }
 
 /// Resolves the selection, counts the affected rows and returns the purge command.
-async fn prepare_purge(caller: &Caller, app: &App, request: &PurgeRequest) -> Result<RequestPurge, ApiError> {
+pub(crate) async fn prepare_purge(
+    caller: &Caller,
+    app: &App,
+    request: &PurgeRequest,
+) -> Result<RequestPurge, ApiError> {
     let store = caller.store(app)?;
     let (mut agent, mut group, mut kind, mut selection) = (None, None, None, Vec::new());
     let non_empty = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
@@ -66,56 +103,4 @@ async fn prepare_purge(caller: &Caller, app: &App, request: &PurgeRequest) -> Re
     let scope = PurgeSelection::new(agent, group, kind, days, app.now())?;
     let counted = store.count_purge(&scope).await?;
     Ok(RequestPurge { selection: scope, description: selection.join(", "), days, counts: counted })
-}
-
-/// `POST /api/v1/database/purge {"agent": "web-1", "older_than": 30, "dry_run": true}`.
-pub(crate) async fn api_purge(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let request: PurgeRequest = parse_body(&body)?;
-    let command = prepare_purge(&caller, &app, &request).await?;
-    let is_started = !request.dry_run && command.counts.rows() > 0;
-    if is_started {
-        caller.execute(&app, &command).await?;
-    }
-    let count = command.counts;
-    Ok(Json(json!({
-        "of": command.description, "older_than": command.days, "numbers": count.numbers, "texts": count.texts, "events": count.events,
-        "kinds": count.descriptions(), "begins": is_started,
-    }))
-    .into_response())
-}
-
-/// The purge form.
-#[derive(Debug, Deserialize)]
-pub(crate) struct PurgeForm {
-    #[serde(default)]
-    pub(crate) agent: String,
-    #[serde(default)]
-    pub(crate) group: String,
-    #[serde(default, rename = "type")]
-    pub(crate) kind: String,
-    pub(crate) older_than: String,
-    /// The row count that was shown, and the user's input to confirm it.
-    rows: Option<String>,
-    confirm: Option<String>,
-}
-
-pub(crate) async fn submit(
-    view: View,
-    State(app): State<Arc<App>>,
-    CsrfForm(form): CsrfForm<PurgeForm>,
-) -> Result<Response, ErrorPage> {
-    let older_than = TimeInput(form.older_than.clone());
-    let (agent, group, kind) = (form.agent.clone(), form.group.clone(), form.kind.clone());
-    let command =
-        prepare_purge(&view.caller, &app, &PurgeRequest { agent, group, kind, older_than, dry_run: false })
-            .await?;
-    let error = match (&form.rows, &form.confirm) {
-        (Some(rows), Some(confirm)) if confirm.trim() == rows => {
-            view.caller.execute(&app, &command).await?;
-            return Ok(flash::redirect_with("/cluster/jobs", "purging"));
-        }
-        (_, Some(confirm)) => format!("{confirm:?} does not match the number of rows; nothing was deleted"),
-        _ => String::new(),
-    };
-    Ok(view.purge_page(&form, &command, &error))
 }

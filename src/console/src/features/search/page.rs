@@ -1,10 +1,11 @@
 //! Global search across agents, modules and settings, and the list of keyboard shortcuts.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, badge, settings, url_encode};
-use crate::access::sign_in::redirect;
 use crate::app::App;
-use crate::query::Query;
+use crate::auth::sign_in::redirect;
+use crate::features::settings;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, badge, ellipsize, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{AgentFilter, AgentOrder, ModulePattern};
@@ -40,7 +41,7 @@ pub(crate) async fn show(
     if let Some(row) = agents.iter().find(|row| row.agent.name == text || row.agent.alias == text) {
         return Ok(redirect(&format!("/agents/id:{}", row.agent.id)));
     }
-    let settings = settings::search(&view, &app, &text).await?;
+    let settings = settings::index_page::search(&view, &app, &text).await?;
     let body = html! {
         div.head { h1 { "Search" } span.sub { "for " (text) } }
         @if agents.is_empty() && modules.is_empty() && settings.is_empty() {
@@ -50,13 +51,13 @@ pub(crate) async fn show(
             @if !agents.is_empty() { section.panel {
                 header { h2 { "Agents" } a.end href={"/agents?q=" (url_encode(&text))} { "View all" } }
                 table { tbody { @for row in &agents { tr {
-                    td { (badge(row.status.as_str())) } td.name { a href={"/agents/id:" (row.agent.id)} { (row.agent.alias) } } td.less.mono { (super::ellipsize(&row.agent.address, 40)) }
+                    td { (badge(row.status.as_str())) } td.name { a href={"/agents/id:" (row.agent.id)} { (row.agent.alias) } } td.less.mono { (ellipsize(&row.agent.address, 40)) }
                 } } } }
             } }
             @if !modules.is_empty() { section.panel {
                 header { h2 { "Modules" } a.end href={"/modules?name=" (url_encode(&text))} { "View all" } }
                 table { tbody { @for row in &modules { tr {
-                    td { (badge(row.state.status.as_str())) } td.name { a href={"/modules/" (row.module.id)} { (super::ellipsize(&row.module.name, 120)) } } td { (row.agent_alias) }
+                    td { (badge(row.state.status.as_str())) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td { (row.agent_alias) }
                 } } } }
             } }
             @if !settings.is_empty() { section.panel {

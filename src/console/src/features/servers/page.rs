@@ -1,9 +1,9 @@
 //! The data servers and network servers of all nodes, with their queues.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, labelled_badge, relative_time, url_encode};
-use crate::api::health::{server_status, server_type};
+use super::service::{server_status, server_type};
 use crate::app::App;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, labelled_badge, relative_time, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::self_monitoring::AGENT_NAME;

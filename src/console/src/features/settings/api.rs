@@ -1,15 +1,15 @@
 //! API handlers for the general, cluster-wide settings.
 
-use super::{ApiResult, command_json, json_response, parse_body, parse_settings};
-use crate::access::Caller;
+use super::service::save;
 use crate::app::App;
-use crate::error::ApiError;
+use crate::auth::Caller;
+use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use elpis_monitor::setting::FieldType;
-use elpis_store::{CommandResult, GENERAL_SETTINGS, SetGeneral, SettingsUpdate};
+use elpis_store::{GENERAL_SETTINGS, SettingsUpdate};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -32,18 +32,4 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> ApiResu
 pub(crate) async fn set(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let change = SettingsUpdate::new((), parse_settings(&parse_body(&body)?)?);
     Ok(Json(command_json(&save(&caller, &app, change).await?)).into_response())
-}
-
-pub(crate) async fn save(
-    caller: &Caller,
-    app: &App,
-    change: SettingsUpdate<()>,
-) -> Result<CommandResult<()>, ApiError> {
-    let zone = change.values.get("timezone").map_or("", |zone| zone.trim());
-    if !zone.is_empty() && jiff::tz::TimeZone::get(zone).is_err() {
-        return Err(ApiError::bad_request(format!(
-            "timezone: unknown time zone {zone:?}; use a name such as Europe/Berlin or UTC"
-        )));
-    }
-    caller.execute(app, &SetGeneral(change)).await
 }

@@ -1,11 +1,11 @@
 //! The General settings page: cluster-wide settings that apply to all agents.
 
-use super::breadcrumbs;
-use crate::access::CsrfForm;
-use crate::api::settings::save;
+use super::service::save;
 use crate::app::App;
-use crate::pages::layout::{LiveUpdate, View};
-use crate::pages::{ErrorPage, backups, flash, form};
+use crate::auth::CsrfForm;
+use crate::features::backups;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
+use crate::ui::{ErrorPage, flash, form};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;
@@ -25,7 +25,7 @@ async fn render_page(
         section.panel { form.pad method="post" action="/settings/general" {
             (form::error_summary(GENERAL_SETTINGS, error))
             (view.csrf())
-            @for setting in GENERAL_SETTINGS.iter().filter(|one| !backups::is_backup_setting(one)) { (form::field(setting, &(setting.get)(&general), input, error)) }
+            @for setting in GENERAL_SETTINGS.iter().filter(|one| !backups::page::is_backup_setting(one)) { (form::field(setting, &(setting.get)(&general), input, error)) }
             @if view.may_change() { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };

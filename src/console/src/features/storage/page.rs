@@ -1,10 +1,10 @@
 //! The Storage page: the size of the database, the time until each disk is full, and the next data to be
 //! deleted.
 
-use super::layout::{LiveUpdate, View};
-use super::{ErrorPage, format_utc, labelled_badge, relative_time};
-use crate::api::storage::{Disk, Storage};
+use super::service::{Disk, Storage};
 use crate::app::App;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, ellipsize, format_utc, labelled_badge, relative_time};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::format::format_size;
@@ -71,7 +71,7 @@ fn summary(storage: &Storage, jobs: &[JobRow], now: i64, total_bytes: i64) -> Ma
             None => { "none" small { "numeric data is retained forever" } }
         } } }
         @if let Some(backup) = jobs.iter().find(|job| job.name == "backup") {
-            div { dt { a href="/cluster/backups" { "Backup" } } dd { (backup_status(backup)) small { @if backup.started > 0 { (relative_time(now, backup.started)) " ago: " } (super::ellipsize(&backup.result, 160)) } } }
+            div { dt { a href="/cluster/backups" { "Backup" } } dd { (backup_status(backup)) small { @if backup.started > 0 { (relative_time(now, backup.started)) " ago: " } (ellipsize(&backup.result, 160)) } } }
         }
     } }
 }

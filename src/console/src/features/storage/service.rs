@@ -1,13 +1,10 @@
-//! The database's size and growth rate, and the time until the disks are full.
+//! Logic for database size and free space that the API and the pages share.
 
-use super::{ApiResult, json_response};
-use crate::access::Caller;
 use crate::app::App;
-use crate::error::ApiError;
-use axum::extract::State;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::node_status;
 use elpis_store::{DatabaseDiagnostics, Retention, SampleSizes};
-use serde_json::{Value, json};
-use std::sync::Arc;
 
 pub(crate) struct Storage {
     pub(crate) info: DatabaseDiagnostics,
@@ -41,7 +38,7 @@ impl Storage {
         let now = app.now();
         // If the node daemon does not respond, still show everything but the disks.
         let nodes = app.node.get().await.as_ref().map(|status| status.nodes.clone()).unwrap_or_default();
-        let disk = |node: crate::node_status::Node| {
+        let disk = |node: node_status::Node| {
             let free_bytes = node.disk?.free_bytes;
             Some(Disk { node: node.name, free_bytes, days_left: samples.days_left(now, free_bytes, days) })
         };
@@ -58,18 +55,4 @@ impl Storage {
         (self.retention.samples > 0)
             .then(|| (month.until, month.until + i64::from(self.retention.samples) * 86_400))
     }
-}
-
-pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let (storage, now) = (Storage::read(&caller, &app).await?, app.now());
-    let growth = storage.samples.growth(now);
-    let disk = |disk: &Disk| json!({ "node": disk.node, "free_bytes": disk.free_bytes, "days_left": disk.days_left });
-    let mut json = json!(storage.info);
-    json["samples"] = json!({
-        "oldest": storage.samples.oldest, "rows_a_day": growth.map(|growth| growth.rows.round()),
-        "bytes_a_day": growth.map(|growth| growth.bytes.round()), "due_a_day": storage.samples.expected_per_day.round(),
-        "saved": storage.samples.saved_fraction(now), "next_purge": storage.next_purge().map(|(_, at)| at),
-    });
-    json["disks"] = storage.disks.iter().map(disk).collect::<Value>();
-    Ok(json_response(&json))
 }

@@ -162,7 +162,7 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         let stop = tokio_util::sync::CancellationToken::new();
         let _end = stop.clone().drop_guard();
-        tokio::spawn(crate::serve::tls(listener, acceptor, test_routes(), stop));
+        tokio::spawn(crate::http::serve::tls(listener, acceptor, test_routes(), stop));
         assert_eq!(
             download_length(&format!("https://localhost:{port}/moved"), &cert.pem()).await,
             Ok(3 << 20)

@@ -1,29 +1,25 @@
-//! Cluster updates. Streams an update image to the node daemon, which verifies and stores it, and starts and
-//! stops the rollout.
+//! The Update page: the running versions, the uploaded image, the update plan and the progress of the
+//! rollout.
 
-use crate::access::sign_in::check_csrf;
-use crate::access::{Caller, CsrfForm, node_error, node_request};
-use crate::api::ApiResult;
+use super::service::{download_image, request_plan, unknown_action, upload_image};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::{ErrorPage, View};
-use axum::Json;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::check_csrf;
+use crate::http::error::ApiError;
+use crate::node_status::{Status, Update};
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, format_utc, labelled_badge};
 use axum::body::Body;
-use axum::extract::{Multipart, Path, State};
-use axum::http::StatusCode;
+use axum::extract::{Multipart, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
-use elpis_store::DeliverySettings;
-use elpis_tls::outbound::OutboundSettings;
+use maud::{Markup, html};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::Error;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Timeout for transferring a whole image, which allows for slow connections.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Maximum number of bytes drained from a rejected form. No image is larger.
 const MAX_DRAIN_BYTES: usize = 1 << 30;
 /// Number of image chunks buffered between the client and the node daemon.
@@ -40,103 +36,7 @@ pub(crate) struct UpdatePlan {
     pub(crate) blockers: Vec<String>,
 }
 
-async fn upload_image(caller: &Caller, app: &App, body: Body) -> Result<Value, ApiError> {
-    let result =
-        elpis_node_api::upload::<Value, _>(&app.node.socket, "/v1/update/image", body, UPLOAD_TIMEOUT).await;
-    let result = result.map_err(node_error)?;
-    caller
-        .audit_local_change(app, &format!("image of version {}", result["version"].as_str().unwrap_or("?")))
-        .await?;
-    Ok(result)
-}
-
-fn outbound_settings(delivery: DeliverySettings) -> OutboundSettings {
-    let DeliverySettings { ca_certificates, proxy, proxy_user, proxy_password, no_proxy, .. } = delivery;
-    OutboundSettings {
-        ca_certificates,
-        proxy,
-        proxy_user,
-        proxy_password: proxy_password.expose().to_owned(),
-        no_proxy,
-    }
-}
-
-/// Downloads an image from a URL and passes it to the node daemon.
-async fn download_image(caller: &Caller, app: &App, address: &str) -> Result<Value, ApiError> {
-    // An update must also work while the database is down.
-    let (settings, hint) = match caller.delivery(app).await {
-        Ok(delivery) => (outbound_settings(delivery), ""),
-        Err(_) => {
-            (OutboundSettings::default(), "; the database is unavailable, so no proxy or private CA was used")
-        }
-    };
-    let download = crate::download::download(address.trim(), &settings).await;
-    let download = download.map_err(|why| {
-        ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot download the image: {why}{hint}"))
-    })?;
-    let outcome = download.outcome();
-    upload_image(caller, app, Body::new(download.body)).await.map_err(|refused| {
-        match outcome.interruption() {
-            Some(why) => ApiError::new(StatusCode::BAD_GATEWAY, why),
-            None => refused,
-        }
-    })
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct DownloadRequest {
-    url: Option<String>,
-}
-
-/// `POST /api/v1/update/fetch {"url": "https://…/elpis-VERSION.iso"}`. Without a body, uses this machine's
-/// configured update URL.
-pub(crate) async fn api_download(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let DownloadRequest { url } =
-        if body.is_empty() { DownloadRequest::default() } else { crate::api::parse_body(&body)? };
-    let url = url.or_else(|| app.update_url.clone()).ok_or_else(|| {
-        ApiError::bad_request(
-            "no URL was given and this machine has no default (elpis.updates=); send {\"url\": \
-             \"https://…\"}"
-                .to_owned(),
-        )
-    })?;
-    Ok(Json(download_image(&caller, &app, &url).await?).into_response())
-}
-
-async fn request_plan(app: &App) -> Result<Value, ApiError> {
-    node_request(app, "/v1/update/start", &json!({ "dry": true })).await
-}
-
-pub(crate) async fn api_plan(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    Ok(Json(request_plan(&app).await?).into_response())
-}
-
-pub(crate) async fn api_upload(caller: Caller, State(app): State<Arc<App>>, body: Body) -> ApiResult {
-    Ok(Json(upload_image(&caller, &app, body).await?).into_response())
-}
-
-/// `POST /api/v1/update/start|stop`.
-pub(crate) async fn api_action(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(action): Path<String>,
-    body: Bytes,
-) -> ApiResult {
-    let body: Value = if body.is_empty() { json!({}) } else { crate::api::parse_body(&body)? };
-    let path = match action.as_str() {
-        "start" => "/v1/update/start",
-        "stop" => "/v1/update/stop",
-        other => return Err(unknown_action(other)),
-    };
-    Ok(Json(caller.cluster_command(&app, path, &body, &format!("update {action}")).await?).into_response())
-}
-
-fn unknown_action(action: &str) -> ApiError {
-    ApiError::not_found(format!("unknown action {action:?}; use fetch, start or stop"))
-}
-
-pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> Response {
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Response {
     render(&view, &app, "").await
 }
 
@@ -248,4 +148,114 @@ pub(crate) async fn submit_action(
         Ok(_) => Redirect::to("/cluster/update").into_response(),
         Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
     })
+}
+
+impl View {
+    /// Renders the Update page. `image_url` is this machine's configured download URL for images, or empty.
+    /// `error` is the reason why the last action failed, or empty.
+    pub(crate) fn update_page(
+        &self,
+        plan: Result<&UpdatePlan, &str>,
+        image_url: &str,
+        error: &str,
+    ) -> Response {
+        let status = self.cluster.as_deref();
+        let active_rollout =
+            status.and_then(|status| status.update.as_ref()).filter(|update| update.state == "going");
+        let body = html! {
+            div.head { h1 { "Update" } a href="/cluster" { "Back to cluster" } }
+            @if !error.is_empty() { p.note.bad role="alert" { (error) } }
+            div.stack {
+                @if let Some(status) = status {
+                    section.panel { header { h2 { "Nodes" } } (version_table(status)) }
+                    @if let Some(update) = &status.update { section.panel { (rollout_progress(update)) } }
+                }
+                @if active_rollout.is_some() {
+                    form.pad method="post" action="/cluster/update/order" {
+                        (self.csrf())
+                        button.button name="order" value="stop" { "Stop update" }
+                    }
+                } @else {
+                    (self.image_forms(image_url))
+                    section.panel.account { header { h2 { "Rolling update" } } (self.start_form(plan)) }
+                }
+            }
+            p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
+        };
+        // Refresh only during a rollout; at other times it would clear the selected file.
+        self.render(
+            "Update",
+            "Cluster",
+            &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }),
+            &body,
+        )
+    }
+
+    fn image_forms(&self, image_url: &str) -> Markup {
+        html! {
+            section.panel.account {
+                header { h2 { "Image" } span.muted { "must be signed by the publisher of the installed image" } }
+                form.pad method="post" action="/cluster/update/image" enctype="multipart/form-data" {
+                    (self.csrf())
+                    label { "Image file (elpis-VERSION.iso)" input type="file" name="image" accept=".iso" required; }
+                    button.button.main { "Upload to this node" }
+                }
+                form.pad method="post" action="/cluster/update/fetch" {
+                    (self.csrf())
+                    label { "Or a URL from which this node downloads the image" input type="url" name="url" maxlength="2048" placeholder="https://" value=(image_url) required; }
+                    button.button { "Download image" }
+                }
+            }
+        }
+    }
+
+    fn start_form(&self, plan: Result<&UpdatePlan, &str>) -> Markup {
+        let plan = match plan {
+            Ok(plan) => plan,
+            Err(why) => return html! { p.pad.muted { (why) } },
+        };
+        let needs_pause = plan.blockers.iter().any(|text| text.contains("--with-pause"));
+        html! {
+            form.pad method="post" action="/cluster/update/order" {
+                (self.csrf())
+                p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (plan.seconds / 60) " minutes. Each node "
+                    "is drained, restarted and monitored for a minute before the next one is updated." }
+                @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (text) } } } }
+                @if needs_pause { label { input type="checkbox" name="with_pause" value="1"; " Allow monitoring to pause during the update" } }
+                button.button.main name="order" value="start" { "Update all nodes" }
+            }
+        }
+    }
+}
+
+fn version_table(status: &Status) -> Markup {
+    html! {
+        table {
+            thead { tr { th { "Node" } th { "State" } th { "Version" } th { "Image" } } }
+            tbody {
+                @for node in &status.nodes {
+                    tr { td { (node.name) } td { (node.state) } td { (node.version) } td { (node.image) } }
+                }
+            }
+        }
+    }
+}
+
+fn rollout_progress(update: &Update) -> Markup {
+    let (state, label) = match update.state.as_str() {
+        "going" => ("unknown", "in progress"),
+        "done" => ("normal", "done"),
+        _ => ("critical", "stopped"),
+    };
+    html! {
+        header { h2 { "Update to version " (update.version) } (labelled_badge(state, label))
+            span.muted { "started " (format_utc(update.begun_ms / 1000, "%Y-%m-%d %H:%M:%S")) } }
+        @if let Some(why) = &update.why { p.note.bad { (why) } }
+        table {
+            thead { tr { th { "Node" } th { "Previous version" } th { "Status" } } }
+            tbody {
+                @for node in &update.nodes { tr { td { (node.name) } td { (node.from) } td { (node.text) } } }
+            }
+        }
+    }
 }

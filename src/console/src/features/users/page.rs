@@ -1,13 +1,13 @@
 //! The Users page: lists, adds and deletes console users, and sets their roles.
 
-use super::{breadcrumbs, error_banner};
-use crate::access::CsrfForm;
-use crate::access::sessions::role;
-use crate::api::users;
+use super::service;
+use super::{ADD, DELETE};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::pages::layout::{LiveUpdate, View};
-use crate::pages::{ErrorPage, flash, relative_time};
+use crate::auth::CsrfForm;
+use crate::auth::sessions::role;
+use crate::http::error::ApiError;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
+use crate::ui::{ErrorPage, flash, relative_time};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::{Role, SettingValues};
@@ -78,18 +78,20 @@ pub(crate) async fn submit(
 ) -> Result<Response, ErrorPage> {
     let get = |name: &str| input.get(name).map(|value| value.trim().to_owned()).unwrap_or_default();
     let (name, role) = (get("name"), get("role"));
-    let result: Result<(&str, Option<String>), ApiError> = match get("order").as_str() {
-        "add" => {
-            let new_user = users::AddUserRequest {
+    let result: Result<(&str, Option<String>), ApiError> = match () {
+        () if view.caller.performs(&ADD) => {
+            let new_user = service::AddUserRequest {
                 name: name.clone(),
                 role: Some(role),
                 full_name: String::new(),
                 password: None,
             };
-            users::add_one(&view.caller, &app, new_user).await.map(|password| ("added", password))
+            service::add_one(&view.caller, &app, new_user).await.map(|password| ("added", password))
         }
-        "delete" => users::delete_one(&view.caller, &app, &name).await.map(|()| ("deleted", None)),
-        _ => users::set_role(&view.caller, &app, &name, &role).await.map(|()| ("saved", None)),
+        () if view.caller.performs(&DELETE) => {
+            service::delete_one(&view.caller, &app, &name).await.map(|()| ("deleted", None))
+        }
+        () => service::set_role(&view.caller, &app, &name, &role).await.map(|()| ("saved", None)),
     };
     let store = view.caller.store(&app)?;
     Ok(match result {

@@ -1,24 +1,15 @@
-//! API handlers for console users.
+//! Logic for console users that the API and the pages share.
 
-use super::{ApiResult, json_response, parse_body};
-use crate::access::Caller;
-use crate::access::password::given_or_generated;
-use crate::access::sessions::role;
-use crate::access::sign_in::{PasswordOrigin, hash_password};
 use crate::app::App;
-use crate::error::ApiError;
-use crate::operations::{Field, ParamLocation};
-use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::IntoResponse;
-use bytes::Bytes;
+use crate::auth::Caller;
+use crate::auth::password::given_or_generated;
+use crate::auth::sign_in::{PasswordOrigin, hash_password};
+use crate::http::error::ApiError;
+use crate::http::operation::{Field, ParamLocation};
 use elpis_monitor::Role;
 use elpis_monitor::setting::FieldType;
-use elpis_store::{AddUser, DeleteUser, SetUser, User, UserRow};
+use elpis_store::{AddUser, DeleteUser, SetUser, User};
 use serde::Deserialize;
-use serde_json::{Value, json};
-use std::sync::Arc;
 
 pub(crate) const ROLES: FieldType = FieldType::Choice(&["reader", "admin"]);
 
@@ -42,16 +33,6 @@ pub(crate) fn fields() -> Vec<Field> {
             "Initial password. If omitted, one is generated and must be changed at the first sign-in",
         ),
     ]
-}
-
-pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let user = |user: &UserRow| {
-        json!({
-            "name": user.name, "full_name": user.full_name, "role": role(user.is_admin).as_str(),
-            "last_sign_in": user.last_connect,
-        })
-    };
-    Ok(json_response(&caller.store(&app)?.users().await?.iter().map(user).collect()))
 }
 
 #[derive(Deserialize)]
@@ -91,47 +72,12 @@ pub(crate) async fn add_one(
     Ok(Some(password).filter(|_| origin == PasswordOrigin::Generated))
 }
 
-pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let request: AddUserRequest = parse_body(&body)?;
-    let mut response = json!({ "user": request.name, "role": request.role.as_deref().unwrap_or("reader") });
-    if let Some(generated) = add_one(&caller, &app, request).await? {
-        response["password"] = generated.into();
-    }
-    Ok((StatusCode::CREATED, Json(response)).into_response())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SetRoleRequest {
-    role: String,
-}
-
-pub(crate) async fn set(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> ApiResult {
-    let SetRoleRequest { role } = parse_body(&body)?;
-    set_role(&caller, &app, &name, &role).await?;
-    Ok(Json(json!({ "user": name, "role": role })).into_response())
-}
-
 pub(crate) async fn set_role(caller: &Caller, app: &App, name: &str, role: &str) -> Result<(), ApiError> {
     let command = SetUser { name: name.to_owned(), is_admin: parse_is_admin(role)? };
     caller.execute(app, &command).await?;
     // Evict the user's cached sessions so that the new role applies immediately on this node.
     app.sessions.evict_user_except(name, None);
     Ok(())
-}
-
-pub(crate) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    delete_one(&caller, &app, &name).await?;
-    Ok(Json::<Value>(json!({ "deleted": name })).into_response())
 }
 
 pub(crate) async fn delete_one(caller: &Caller, app: &App, name: &str) -> Result<(), ApiError> {

@@ -73,7 +73,7 @@ fn time_ticks_are_few_and_round() {
         let (all, format) = time_ticks((to - span, to));
         let visible: Vec<i64> = all.into_iter().filter(|at| *at > to - span && *at < to).collect();
         assert_eq!(
-            (visible.len(), crate::pages::format_utc(visible[0], format).as_str()),
+            (visible.len(), crate::ui::format_utc(visible[0], format).as_str()),
             (count, first),
             "{span}"
         );

@@ -1,0 +1,58 @@
+//! The description of a feature. Shared code knows features only through this data.
+
+use crate::app::App;
+use crate::http::operation::Operation;
+use crate::ui::menu::MenuEntry;
+use axum::Router;
+use axum::routing::MethodRouter;
+use std::sync::Arc;
+
+/// Everything that a feature adds to the console.
+pub(crate) struct Feature {
+    /// The API operations.
+    pub(crate) operations: &'static [&'static Operation],
+    /// The GET routes of pages. A page that only offers a change refers to that change's operation.
+    pub(crate) pages: &'static [Page],
+    /// The POST routes of forms.
+    pub(crate) forms: &'static [Page],
+    /// Links to this feature's pages.
+    pub(crate) menu: &'static [MenuEntry],
+    /// Routes on the local socket that are not part of the API.
+    pub(crate) local_routes: &'static [Page],
+    /// Routes without a permission check, whose handlers authorize the request themselves.
+    pub(crate) public_routes: fn() -> Router<Arc<App>>,
+}
+
+impl Feature {
+    /// The defaults for omitted fields.
+    pub(crate) const EMPTY: Feature = Feature {
+        operations: &[],
+        pages: &[],
+        forms: &[],
+        menu: &[],
+        local_routes: &[],
+        public_routes: Router::new,
+    };
+}
+
+/// The route of a page or a form submission.
+pub(crate) struct Page {
+    /// The path, with parameter names in braces.
+    pub(crate) path: &'static str,
+    /// The operation that determines the required permission and the name in the audit log.
+    pub(crate) operation: &'static Operation,
+    /// For a form with several buttons: the submitted actions that select another operation.
+    pub(crate) actions: FormActions,
+    pub(crate) handler: fn() -> MethodRouter<Arc<App>>,
+}
+
+/// Values of a form's `order` field, each with the operation that it performs.
+pub(crate) type FormActions = &'static [(&'static str, &'static Operation)];
+
+/// Creates a [`Page`] from its path, operation and handler.
+macro_rules! page {
+    ($path:literal, $operation:expr, $handler:expr $(, actions: [$($action:expr),+])?) => {
+        $crate::feature::Page { path: $path, operation: $operation, actions: &[$($($action),+)?], handler: || $handler }
+    };
+}
+pub(crate) use page;

@@ -1,0 +1,135 @@
+//! The console's features. Routes, menus and the OpenAPI document are built from [`FEATURES`].
+//!
+//! To add a feature, create `features/NAME.rs` with a `FEATURE` that lists its operations, pages, forms and
+//! menu entries, and add it here. Its handlers go in `features/NAME/`: `api.rs`, `page.rs`, and `service.rs`
+//! for the logic that they share. A feature may use other features, but shared code must not use any.
+
+pub(crate) mod account;
+pub(crate) mod agents;
+pub(crate) mod alerts;
+pub(crate) mod audit;
+pub(crate) mod backups;
+pub(crate) mod certificate;
+pub(crate) mod checks;
+pub(crate) mod cluster;
+pub(crate) mod cluster_actions;
+pub(crate) mod config;
+pub(crate) mod downtimes;
+pub(crate) mod emergency;
+pub(crate) mod events;
+pub(crate) mod graphs;
+pub(crate) mod groups;
+pub(crate) mod history;
+pub(crate) mod jobs;
+pub(crate) mod join;
+pub(crate) mod module_alerts;
+pub(crate) mod modules;
+pub(crate) mod notifications;
+pub(crate) mod openapi;
+pub(crate) mod problems;
+pub(crate) mod restore;
+pub(crate) mod retention;
+pub(crate) mod run_history;
+pub(crate) mod search;
+pub(crate) mod servers;
+pub(crate) mod settings;
+pub(crate) mod storage;
+pub(crate) mod time;
+pub(crate) mod update;
+pub(crate) mod users;
+
+use crate::feature::Feature;
+
+/// All features.
+pub(crate) static FEATURES: &[&Feature] = &[
+    &agents::FEATURE,
+    &modules::FEATURE,
+    &graphs::FEATURE,
+    &checks::FEATURE,
+    &groups::FEATURE,
+    &problems::FEATURE,
+    &downtimes::FEATURE,
+    &alerts::FEATURE,
+    &notifications::FEATURE,
+    &module_alerts::FEATURE,
+    &events::FEATURE,
+    &settings::FEATURE,
+    &config::FEATURE,
+    &users::FEATURE,
+    &account::FEATURE,
+    &audit::FEATURE,
+    &run_history::FEATURE,
+    &time::FEATURE,
+    &storage::FEATURE,
+    &retention::FEATURE,
+    &history::FEATURE,
+    &restore::FEATURE,
+    &jobs::FEATURE,
+    &backups::FEATURE,
+    &cluster::FEATURE,
+    &cluster_actions::FEATURE,
+    &servers::FEATURE,
+    &join::FEATURE,
+    &update::FEATURE,
+    &certificate::FEATURE,
+    &emergency::FEATURE,
+    &search::FEATURE,
+    &openapi::FEATURE,
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operations::{OPERATIONS, ParamLocation};
+    use elpis_monitor::Permission;
+    use std::collections::HashSet;
+
+    #[test]
+    fn operations_are_unique_and_declare_their_path_parameters() {
+        let mut seen = HashSet::new();
+        for operation in OPERATIONS.iter() {
+            assert!(
+                seen.insert(operation.name) && seen.insert(operation.help),
+                "{} has a duplicate name or summary",
+                operation.name
+            );
+            let in_path: Vec<&str> = operation
+                .path
+                .split('/')
+                .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
+                .collect();
+            let declared: Vec<&str> = operation
+                .fields()
+                .iter()
+                .filter(|field| field.location == ParamLocation::Path)
+                .map(|field| field.name)
+                .collect();
+            assert_eq!(in_path, declared, "{}", operation.name);
+            assert_eq!(
+                operation.method == "GET",
+                operation.permission == Permission::Read,
+                "{}",
+                operation.name
+            );
+        }
+    }
+
+    #[test]
+    fn menu_entries_link_to_a_page_of_their_feature() {
+        for feature in FEATURES {
+            for entry in feature.menu {
+                assert!(feature.pages.iter().any(|page| page.path == entry.path), "{}", entry.path);
+            }
+        }
+    }
+
+    #[test]
+    fn every_form_action_requires_write_permission() {
+        for form in FEATURES.iter().flat_map(|feature| feature.forms) {
+            let actions = form.actions.iter().map(|(_, operation)| *operation);
+            for operation in actions.chain([form.operation]) {
+                assert_ne!(operation.permission, Permission::Read, "{}: {}", form.path, operation.name);
+            }
+        }
+    }
+}

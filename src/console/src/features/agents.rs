@@ -1,0 +1,59 @@
+//! Agents.
+
+pub(crate) mod api;
+pub(crate) mod edit_page;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{
+    AGENT_NAME, DRY_RUN, NO_PARAMS, ParamLocation, op, operations, path, required_body, settings,
+};
+use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
+use crate::ui::menu::{Menu, MenuEntry};
+use axum::extract::DefaultBodyLimit;
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::{AGENT_SETTINGS, FieldType};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/agents", &LIST, get(page::list)),
+        page!("/agents/change", &SET_MANY, get(edit_page::show_bulk)),
+        page!("/agents/{key}", &SHOW, get(page::one)),
+        page!("/agents/{key}/settings", &SET, get(edit_page::show)),
+    ],
+    forms: &[
+        page!("/agents/change", &SET_MANY, post(edit_page::submit_bulk)),
+        page!(
+            "/agents/{key}/settings",
+            &SET,
+            post(edit_page::submit).layer(DefaultBodyLimit::max(MAX_SETTINGS_FORM_BYTES))
+        ),
+        page!("/agents/{key}/delete", &DELETE, post(edit_page::delete)),
+    ],
+    menu: &[MenuEntry::new(Menu::Main, 20, "/agents", "Agents")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("agent list", GET "/api/v1/agents", Read, api::list, NO_PARAMS, "List all agents");
+    SHOW = op!("agent show", GET "/api/v1/agents/{agent}", Read, api::show, || vec![AGENT_NAME],
+        "Show an agent, its settings, and any parts of its reports that could not be interpreted");
+    ADD = op!("agent add", POST "/api/v1/agents", Change, api::add,
+        || std::iter::once(required_body("name", FieldType::Text, "Agent name")).chain(settings(ParamLocation::Settings, AGENT_SETTINGS)).collect(),
+        "Add an agent that has not reported yet");
+    SET = op!("agent set", PATCH "/api/v1/agents/{agent}", Change, api::set,
+        || std::iter::once(AGENT_NAME).chain(settings(ParamLocation::Body, AGENT_SETTINGS)).collect(),
+        "Change an agent's settings");
+    SET_MANY = op!("agent set many", POST "/api/v1/agents/set", Change, api::set_many,
+        || [required_body("name", FieldType::Text, "Agent name pattern; * is a wildcard"), DRY_RUN].into_iter()
+            .chain(settings(ParamLocation::Settings, AGENT_SETTINGS)).collect(),
+        "Change the settings of several agents at once");
+    COPY_CHECKS = op!("agent copy-checks", POST "/api/v1/agents/{agent}/copy-checks", Change, api::copy_checks,
+        || vec![AGENT_NAME, required_body("from", FieldType::Text, "Agent to copy the checks from")],
+        "Copy another agent's checks to an agent");
+    DELETE = op!("agent delete", DELETE "/api/v1/agents/{agent}", Change, api::delete,
+        || vec![path("agent", "Agent name, or an ID such as id:12")], "Delete an agent and its modules");
+}

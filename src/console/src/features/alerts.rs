@@ -1,0 +1,82 @@
+//! Alert rules, compound alerts, channels and delivery settings.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::feature::{Feature, page};
+use crate::http::operation::{MODULE_ID, NO_PARAMS, ParamLocation, body, op, operations, path, settings};
+use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+use elpis_store::{CHANNEL_SETTINGS, COMPOUND_SETTINGS, DELIVERY_SETTINGS, RULE_SETTINGS};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/settings/alerts", &LIST_RULES, get(page::show)),
+        page!("/settings/compound", &SET_COMPOUND, get(page::compound)),
+        page!("/settings/rule", &SET_RULE, get(page::rule)),
+        page!("/settings/way", &SET_CHANNEL, get(page::channel)),
+    ],
+    forms: &[
+        page!("/settings/alerts", &SET_DELIVERY, post(page::submit)),
+        page!("/settings/alerts/setup", &SETUP, post(page::setup)),
+        page!("/settings/compound", &SET_COMPOUND, post(page::set_compound), actions: [("delete", &DELETE_COMPOUND)]),
+        page!("/settings/rule", &SET_RULE, post(page::set_rule), actions: [("delete", &DELETE_RULE)]),
+        page!("/settings/way", &SET_CHANNEL, post(page::set_channel), actions: [("delete", &DELETE_CHANNEL), ("test", &TEST)]),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 10, "/settings/alerts", "Rules and channels")
+        .with_loader(summary)],
+    ..Feature::EMPTY
+};
+
+operations! {
+    SETUP = op!("alert setup", POST "/api/v1/alerts/setup", Change, api::setup,
+        || [body("mail", FieldType::Text, "Email addresses to notify of problems"),
+            body("webhook", FieldType::Text, "Webhook URL to notify: Slack, Teams, ntfy or a custom endpoint")]
+            .into_iter().chain(settings(ParamLocation::Body, DELIVERY_SETTINGS)).collect(),
+        "Set up alerting: create a notification channel and rules for modules that are critical or \
+         send no data");
+    TEST = op!("alert test", POST "/api/v1/alerts/test", Change, api::test, || vec![body("way", FieldType::Text, "Channel name; empty = all channels")],
+        "Send a test notification");
+    LIST_CHANNELS = op!("alert ways", GET "/api/v1/alerts/ways", Read, api::list_channels, NO_PARAMS, "List notification channels");
+    LIST_COMMANDS = op!("alert commands", GET "/api/v1/alerts/commands", Read, api::commands, NO_PARAMS,
+        "List the alert commands on the responding node, with the channels that use them");
+    SET_CHANNEL = op!("alert way set", PUT "/api/v1/alerts/ways/{name}", Change, api::put_channel,
+        || std::iter::once(path("name", "Channel name")).chain(settings(ParamLocation::Body, CHANNEL_SETTINGS)).collect(),
+        "Add or change a notification channel");
+    DELETE_CHANNEL = op!("alert way delete", DELETE "/api/v1/alerts/ways/{name}", Change, api::delete_channel,
+        || vec![path("name", "Channel name")], "Delete a notification channel that no rule uses");
+    LIST_RULES = op!("alert rules", GET "/api/v1/alerts/rules", Read, api::list_rules, NO_PARAMS, "List alert rules");
+    SET_RULE = op!("alert rule set", PUT "/api/v1/alerts/rules/{name}", Change, api::put_rule,
+        || std::iter::once(path("name", "Rule name")).chain(settings(ParamLocation::Body, RULE_SETTINGS)).collect(),
+        "Add or change an alert rule");
+    DELETE_RULE = op!("alert rule delete", DELETE "/api/v1/alerts/rules/{name}", Change, api::delete_rule,
+        || vec![path("name", "Rule name")], "Delete an alert rule");
+    LIST_COMPOUNDS = op!("alert compounds", GET "/api/v1/alerts/compounds", Read, api::list_compounds, NO_PARAMS,
+        "List compound alerts, which combine other alerts");
+    SET_COMPOUND = op!("alert compound set", PUT "/api/v1/alerts/compounds/{name}", Change, api::put_compound,
+        || std::iter::once(path("name", "Name of the compound alert")).chain(settings(ParamLocation::Body, COMPOUND_SETTINGS)).collect(),
+        "Add or change a compound alert");
+    DELETE_COMPOUND = op!("alert compound delete", DELETE "/api/v1/alerts/compounds/{name}", Change, api::delete_compound,
+        || vec![path("name", "Name of the compound alert")], "Delete a compound alert and its module");
+    SHOW_DELIVERY = op!("alert delivery", GET "/api/v1/alerts/delivery", Read, api::delivery, NO_PARAMS,
+        "Show the notification delivery settings: SMTP server, sender and console URL");
+    SET_DELIVERY = op!("alert delivery set", PATCH "/api/v1/alerts/delivery", Change, api::set_delivery,
+        || settings(ParamLocation::Body, DELIVERY_SETTINGS).collect(), "Change the notification delivery settings");
+    RECIPIENTS = op!("alert who", GET "/api/v1/modules/{id}/who", Read, api::recipients, || vec![MODULE_ID],
+        "Show who would be notified of a module's problem, without sending anything");
+}
+
+fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move {
+        Ok(Some(match caller.store(app)?.channels().await?.len() {
+            0 => "no notification channels yet (email, chat, webhook)".to_owned(),
+            count => format!("alert rules, email delivery; notification channels: {count}"),
+        }))
+    })
+}

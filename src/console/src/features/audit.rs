@@ -1,0 +1,31 @@
+//! The audit log.
+
+pub(crate) mod api;
+pub(crate) mod page;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{op, operations, path, query};
+use crate::ui::menu::{Menu, MenuEntry, Topic};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/settings/audit", &LIST, get(page::show))],
+    forms: &[page!("/undo", &UNDO, post(page::undo))],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 20, "/settings/audit", "Audit log")
+        .with_summary("who changed what")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("audit list", GET "/api/v1/audit", Read, api::list,
+        || vec![query("user", FieldType::Text, "Filter by user"), query("before", FieldType::Number, "Only entries older than the one with this ID"),
+            query("limit", FieldType::Number, "Maximum number of entries")],
+        "List audit log entries, newest first");
+    SHOW = op!("audit show", GET "/api/v1/audit/{id}", Read, api::show, || vec![path("id", "Audit entry ID")],
+        "Show an audit log entry with its old and new values");
+    UNDO = op!("undo", POST "/api/v1/audit/{id}/undo", Change, api::undo, || vec![path("id", "Audit entry ID")],
+        "Undo a settings change, unless the settings have been changed again since");
+}

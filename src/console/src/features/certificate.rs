@@ -1,0 +1,46 @@
+//! This node's TLS certificate.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, body, op, operations};
+use crate::ui::menu::{Menu, MenuEntry, Topic};
+use axum::extract::DefaultBodyLimit;
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/cluster/certificate", &SHOW, get(page::show)),
+        page!("/cluster/certificate.pem", &SHOW, get(page::download)),
+    ],
+    forms: &[
+        page!(
+            "/cluster/certificate",
+            &SET,
+            post(page::submit).layer(DefaultBodyLimit::max(service::MAX_FORM_BYTES))
+        ),
+        page!("/cluster/certificate/own", &REMOVE, post(page::submit_reset)),
+    ],
+    menu: &[
+        MenuEntry::new(Menu::Cluster, 50, "/cluster/certificate", "Certificate"),
+        MenuEntry::new(Menu::Settings(Topic::System), 10, "/cluster/certificate", "Certificate")
+            .with_summary("the TLS certificate for browsers and agents"),
+    ],
+    ..Feature::EMPTY
+};
+
+operations! {
+    SHOW = op!("certificate show", GET "/api/v1/certificate", Read, api::show, NO_PARAMS, "Show this node's certificate");
+    SET = op!("certificate set", POST "/api/v1/certificate", Change, api::set,
+        || vec![body("pem", FieldType::Secret, "Certificate chain and private key, in PEM format"), body("kept", FieldType::Text, "Instead of pem: the node whose stored certificate to use")],
+        "Install a custom certificate on this node");
+    LIST_STORED = op!("certificate kept", GET "/api/v1/certificates", Read, api::list, NO_PARAMS,
+        "List the other custom certificates that are stored in the database and its backups");
+    REMOVE = op!("certificate remove", DELETE "/api/v1/certificate", Change, api::reset, NO_PARAMS,
+        "Revert to the node's self-signed certificate");
+}

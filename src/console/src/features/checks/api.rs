@@ -1,0 +1,62 @@
+//! API handlers that list and add network checks.
+
+use super::service::{AddCheckRequest, add_one, insert_checks, parse_requests, target};
+use crate::app::App;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, json_response, parse_body};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_monitor::effective_interval;
+use elpis_store::{AgentFilter, ModuleFilter, ModuleRow, ServerKind};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Maximum number of checks in one bulk request.
+const MAX_BULK_CHECKS: usize = 5_000;
+
+pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    let store = caller.store(&app)?;
+    let agents = store.agents(&AgentFilter::default(), app.now()).await?;
+    let agents: HashMap<_, _> = agents.into_iter().map(|row| (row.agent.id, row.agent)).collect();
+    let filter = ModuleFilter { kind: Some(ServerKind::Network), ..ModuleFilter::default() };
+    let rows = store.modules(&filter).await?;
+    let check = |row: &ModuleRow| {
+        let interval = agents
+            .get(&row.module.agent)
+            .map_or(row.module.interval_s, |agent| effective_interval(agent, &row.module));
+        json!({
+            "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
+            "target": target(row), "interval": interval, "status": row.state.status.as_str(),
+        })
+    };
+    Ok(json_response(&rows.iter().map(check).collect()))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BulkAddRequest {
+    checks: Vec<AddCheckRequest>,
+}
+
+pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    Ok((StatusCode::CREATED, Json(add_one(&caller, &app, parse_body(&body)?).await?)).into_response())
+}
+
+pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let request: BulkAddRequest = parse_body(&body)?;
+    if request.checks.len() > MAX_BULK_CHECKS {
+        return Err(ApiError::bad_request(format!(
+            "a request may contain at most {MAX_BULK_CHECKS} checks; split them into several requests"
+        )));
+    }
+    let checks = parse_requests(&caller.store(&app)?, request.checks).await?;
+    let stored = insert_checks(&caller, &app, &checks).await?;
+    let new = stored.iter().filter(|(_, new)| *new).count();
+    Ok(Json(json!({ "added": stored.len(), "new": new })).into_response())
+}

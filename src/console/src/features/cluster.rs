@@ -1,0 +1,35 @@
+//! The cluster status.
+
+pub(crate) mod api;
+pub(crate) mod database;
+pub(crate) mod page;
+pub(crate) mod sse;
+
+use crate::feature::{Feature, page};
+use crate::http::json::not_found;
+use crate::http::operation::{NO_PARAMS, Operation, op, operations};
+use crate::ui::menu::{Menu, MenuEntry};
+use axum::routing::get;
+use elpis_monitor::Permission::{Change, Read};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/cluster", &STATUS, get(page::show)),
+        page!("/live/cluster", &STATUS, get(sse::cluster_stream)),
+    ],
+    menu: &[MenuEntry::new(Menu::Main, 40, "/cluster", "Cluster")],
+    local_routes: &[
+        page!("/v1/status", &STATUS, get(api::status)),
+        // Callers with write permission send these commands to the node daemon directly, so this route exists
+        // to give viewers a permission error.
+        page!("/v1/{*rest}", &NODE_COMMAND, get(not_found).post(not_found).put(not_found)),
+    ],
+    ..Feature::EMPTY
+};
+
+operations! {
+    STATUS = op!("cluster status", GET "/api/v1/cluster", Read, api::status, NO_PARAMS, "Show nodes, leases, shards and failovers");
+}
+
+static NODE_COMMAND: Operation = Operation::without_api("node order", Change);

@@ -1,0 +1,33 @@
+//! API handlers for administrative cluster actions.
+
+use super::service;
+use super::service::ClusterAction;
+use crate::app::App;
+use crate::auth::Caller;
+use crate::http::json::{ApiResult, parse_body};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use serde::Deserialize;
+use std::sync::Arc;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ActionRequest {
+    node: Option<String>,
+    roles: Option<String>,
+}
+
+/// `POST /api/v1/cluster/ACTION`.
+pub(crate) async fn perform(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(action): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let request: ActionRequest = parse_body(&body)?;
+    let (node, roles) = (request.node.as_deref(), request.roles.as_deref());
+    let response = service::perform(&caller, &app, ClusterAction::from_name(&action)?, node, roles).await?;
+    Ok(Json(response).into_response())
+}

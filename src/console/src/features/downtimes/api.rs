@@ -1,0 +1,46 @@
+//! API handlers for scheduled downtimes.
+
+use super::service::{group_name, schedule};
+use crate::app::App;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, json_response, parse_body};
+use crate::http::time_input::ClusterClock;
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_monitor::alert::Downtime;
+use elpis_store::{EndDowntime, Group};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    let store = caller.store(&app)?;
+    let clock = ClusterClock::read(&store, app.now()).await?;
+    let (alerting, groups) = tokio::try_join!(store.alerting(None), store.groups())?;
+    let downtimes = alerting.unwrap_or_default().downtimes;
+    Ok(json_response(&downtimes.iter().map(|downtime| downtime_json(downtime, &groups, &clock)).collect()))
+}
+
+fn downtime_json(downtime: &Downtime, groups: &[Group], clock: &ClusterClock) -> Value {
+    let until = downtime.active_until(clock.now, &clock.zone);
+    json!({
+        "id": downtime.id, "reason": downtime.name, "user": downtime.user, "agent": downtime.scope.agents, "module": downtime.scope.modules,
+        "group": group_name(downtime, groups), "from": downtime.from, "to": downtime.to, "every": downtime.cron, "for": downtime.length_s,
+        "on": until.is_some(), "until": until, "summary": downtime.describe(clock.now, &clock.zone),
+    })
+}
+
+pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let added = schedule(&caller, &app, parse_body(&body)?).await?;
+    Ok((StatusCode::CREATED, Json(json!({ "id": added.output, "summary": added.summary() }))).into_response())
+}
+
+pub(crate) async fn end(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
+    let id: u32 =
+        id.parse().map_err(|_| ApiError::bad_request(format!("{id:?} is not a valid downtime ID")))?;
+    caller.execute_delete(&app, &EndDowntime(id)).await?;
+    Ok(Json(json!({ "ended": id })).into_response())
+}

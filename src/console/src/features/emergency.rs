@@ -1,0 +1,36 @@
+//! Emergency login.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/emergency", &CREATE, get(page::show))],
+    forms: &[page!("/cluster/emergency", &CREATE, post(page::submit), actions: [("take-back", &REVOKE)])],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 40, "/cluster/emergency", "Emergency login")
+        .with_loader(summary)],
+    ..Feature::EMPTY
+};
+
+operations! {
+    SHOW = op!("emergency-login show", GET "/api/v1/emergency-login", Read, api::show, NO_PARAMS,
+        "Show whether an emergency login code exists for this machine's screen");
+    CREATE = op!("emergency-login make", POST "/api/v1/emergency-login", Change, api::create, NO_PARAMS, "Create a single-use emergency login code");
+    REVOKE = op!("emergency-login remove", DELETE "/api/v1/emergency-login", Change, api::revoke, NO_PARAMS,
+        "Revoke the emergency login code");
+}
+
+fn summary<'a>(_: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move {
+        Ok(app.emergency_dir.is_some().then(|| "login code for this machine's local screen".to_owned()))
+    })
+}

@@ -1,0 +1,39 @@
+//! Agent groups.
+
+pub(crate) mod api;
+pub(crate) mod page;
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::feature::{Feature, page};
+use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_store::GROUP_SETTINGS;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/settings/groups", &LIST, get(page::show))],
+    forms: &[
+        page!("/settings/groups", &SET, post(page::submit), actions: [("add", &ADD), ("delete", &DELETE)]),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 20, "/settings/groups", "Groups")
+        .with_loader(summary)],
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("group list", GET "/api/v1/groups", Read, api::list, NO_PARAMS, "List agent groups");
+    ADD = op!("group add", POST "/api/v1/groups", Change, api::add,
+        || settings(ParamLocation::Body, GROUP_SETTINGS).map(|field| Field { required: field.name == "name", ..field }).collect(), "Add a group");
+    SET = op!("group set", PATCH "/api/v1/groups/{group}", Change, api::set,
+        || std::iter::once(path("group", "Group name")).chain(settings(ParamLocation::Body, GROUP_SETTINGS)).collect(),
+        "Rename a group or change its settings");
+    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", Change, api::delete, || vec![path("group", "Group name")],
+        "Delete an empty group");
+}
+
+fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move { Ok(Some(format!("{} groups", caller.store(app)?.groups().await?.len()))) })
+}

@@ -1,0 +1,31 @@
+//! Cluster-wide jobs.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, body, op, operations, path};
+use crate::ui::menu::{Menu, MenuEntry};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/jobs", &LIST, get(page::show))],
+    forms: &[page!("/cluster/jobs/{name}/run", &RUN, post(page::run))],
+    menu: &[MenuEntry::new(Menu::Cluster, 20, "/cluster/jobs", "Jobs")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("job list", GET "/api/v1/jobs", Read, api::list, NO_PARAMS,
+        "List the cluster-wide jobs with their last and next runs");
+    RUN = op!("job run", POST "/api/v1/jobs/{name}/run", Change, api::run, || vec![path("name", "Job name")],
+        "Run a job now, on its assigned node");
+    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/maintenance", Change, api::run_housekeeping,
+        || vec![body("force", FieldType::Boolean, "If housekeeping is already running, run it again afterwards"),
+            body("no_compaction", FieldType::Boolean, "Skip downsampling")],
+        "Run the hourly housekeeping now; the job list shows the result");
+}

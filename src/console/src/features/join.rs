@@ -1,0 +1,28 @@
+//! Adding a waiting machine to the cluster.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, op, operations, required_body};
+use crate::ui::menu::{Menu, MenuEntry};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/accept", &ACCEPT, get(page::show))],
+    forms: &[page!("/cluster/accept", &ACCEPT, post(page::submit))],
+    menu: &[MenuEntry::new(Menu::Cluster, 70, "/cluster/accept", "Add a node")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    PROGRESS = op!("cluster accepted", GET "/api/v1/cluster/accept", Read, api::progress, NO_PARAMS,
+        "List the machines that are waiting to join, and the progress of the latest join");
+    ACCEPT = op!("cluster accept", POST "/api/v1/cluster/accept", Change, api::start,
+        || vec![required_body("address", FieldType::Text, "IP address of the machine"), required_body("words", FieldType::Secret, "The six-word join code on the machine's screen")],
+        "Add a waiting appliance to the cluster");
+}

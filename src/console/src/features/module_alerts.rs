@@ -1,0 +1,33 @@
+//! The alert rules of a single module.
+
+pub(crate) mod api;
+pub(crate) mod page;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{MODULE_ID, op, operations, path, required_body};
+use axum::routing::post;
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+use elpis_store::AlertMode;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    forms: &[
+        page!("/modules/{id}/alerts/mode", &SET_MODE, post(page::set_mode)),
+        page!("/modules/{id}/alerts/force", &FORCE, post(page::force)),
+    ],
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("alert status", GET "/api/v1/modules/{id}/alerts", Read, api::list, || vec![MODULE_ID],
+        "List the rules that apply to a module, and whether each has fired");
+    SET_MODE = op!("alert mode", PATCH "/api/v1/modules/{id}/alerts/{rule}", Change, api::set_mode,
+        || vec![MODULE_ID, path("rule", "Rule name"),
+            required_body("mode", FieldType::Choice(AlertMode::NAMES), "On standby, the rule fires but sends no notifications")],
+        "Enable or disable a rule for one module, or put it on standby");
+    FORCE = op!("alert force", POST "/api/v1/modules/{id}/alerts/{rule}/force", Change, api::force,
+        || vec![MODULE_ID, path("rule", "Rule name")],
+        "Fire a rule for a module once, regardless of its state: all of the rule's channels receive a \
+         trigger and then a resolve");
+}

@@ -1,0 +1,67 @@
+//! Modules.
+
+pub(crate) mod api;
+pub(crate) mod edit_page;
+pub(crate) mod list_page;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{
+    AGENT_FILTER, DRY_RUN, FROM, MODULE_ID, ParamLocation, TO, body, op, operations, query, settings,
+};
+use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
+use crate::ui::menu::{Menu, MenuEntry, Topic};
+use axum::extract::DefaultBodyLimit;
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/modules", &LIST, get(list_page::list)),
+        page!("/modules/change", &SET_MANY, get(edit_page::show_bulk)),
+        page!("/modules/{id}", &SHOW, get(page::show)),
+        page!("/modules/{id}/settings", &SET, get(edit_page::show)),
+    ],
+    forms: &[
+        page!("/modules/change", &SET_MANY, post(edit_page::submit_bulk)),
+        page!(
+            "/modules/{id}/settings",
+            &SET,
+            post(edit_page::submit).layer(DefaultBodyLimit::max(MAX_SETTINGS_FORM_BYTES))
+        ),
+        page!("/modules/{id}/run", &RUN, post(page::run)),
+        page!("/modules/{id}/delete", &DELETE, post(edit_page::delete)),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 30, "/modules", "Modules")
+        .with_summary("bulk edit thresholds and other settings")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("module list", GET "/api/v1/modules", Read, api::list, || vec![AGENT_FILTER], "List modules and their states");
+    SHOW = op!("module show", GET "/api/v1/modules/{id}", Read, api::show, || vec![MODULE_ID],
+        "Show a module and its settings");
+    HISTORY = op!("module history", GET "/api/v1/modules/{id}/history", Read, api::history,
+        || vec![MODULE_ID, FROM, TO,
+            query("limit", FieldType::Number, "Maximum number of samples")],
+        "List a module's stored samples, newest first");
+    PREVIEW = op!("module try", GET "/api/v1/modules/{id}/try", Read, api::preview,
+        || vec![MODULE_ID, query("warning", FieldType::Range, "Warning threshold to preview"), query("critical", FieldType::Range, "Critical threshold to preview")],
+        "Preview thresholds: show how often a module would have been warning or critical in the last \
+         day");
+    SET = op!("module set", PATCH "/api/v1/modules/{id}", Change, api::set,
+        || std::iter::once(MODULE_ID).chain(settings(ParamLocation::Body, MODULE_SETTINGS)).collect(),
+        "Change the settings and thresholds of a module or check");
+    SET_MANY = op!("module set many", POST "/api/v1/modules/set", Change, api::set_many,
+        || [body("name", FieldType::Text, "Module name pattern; * is a wildcard"),
+            body("agent", FieldType::Text, "Agent name pattern; * is a wildcard"),
+            body("checks", FieldType::Boolean, "Select only network checks"),
+            body("ids", FieldType::Text, "Module IDs, instead of name patterns"), DRY_RUN]
+            .into_iter().chain(settings(ParamLocation::Settings, MODULE_SETTINGS)).collect(),
+        "Change the settings of several modules at once");
+    RUN = op!("module run", POST "/api/v1/modules/{id}/run", Change, api::run, || vec![MODULE_ID], "Run a network check now");
+    DELETE = op!("module delete", DELETE "/api/v1/modules/{id}", Change, api::delete, || vec![MODULE_ID], "Delete a module");
+}

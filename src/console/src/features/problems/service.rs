@@ -1,0 +1,27 @@
+//! Logic for current problems that the API and the pages share.
+
+use crate::http::error::ApiError;
+use crate::http::time_input::{ClusterClock, TimeInput};
+use elpis_monitor::time::{Direction, Unit};
+use elpis_store::{Store, StoreError};
+
+/// Maximum snooze duration, in seconds: ten years.
+const MAX_SNOOZE_S: u32 = 3650 * 86_400;
+
+/// Returns the UTC offset of the cluster's time zone, in seconds. Downtimes are scheduled in that time zone.
+pub(crate) async fn local_offset_s(store: &Store, now: i64) -> Result<i64, StoreError> {
+    Ok(elpis_store::local_offset_s(&store.general_settings().await?.monitoring, now))
+}
+
+/// Returns the Unix time at which an acknowledgement ends, from `length` or else from `until`; 0 means when
+/// the problem is resolved.
+pub(crate) fn snooze_end(
+    clock: &ClusterClock,
+    length: &TimeInput,
+    until: &TimeInput,
+) -> Result<i64, ApiError> {
+    Ok(match length.duration("for", Unit::Seconds, 1..=MAX_SNOOZE_S)? {
+        Some(seconds) => clock.now + i64::from(seconds),
+        None => clock.parse("until", until, Direction::Future)?.unwrap_or(0),
+    })
+}

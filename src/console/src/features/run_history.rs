@@ -1,0 +1,15 @@
+//! The run history of network checks.
+
+pub(crate) mod api;
+
+use crate::feature::Feature;
+use crate::http::operation::{FROM, TO, op, operations};
+use elpis_monitor::Permission::Read;
+
+pub(super) static FEATURE: Feature = Feature { operations: OPERATIONS, ..Feature::EMPTY };
+
+operations! {
+    CHECK = op!("ledger check", GET "/api/v1/ledger", Read, api::check,
+        || vec![FROM, TO],
+        "Check the run history: count the check runs that were due, recorded, missed and recorded twice");
+}

@@ -1,0 +1,16 @@
+//! Global search and keyboard shortcuts.
+
+pub(crate) mod page;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::Operation;
+use axum::routing::get;
+use elpis_monitor::Permission::Read;
+
+pub(super) static FEATURE: Feature = Feature {
+    pages: &[page!("/search", &SEARCH, get(page::show)), page!("/keys", &SHORTCUTS, get(page::keys))],
+    ..Feature::EMPTY
+};
+
+static SEARCH: Operation = Operation::without_api("search", Read);
+static SHORTCUTS: Operation = Operation::without_api("keys", Read);

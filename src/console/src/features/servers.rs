@@ -1,0 +1,25 @@
+//! Health checks and the servers of all nodes.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::ui::menu::{Menu, MenuEntry};
+use axum::routing::get;
+use elpis_monitor::Permission::Read;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/servers", &SERVERS, get(page::show))],
+    menu: &[MenuEntry::new(Menu::Cluster, 10, "/cluster/servers", "Servers")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    HEALTH = op!("cluster health", GET "/api/v1/health", Read, api::show, NO_PARAMS,
+        "Show whether this node can confirm that monitoring works, and if not, why");
+    SERVERS = op!("cluster servers", GET "/api/v1/servers", Read, api::servers, NO_PARAMS,
+        "List the data server and network server of each node, with status, queue and lag");
+}

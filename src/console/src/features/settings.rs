@@ -1,0 +1,36 @@
+//! The general settings.
+
+pub(crate) mod api;
+pub(crate) mod index_page;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, Operation, ParamLocation, op, operations, settings};
+use crate::ui::menu::{Menu, MenuEntry, Topic};
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_store::GENERAL_SETTINGS;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/settings", &INDEX, get(index_page::index)),
+        page!("/settings/general", &SHOW, get(page::show)),
+    ],
+    forms: &[page!("/settings/general", &SET, post(page::submit))],
+    menu: &[
+        MenuEntry::new(Menu::Main, 50, "/settings", "Settings"),
+        MenuEntry::new(Menu::Settings(Topic::Monitoring), 10, "/settings/general", "General")
+            .with_summary("time zone, agent password, no-data detection"),
+    ],
+    ..Feature::EMPTY
+};
+
+operations! {
+    SHOW = op!("settings show", GET "/api/v1/settings", Read, api::show, NO_PARAMS, "Show the general settings, which apply to all agents and nodes");
+    SET = op!("settings set", PATCH "/api/v1/settings", Change, api::set, || settings(ParamLocation::Body, GENERAL_SETTINGS).collect(),
+        "Change the general settings, which apply to all agents and nodes");
+}
+
+static INDEX: Operation = Operation::without_api("settings", Read);

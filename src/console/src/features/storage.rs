@@ -1,0 +1,23 @@
+//! Database size and free space.
+
+pub(crate) mod api;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::ui::menu::{Menu, MenuEntry};
+use axum::routing::get;
+use elpis_monitor::Permission::Read;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/storage", &SHOW, get(page::show))],
+    menu: &[MenuEntry::new(Menu::Cluster, 30, "/cluster/storage", "Storage")],
+    ..Feature::EMPTY
+};
+
+operations! {
+    SHOW = op!("database show", GET "/api/v1/database", Read, api::show, NO_PARAMS,
+        "Show the database's version and size, and the time until the disks are full");
+}

@@ -1,0 +1,14 @@
+//! The cluster's time and time zone.
+
+pub(crate) mod api;
+
+use crate::feature::Feature;
+use crate::http::operation::{FROM, TO, op, operations};
+use elpis_monitor::Permission::Read;
+
+pub(super) static FEATURE: Feature = Feature { operations: OPERATIONS, ..Feature::EMPTY };
+
+operations! {
+    RESOLVE = op!("time", GET "/api/v1/time", Read, api::resolve, || vec![FROM, TO],
+        "Show the cluster's time and time zone, and how a time range is interpreted");
+}

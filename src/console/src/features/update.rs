@@ -1,0 +1,47 @@
+//! Cluster updates.
+
+pub(crate) mod api;
+pub(crate) mod download;
+pub(crate) mod page;
+pub(crate) mod service;
+
+use crate::feature::{Feature, page};
+use crate::http::operation::{NO_PARAMS, body, op, operations, path};
+use crate::ui::menu::{Menu, MenuEntry, Topic};
+use axum::extract::DefaultBodyLimit;
+use axum::routing::{get, post};
+use elpis_monitor::Permission::{Change, Read};
+use elpis_monitor::setting::FieldType;
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/update", &CONTROL, get(page::show))],
+    forms: &[
+        page!("/cluster/update/image", &IMAGE, post(page::submit_image).layer(DefaultBodyLimit::disable())),
+        page!(
+            "/cluster/update/fetch",
+            &FETCH,
+            post(page::submit_download).layer(DefaultBodyLimit::max(MAX_URL_FORM_BYTES))
+        ),
+        page!("/cluster/update/order", &CONTROL, post(page::submit_action)),
+    ],
+    menu: &[
+        MenuEntry::new(Menu::Cluster, 60, "/cluster/update", "Update"),
+        MenuEntry::new(Menu::Settings(Topic::System), 20, "/cluster/update", "Update")
+            .with_summary("rolling update, one node at a time"),
+    ],
+    ..Feature::EMPTY
+};
+
+operations! {
+    PLAN = op!("update plan", GET "/api/v1/update", Read, api::plan, NO_PARAMS, "Show what an update would do");
+    IMAGE = op!("update image", PUT "/api/v1/update/image", Change, api::upload, NO_PARAMS, "Upload an update image", false,
+        |route| route.layer(DefaultBodyLimit::disable()));
+    FETCH = op!("update fetch", POST "/api/v1/update/fetch", Change, api::download,
+        || vec![body("url", FieldType::Text, "URL of the image")], "Download an update image to this node");
+    CONTROL = op!("update order", POST "/api/v1/update/{order}", Change, api::action, || vec![path("order", "Action: start or stop")],
+        "Start or stop an update");
+}
+
+/// Maximum size of the form with an update image's URL, in bytes.
+const MAX_URL_FORM_BYTES: usize = 4096;

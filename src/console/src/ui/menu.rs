@@ -1,0 +1,100 @@
+//! Menus, assembled from the entries that the features declare.
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::feature::Feature;
+use crate::http::error::ApiError;
+use elpis_monitor::Role;
+use std::pin::Pin;
+
+/// A list of links.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Menu {
+    /// The main navigation.
+    Main,
+    /// A panel of the Settings index.
+    Settings(Topic),
+    /// The buttons at the top of the Cluster page.
+    Cluster,
+}
+
+/// The topic of a panel in the Settings index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    Alerts,
+    Monitoring,
+    Access,
+    Data,
+    System,
+}
+
+impl Topic {
+    /// All topics with their headings, in display order.
+    pub(crate) const ALL: [(Topic, &str); 5] = [
+        (Topic::Alerts, "Alerts"),
+        (Topic::Monitoring, "Monitoring"),
+        (Topic::Access, "Access"),
+        (Topic::Data, "Data"),
+        (Topic::System, "System"),
+    ];
+}
+
+/// Resolves to an entry's summary, or to `None` if the entry does not apply to this node.
+pub(crate) type SummaryFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<Option<String>, ApiError>> + Send + 'a>>;
+type SummaryLoader = for<'a> fn(&'a Caller, &'a App) -> SummaryFuture<'a>;
+
+enum Summary {
+    Fixed(&'static str),
+    Loaded(SummaryLoader),
+}
+
+/// A link to one of a feature's pages. It is shown only to users who may open that page.
+pub(crate) struct MenuEntry {
+    menu: Menu,
+    /// The sort key within the menu.
+    position: u16,
+    pub(crate) path: &'static str,
+    pub(crate) label: &'static str,
+    summary: Summary,
+}
+
+impl MenuEntry {
+    pub(crate) const fn new(menu: Menu, position: u16, path: &'static str, label: &'static str) -> MenuEntry {
+        MenuEntry { menu, position, path, label, summary: Summary::Fixed("") }
+    }
+
+    /// Sets the text that the Settings index shows below the label.
+    pub(crate) const fn with_summary(self, text: &'static str) -> MenuEntry {
+        MenuEntry { summary: Summary::Fixed(text), ..self }
+    }
+
+    /// Sets a function that builds the summary from the current settings.
+    pub(crate) const fn with_loader(self, loader: SummaryLoader) -> MenuEntry {
+        MenuEntry { summary: Summary::Loaded(loader), ..self }
+    }
+
+    /// Returns the summary, or `None` if the entry does not apply to this node.
+    pub(crate) async fn summary(&self, caller: &Caller, app: &App) -> Result<Option<String>, ApiError> {
+        match self.summary {
+            Summary::Fixed(text) => Ok(Some(text.to_owned())),
+            Summary::Loaded(loader) => loader(caller, app).await,
+        }
+    }
+}
+
+/// Returns the entries of a menu whose pages `role` may open, in display order.
+pub(crate) fn entries(features: &[&Feature], menu: Menu, role: Role) -> Vec<&'static MenuEntry> {
+    let mut entries = Vec::new();
+    for feature in features {
+        let may_open = |path| {
+            feature
+                .pages
+                .iter()
+                .any(|page| page.path == path && role.has_permission(page.operation.permission))
+        };
+        entries.extend(feature.menu.iter().filter(|entry| entry.menu == menu && may_open(entry.path)));
+    }
+    entries.sort_by_key(|entry| entry.position);
+    entries
+}
