@@ -31,7 +31,8 @@ use elpis_monitor::channel::redact_target;
 use elpis_monitor::{Permission, Role};
 use elpis_node_api::{Method, NodeApiError};
 use elpis_store::{
-    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, Store,
+    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, Scope, ScopedStore,
+    Store,
 };
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -109,13 +110,18 @@ impl Caller {
     }
 
     /// Returns the store for reading on behalf of this caller.
-    pub(crate) fn store(&self, app: &App) -> Result<Store, ApiError> {
+    pub(crate) fn store(&self, app: &App) -> Result<ScopedStore, ApiError> {
         // After a recovery, the health status lags by its read timeout but the lease does not, so check the
         // lease first.
         if app.link.lease_guard().session_if_valid().is_none() {
             app.health.check_readable()?;
         }
-        app.db.store()
+        Ok(self.scoped(app.db.store()?))
+    }
+
+    /// Limits the store to the groups that this caller may access. Roles currently apply to all groups.
+    fn scoped(&self, store: Store) -> ScopedStore {
+        ScopedStore::new(store, Scope::All)
     }
 
     /// Returns the notification channels. For viewers, URLs are reduced to their host, because they often
@@ -171,7 +177,9 @@ impl Caller {
         let (audit, now) = (&self.audit_context()?, app.now());
         let result = app
             .db
-            .write(|store, writer| async move { store.execute(&writer, audit, command, now).await })
+            .write(
+                |store, writer| async move { self.scoped(store).execute(&writer, audit, command, now).await },
+            )
             .await;
         self.log_command(result.is_ok());
         result
@@ -186,7 +194,7 @@ impl Caller {
     ) -> Result<(), ApiError> {
         let (audit, now) = (&self.audit_context()?, app.now());
         let deletion = app.db.delete(|store, writer| async move {
-            store.execute(&writer, audit, command, now).await.map(|_| ())
+            self.scoped(store).execute(&writer, audit, command, now).await.map(|_| ())
         });
         let result = deletion.await;
         self.log_command(result.is_ok());
@@ -201,7 +209,9 @@ impl Caller {
     ) -> Result<Applied<C::Output>, ApiError> {
         self.audit_context()?;
         let now = app.now();
-        app.db.write(|store, writer| async move { store.dry_run(&writer, command, now).await }).await
+        app.db
+            .write(|store, writer| async move { self.scoped(store).dry_run(&writer, command, now).await })
+            .await
     }
 
     /// Writes an audit log entry for a change that was made on this node, outside the database.

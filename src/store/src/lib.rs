@@ -44,6 +44,7 @@ mod read;
 mod retention;
 mod run_history;
 mod samples;
+mod scoped;
 mod self_monitoring;
 mod server;
 mod statements;
@@ -92,6 +93,7 @@ pub use read::{
 pub use retention::{Retention, SetRetention};
 pub use run_history::{RunHistoryReport, unpack_runs};
 pub use samples::{ModuleHistory, SampleReader, Samples};
+pub use scoped::{Scope, ScopedStore};
 pub use self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
 pub use server::ServerRow;
 pub use states::{LastSamples, States};

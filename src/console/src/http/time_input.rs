@@ -5,7 +5,7 @@ use elpis_monitor::time::{
     Direction, Unit, format_time, format_time_range, parse_duration_in, parse_time, parse_time_of_day,
     zone_name,
 };
-use elpis_store::Store;
+use elpis_store::ScopedStore;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
 use serde_json::Value;
@@ -53,7 +53,7 @@ pub(crate) struct ClusterClock {
 }
 
 impl ClusterClock {
-    pub(crate) async fn read(store: &Store, now: i64) -> Result<ClusterClock, ApiError> {
+    pub(crate) async fn read(store: &ScopedStore, now: i64) -> Result<ClusterClock, ApiError> {
         Ok(ClusterClock { now, zone: store.time_zone().await? })
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use elpis_monitor::AgentId;
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_store::{
-    AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, SetAgents, SettingsUpdate, Store,
+    AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, ScopedStore, SetAgents, SettingsUpdate,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -138,7 +138,12 @@ pub(crate) async fn copy_checks(
 
 /// Looks up the agent to change or delete. A bare ID is rejected, because the change may be irreversible.
 /// Deletion also rejects an alias, which may refer to another agent tomorrow.
-async fn find_for_change(store: &Store, key: &str, now: i64, action: &str) -> Result<AgentRow, ApiError> {
+async fn find_for_change(
+    store: &ScopedStore,
+    key: &str,
+    now: i64,
+    action: &str,
+) -> Result<AgentRow, ApiError> {
     let Some(row) = store.resolve_agent(key, now).await? else {
         let text = match store.agent(key, now).await? {
             Some(row) => format!(

@@ -15,7 +15,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_monitor::{AgentId, SettingValues};
-use elpis_store::{DeleteAgent, SetAgents, SettingsUpdate, Store};
+use elpis_store::{DeleteAgent, ScopedStore, SetAgents, SettingsUpdate};
 use maud::html;
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ pub(crate) async fn delete(
     Ok(flash::redirect_with("/agents", "deleted"))
 }
 
-async fn agent_selection(store: &Store, pairs: &FormPairs) -> Result<Selection<AgentId>, ApiError> {
+async fn agent_selection(store: &ScopedStore, pairs: &FormPairs) -> Result<Selection<AgentId>, ApiError> {
     if let Some(selected) = selected_objects(pairs, "agents", AgentId) {
         return Ok(selected);
     }

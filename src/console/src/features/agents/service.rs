@@ -2,11 +2,11 @@
 
 use crate::http::error::ApiError;
 use elpis_monitor::{AgentId, AgentSettings, SettingValues};
-use elpis_store::{AgentRow, SettingsUpdate, Store};
+use elpis_store::{AgentRow, ScopedStore, SettingsUpdate};
 
 /// Looks up the agent of an optional query parameter.
 pub(crate) async fn find_optional(
-    store: &Store,
+    store: &ScopedStore,
     key: Option<&str>,
     now: i64,
 ) -> Result<Option<AgentRow>, ApiError> {
@@ -15,7 +15,7 @@ pub(crate) async fn find_optional(
 }
 
 /// Looks up an agent by name, `id:ID` or alias. A bare ID also matches, so use this only for reads.
-pub(crate) async fn find_by_key(store: &Store, key: &str, now: i64) -> Result<AgentRow, ApiError> {
+pub(crate) async fn find_by_key(store: &ScopedStore, key: &str, now: i64) -> Result<AgentRow, ApiError> {
     let found = store.agent(key, now).await?;
     found.ok_or_else(|| {
         ApiError::not_found(format!("agent {key} not found; `elpis agent list` shows all agents"))
@@ -24,7 +24,7 @@ pub(crate) async fn find_by_key(store: &Store, key: &str, now: i64) -> Result<Ag
 
 /// Returns the agent's configurable settings.
 pub(crate) async fn load_settings(
-    store: &Store,
+    store: &ScopedStore,
     row: &AgentRow,
     now: i64,
 ) -> Result<AgentSettings, ApiError> {

@@ -9,7 +9,7 @@ use crate::http::time_input::TimeInput;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::time::Unit;
 use elpis_monitor::{AgentId, Module};
-use elpis_store::{AddChecks, ModuleRow, NewCheck, Store};
+use elpis_store::{AddChecks, ModuleRow, NewCheck, ScopedStore};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 
@@ -119,7 +119,7 @@ impl AgentIndex {
 
 /// Parses check requests and resolves their agents.
 pub(crate) async fn parse_requests(
-    store: &Store,
+    store: &ScopedStore,
     requests: Vec<AddCheckRequest>,
 ) -> Result<Vec<NewCheck>, ApiError> {
     let is_bulk = requests.len() > 1;

@@ -17,7 +17,7 @@ use elpis_monitor::format::format_number;
 use elpis_monitor::graph::{Point, Window};
 use elpis_monitor::time::{format_time_range, offset_at, zone_name};
 use elpis_monitor::{Module, ModuleId, Threshold, ValueKind};
-use elpis_store::{ModuleEvent, ModuleFilter, ModuleHistory, ModuleRow, Store};
+use elpis_store::{ModuleEvent, ModuleFilter, ModuleHistory, ModuleRow, ScopedStore};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -79,15 +79,14 @@ fn mark(event: ModuleEvent) -> Marker {
 
 impl ModuleGraph {
     pub(crate) async fn load(
-        store: &Store,
+        store: &ScopedStore,
         row: &ModuleRow,
         options: GraphOptions,
         now: i64,
     ) -> Result<ModuleGraph, ErrorPage> {
-        let reader = store.sample_reader();
         let points = store.graph_points().await?;
         let window = |span| Window::new(span, now, points).map_err(ApiError::bad_request);
-        let history = reader.module_history(&row.module, window(options.span)?).await?;
+        let history = store.module_history(&row.module, window(options.span)?).await?;
         let (mut lines, mut history_unavailable) = (vec![line("", &history)], history.history_unavailable);
         if options.compare_earlier {
             let shift_s = options.comparison_weeks() * 7 * 86_400;
@@ -95,7 +94,7 @@ impl ModuleGraph {
             let mut line = Series { class: "before".to_owned(), points: Vec::new(), last: None };
             if from >= shift_s {
                 let history =
-                    reader.module_history(&row.module, window((from - shift_s, to - shift_s))?).await?;
+                    store.module_history(&row.module, window((from - shift_s, to - shift_s))?).await?;
                 history_unavailable |= history.history_unavailable;
                 let shift_forward = |p: &Point| Point { from: p.from + shift_s, to: p.to + shift_s, ..*p };
                 (line.points, line.last) =
@@ -114,7 +113,7 @@ impl ModuleGraph {
                 ))
                 .into());
             }
-            let history = reader.module_history(&other.module, window(options.span)?).await?;
+            let history = store.module_history(&other.module, window(options.span)?).await?;
             history_unavailable |= history.history_unavailable;
             added_modules.push(other);
             lines.push(line(&format!("with-{}", added_modules.len()), &history));
@@ -122,7 +121,7 @@ impl ModuleGraph {
         let marks = match options.show_events {
             true => {
                 let (events, is_unavailable) =
-                    reader.module_events(row.module.id, options.span, MAX_EVENT_MARKERS).await?;
+                    store.module_events(row.module.id, options.span, MAX_EVENT_MARKERS).await?;
                 history_unavailable |= is_unavailable;
                 events.into_iter().map(mark).collect()
             }

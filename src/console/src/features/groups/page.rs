@@ -8,11 +8,16 @@ use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;
-use elpis_store::{AddGroup, DeleteGroup, Group, SetGroup, Store};
+use elpis_store::{AddGroup, DeleteGroup, Group, ScopedStore, SetGroup};
 use maud::html;
 use std::sync::Arc;
 
-async fn page(view: &View, store: &Store, input: &SettingValues, error: &str) -> Result<Response, ErrorPage> {
+async fn page(
+    view: &View,
+    store: &ScopedStore,
+    input: &SettingValues,
+    error: &str,
+) -> Result<Response, ErrorPage> {
     let groups = store.groups().await?;
     let overview = store.overview(view.now).await?;
     let agent_count = |id| overview.groups.iter().find(|row| row.id == id).map_or(0, |row| row.agents);

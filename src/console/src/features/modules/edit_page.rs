@@ -18,7 +18,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::setting::MODULE_SETTINGS;
 use elpis_monitor::{ModuleId, SettingValues};
-use elpis_store::{DeleteModule, ModulePattern, SetModules, SettingsUpdate, Store};
+use elpis_store::{DeleteModule, ModulePattern, ScopedStore, SetModules, SettingsUpdate};
 use maud::html;
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ pub(crate) async fn delete(
 }
 
 /// Returns the selected modules or, if none are selected, all that match the `name` and `agent` parameters.
-async fn module_selection(store: &Store, pairs: &FormPairs) -> Result<Selection<ModuleId>, ApiError> {
+async fn module_selection(store: &ScopedStore, pairs: &FormPairs) -> Result<Selection<ModuleId>, ApiError> {
     if let Some(selected) = selected_objects(pairs, "modules", ModuleId) {
         return Ok(selected);
     }

@@ -4,14 +4,14 @@ use crate::http::error::ApiError;
 use axum::http::HeaderName;
 use elpis_monitor::setting::{MODULE_SETTINGS, apply_changes};
 use elpis_monitor::{ModuleId, SettingValues, ThresholdPreview, preview_counts};
-use elpis_store::{ModuleRow, Store};
+use elpis_store::{ModuleRow, ScopedStore};
 
 /// Length of the history on which thresholds are previewed, in seconds.
 const PREVIEW_RANGE_S: i64 = 86_400;
 /// Maximum number of samples in a threshold preview.
 const MAX_PREVIEW_SAMPLES: u32 = 50_000;
 
-pub(crate) async fn find_by_id(store: &Store, id: ModuleId) -> Result<ModuleRow, ApiError> {
+pub(crate) async fn find_by_id(store: &ScopedStore, id: ModuleId) -> Result<ModuleRow, ApiError> {
     let row = store.module(id).await?;
     row.ok_or_else(|| {
         ApiError::not_found(format!("module {id} not found; `elpis module list` shows all modules"))
@@ -24,7 +24,7 @@ pub(crate) const HISTORY_UNREACHABLE_HEADER: HeaderName = HeaderName::from_stati
 
 /// Evaluates the last day's samples with other thresholds.
 pub(crate) async fn preview_thresholds(
-    store: &Store,
+    store: &ScopedStore,
     row: &ModuleRow,
     settings: &SettingValues,
     now: i64,

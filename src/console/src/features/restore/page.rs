@@ -8,12 +8,12 @@ use crate::ui::layout::View;
 use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_store::{ResumeAfterRestore, Store};
+use elpis_store::{ResumeAfterRestore, ScopedStore};
 use maud::{Markup, html};
 use std::sync::Arc;
 
 /// Renders the banner, which is empty unless something is still paused.
-pub(crate) async fn banner(view: &View, store: &Store) -> Result<Markup, ErrorPage> {
+pub(crate) async fn banner(view: &View, store: &ScopedStore) -> Result<Markup, ErrorPage> {
     let (pause, history) = (store.restore_pause().await?, store.history_settings().await?);
     let button = |choice: &str, action: &str| {
         let label =

@@ -8,11 +8,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_store::Store;
+use elpis_store::ScopedStore;
 use serde_json::json;
 use std::sync::Arc;
 
-async fn retention_response(store: &Store) -> ApiResult {
+async fn retention_response(store: &ScopedStore) -> ApiResult {
     let (retention, compaction) = (store.retention().await?, store.compaction().await?);
     let mut response = json!({
         "samples": retention.samples, "texts": retention.texts, "events": retention.events,

@@ -10,7 +10,9 @@ use crate::ui::{ErrorPage, flash, format, labelled_badge};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::ModuleType;
-use elpis_store::{CompactionSettings, CompactionSkipReason, RequestPurge, Retention, Store, StoreError};
+use elpis_store::{
+    CompactionSettings, CompactionSkipReason, RequestPurge, Retention, ScopedStore, StoreError,
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -31,7 +33,7 @@ pub(crate) struct RetentionOverview {
 }
 
 impl RetentionOverview {
-    pub(crate) async fn read(store: &Store, now: i64) -> Result<RetentionOverview, StoreError> {
+    pub(crate) async fn read(store: &ScopedStore, now: i64) -> Result<RetentionOverview, StoreError> {
         let (days, compaction) = (store.retention().await?, store.compaction().await?);
         let groups = store.groups().await?.into_iter().map(|group| group.name).collect();
         let modules = store.overview(now).await?.groups.iter().map(|group| group.counts.total()).sum();

@@ -11,13 +11,13 @@ use crate::ui::{ErrorPage, flash, relative_time};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::{Role, SettingValues};
-use elpis_store::{Store, UserRow};
+use elpis_store::{ScopedStore, UserRow};
 use maud::html;
 use std::sync::Arc;
 
 async fn page(
     view: &View,
-    store: &Store,
+    store: &ScopedStore,
     input: &SettingValues,
     new_credentials: Option<(&str, &str)>,
     error: &str,

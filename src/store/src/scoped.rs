@@ -1,0 +1,154 @@
+//! The store as seen by one caller. Every read and every command on behalf of a user passes through here, so
+//! this is where access is limited to the caller's scope.
+
+use crate::{
+    AgentFilter, AgentOrder, AgentRow, AlertingConfig, Applied, AuditChange, AuditContext, AuditFilter,
+    AuditRow, BackupSettings, Command, CommandResult, CommitError, CompactionSettings, CompoundAlert,
+    DatabaseDiagnostics, DeliverySettings, EventFilter, EventList, EventRow, GeneralSettings, Group,
+    HistoryProgress, HistorySettings, JobRow, LinkedProblem, ModuleAlert, ModuleEvent, ModuleFilter,
+    ModuleHistory, ModulePattern, ModuleRow, NotificationChannel, NotificationFilter, NotificationRow,
+    Overview, ProblemPage, ProblemQuery, PurgeCount, PurgeSelection, RestorePause, Retention, RuleSettings,
+    RunHistoryReport, SampleSizes, Samples, Secret, ServerRow, Store, StoreError, UndeliveredSummary, User,
+    UserRow, Writer,
+};
+use elpis_monitor::graph::Window;
+use elpis_monitor::{
+    AgentId, AgentInfo, AgentOverrides, Module, ModuleId, PartialResult, RollupStatus, Status, Value,
+};
+use jiff::tz::TimeZone;
+use std::collections::HashMap;
+
+type Result<T, E = StoreError> = std::result::Result<T, E>;
+
+/// The agent groups that a caller may read and change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// All groups.
+    All,
+}
+
+/// A store that is limited to a [`Scope`]. It deliberately gives no access to the underlying [`Store`].
+#[derive(Clone, Debug)]
+pub struct ScopedStore {
+    store: Store,
+    scope: Scope,
+}
+
+/// Declares reads that delegate to the method of the same name on `$target`. Every match on the scope in this
+/// file is exhaustive, so a new variant does not compile until each read and command handles it.
+macro_rules! reads {
+    ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
+        #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ") within the scope.")]
+        pub async fn $name(&self, $($arg: $arg_type),*) -> $output {
+            let $store = &self.store;
+            match self.scope {
+                Scope::All => $target.$name($($arg),*).await,
+            }
+        }
+    )+};
+}
+
+impl ScopedStore {
+    /// Limits `store` to `scope`.
+    pub fn new(store: Store, scope: Scope) -> ScopedStore {
+        ScopedStore { store, scope }
+    }
+
+    /// Executes a command within the scope.
+    ///
+    /// # Errors
+    /// See [`Store::execute`].
+    pub async fn execute<C: Command>(
+        &self,
+        writer: &Writer,
+        context: &AuditContext,
+        command: &C,
+        now: i64,
+    ) -> Result<CommandResult<C::Output>, CommitError> {
+        match self.scope {
+            Scope::All => self.store.execute(writer, context, command, now).await,
+        }
+    }
+
+    /// Returns what a command would change within the scope, without changing it.
+    ///
+    /// # Errors
+    /// See [`Store::dry_run`].
+    pub async fn dry_run<C: Command>(
+        &self,
+        writer: &Writer,
+        command: &C,
+        now: i64,
+    ) -> Result<Applied<C::Output>, CommitError> {
+        match self.scope {
+            Scope::All => self.store.dry_run(writer, command, now).await,
+        }
+    }
+
+    reads! {
+        Store, |store| store;
+        agent(key: &str, now: i64) -> Result<Option<AgentRow>>;
+        agent_info(agent: AgentId) -> Result<AgentInfo>;
+        agent_names() -> Result<Vec<(AgentId, String, String)>>;
+        agent_overrides(agent: AgentId) -> Result<AgentOverrides>;
+        agents(filter: &AgentFilter, now: i64) -> Result<Vec<AgentRow>>;
+        alerting(known: Option<u64>) -> Result<Option<AlertingConfig>>;
+        aliases_by_address(addresses: &[&str]) -> Result<HashMap<String, String>>;
+        all_agent_overrides() -> Result<HashMap<AgentId, AgentOverrides>>;
+        audit(filter: &AuditFilter) -> Result<Vec<AuditRow>>;
+        audit_detail(id: u64) -> Result<Vec<AuditChange>>;
+        backup_settings() -> Result<BackupSettings>;
+        certificates() -> Result<Vec<(String, Secret)>>;
+        channels() -> Result<Vec<NotificationChannel>>;
+        check_run_history(from: i64, to: i64) -> Result<RunHistoryReport>;
+        compaction() -> Result<CompactionSettings>;
+        compounds() -> Result<Vec<CompoundAlert>>;
+        count_purge(selection: &PurgeSelection) -> Result<PurgeCount>;
+        delivery_settings() -> Result<DeliverySettings>;
+        diagnostics() -> Result<DatabaseDiagnostics>;
+        event_list(filter: &EventFilter) -> Result<EventList>;
+        events(filter: &EventFilter) -> Result<Vec<EventRow>>;
+        find_agents(name: &str) -> Result<Vec<(AgentId, String)>>;
+        find_modules(filter: &ModulePattern) -> Result<Vec<(ModuleId, String, String)>>;
+        first_scheduled() -> Result<Option<i64>>;
+        general_settings() -> Result<GeneralSettings>;
+        graph_points() -> Result<u32>;
+        groups() -> Result<Vec<Group>>;
+        history(module: &Module, from: i64, to: i64, limit: u32) -> Result<Vec<(i64, Value)>>;
+        history_progress(history: &HistorySettings) -> Result<HistoryProgress>;
+        history_settings() -> Result<HistorySettings>;
+        host_name() -> Result<String>;
+        jobs() -> Result<Vec<JobRow>>;
+        linked_problems(token: &str) -> Result<Option<(String, Vec<LinkedProblem>)>>;
+        list_modules(filter: &ModulePattern, state: Option<Status>, limit: u32, offset: u32) -> Result<Vec<ModuleRow>>;
+        module(id: ModuleId) -> Result<Option<ModuleRow>>;
+        module_alerts(row: &ModuleRow) -> Result<Vec<ModuleAlert>>;
+        modules(filter: &ModuleFilter) -> Result<Vec<ModuleRow>>;
+        modules_by_severity(agent: AgentId, search: &str, limit: u32, offset: u32) -> Result<Vec<ModuleRow>>;
+        modules_of_problems(ids: &[ModuleId], now: i64) -> Result<Vec<ModuleId>>;
+        monitors_anything() -> Result<bool>;
+        notifications(filter: &NotificationFilter) -> Result<Vec<NotificationRow>>;
+        operating_systems() -> Result<Vec<(u16, String)>>;
+        overview(now: i64) -> Result<Overview>;
+        problems(now: i64, query: ProblemQuery) -> Result<ProblemPage>;
+        ranked_agents(filter: &AgentFilter, order: AgentOrder, state: Option<RollupStatus>, now: i64) -> Result<Vec<AgentRow>>;
+        resolve_agent(key: &str, now: i64) -> Result<Option<AgentRow>>;
+        restore_pause() -> Result<RestorePause>;
+        retention() -> Result<Retention>;
+        rules() -> Result<Vec<RuleSettings>>;
+        sample_sizes() -> Result<SampleSizes>;
+        samples(module: &Module, from: i64, to: i64, max: u32) -> Result<Samples>;
+        saved_state_text(writer: &Writer) -> Result<Option<String>>;
+        servers() -> Result<Vec<ServerRow>>;
+        time_zone() -> Result<TimeZone>;
+        undelivered(now: i64) -> Result<Vec<UndeliveredSummary>>;
+        user(name: &str) -> Result<Option<User>>;
+        users() -> Result<Vec<UserRow>>;
+    }
+
+    reads! {
+        SampleReader, |store| store.sample_reader();
+        module_events(module: ModuleId, (from, to): (i64, i64), max_rows: u32) -> PartialResult<Vec<ModuleEvent>>;
+        module_history(module: &Module, window: Window) -> Result<ModuleHistory>;
+    }
+}
