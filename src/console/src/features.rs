@@ -115,6 +115,32 @@ mod tests {
     }
 
     #[test]
+    fn openapi_keeps_released_routes_with_their_operation_ids() {
+        let document = crate::http::openapi::document(FEATURES);
+        let paths = &document["paths"];
+        let (released, current) =
+            (&paths["/api/v1/alerts/ways/{name}"]["put"], &paths["/api/v1/alerts/channels/{name}"]["put"]);
+        assert_eq!(released["operationId"], "alert_way_set");
+        assert_eq!(released["deprecated"], true);
+        assert_eq!(current["operationId"], "alert_channel_set");
+        assert!(current["deprecated"].is_null());
+        assert_eq!(released["requestBody"], current["requestBody"]);
+        let mut ids = HashSet::new();
+        for operation in
+            paths.as_object().unwrap().values().flat_map(|path| path.as_object().unwrap().values())
+        {
+            assert!(ids.insert(operation["operationId"].as_str().unwrap()), "duplicate ID: {operation}");
+        }
+    }
+
+    #[test]
+    fn renamed_operations_exist() {
+        for (stored, _) in crate::RENAMED_OPERATIONS {
+            assert!(crate::operations::Operation::by_name(stored).is_some(), "{stored}");
+        }
+    }
+
+    #[test]
     fn menu_entries_link_to_a_page_of_their_feature() {
         for feature in FEATURES {
             for entry in feature.menu {

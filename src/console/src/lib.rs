@@ -15,6 +15,7 @@
 
 mod app;
 mod auth;
+mod compat;
 mod feature;
 mod features;
 mod health;
@@ -25,6 +26,7 @@ mod node_status;
 pub mod operations;
 mod ui;
 
+pub use compat::{RENAMED_OPERATIONS, command_name};
 pub use features::checks::parse as parse_check;
 pub use features::update::download::{Download, DownloadOutcome, download};
 

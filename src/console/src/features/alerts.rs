@@ -20,14 +20,14 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/alerts", &LIST_RULES, get(page::show)),
         page!("/settings/compound", &SET_COMPOUND, get(page::compound)),
         page!("/settings/rule", &SET_RULE, get(page::rule)),
-        page!("/settings/way", &SET_CHANNEL, get(page::channel)),
+        page!("/settings/channel", &SET_CHANNEL, get(page::channel)),
     ],
     forms: &[
         page!("/settings/alerts", &SET_DELIVERY, post(page::submit)),
         page!("/settings/alerts/setup", &SETUP, post(page::setup)),
         page!("/settings/compound", &SET_COMPOUND, post(page::set_compound), actions: [("delete", &DELETE_COMPOUND)]),
         page!("/settings/rule", &SET_RULE, post(page::set_rule), actions: [("delete", &DELETE_RULE)]),
-        page!("/settings/way", &SET_CHANNEL, post(page::set_channel), actions: [("delete", &DELETE_CHANNEL), ("test", &TEST)]),
+        page!("/settings/channel", &SET_CHANNEL, post(page::set_channel), actions: [("delete", &DELETE_CHANNEL), ("test", &TEST)]),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 10, "/settings/alerts", "Rules and channels")
         .with_loader(summary)],
@@ -43,13 +43,13 @@ operations! {
          send no data");
     TEST = op!("alert test", POST "/api/v1/alerts/test", Change, api::test, || vec![body("way", FieldType::Text, "Channel name; empty = all channels")],
         "Send a test notification");
-    LIST_CHANNELS = op!("alert ways", GET "/api/v1/alerts/ways", Read, api::list_channels, NO_PARAMS, "List notification channels");
+    LIST_CHANNELS = op!("alert ways", GET "/api/v1/alerts/channels", Read, api::list_channels, NO_PARAMS, "List notification channels");
     LIST_COMMANDS = op!("alert commands", GET "/api/v1/alerts/commands", Read, api::commands, NO_PARAMS,
         "List the alert commands on the responding node, with the channels that use them");
-    SET_CHANNEL = op!("alert way set", PUT "/api/v1/alerts/ways/{name}", Change, api::put_channel,
+    SET_CHANNEL = op!("alert way set", PUT "/api/v1/alerts/channels/{name}", Change, api::put_channel,
         || std::iter::once(path("name", "Channel name")).chain(settings(ParamLocation::Body, CHANNEL_SETTINGS)).collect(),
         "Add or change a notification channel");
-    DELETE_CHANNEL = op!("alert way delete", DELETE "/api/v1/alerts/ways/{name}", Change, api::delete_channel,
+    DELETE_CHANNEL = op!("alert way delete", DELETE "/api/v1/alerts/channels/{name}", Change, api::delete_channel,
         || vec![path("name", "Channel name")], "Delete a notification channel that no rule uses");
     LIST_RULES = op!("alert rules", GET "/api/v1/alerts/rules", Read, api::list_rules, NO_PARAMS, "List alert rules");
     SET_RULE = op!("alert rule set", PUT "/api/v1/alerts/rules/{name}", Change, api::put_rule,
@@ -68,7 +68,7 @@ operations! {
         "Show the notification delivery settings: SMTP server, sender and console URL");
     SET_DELIVERY = op!("alert delivery set", PATCH "/api/v1/alerts/delivery", Change, api::set_delivery,
         || settings(ParamLocation::Body, DELIVERY_SETTINGS).collect(), "Change the notification delivery settings");
-    RECIPIENTS = op!("alert who", GET "/api/v1/modules/{id}/who", Read, api::recipients, || vec![MODULE_ID],
+    RECIPIENTS = op!("alert who", GET "/api/v1/modules/{id}/recipients", Read, api::recipients, || vec![MODULE_ID],
         "Show who would be notified of a module's problem, without sending anything");
 }
 

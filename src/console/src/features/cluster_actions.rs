@@ -13,11 +13,11 @@ use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
-    pages: &[page!("/cluster/orders", &PERFORM, get(page::show))],
-    forms: &[page!("/cluster/orders", &PERFORM, post(page::submit))],
+    pages: &[page!("/cluster/actions", &PERFORM, get(page::show))],
+    forms: &[page!("/cluster/actions", &PERFORM, post(page::submit))],
     menu: &[
-        MenuEntry::new(Menu::Cluster, 80, "/cluster/orders", "Actions"),
-        MenuEntry::new(Menu::Settings(Topic::System), 30, "/cluster/orders", "Cluster actions")
+        MenuEntry::new(Menu::Cluster, 80, "/cluster/actions", "Actions"),
+        MenuEntry::new(Menu::Settings(Topic::System), 30, "/cluster/actions", "Cluster actions")
             .with_summary("add, drain and remove nodes; manage virtual IPs"),
     ],
     ..Feature::EMPTY

@@ -24,7 +24,7 @@ operations! {
         "List the cluster-wide jobs with their last and next runs");
     RUN = op!("job run", POST "/api/v1/jobs/{name}/run", Change, api::run, || vec![path("name", "Job name")],
         "Run a job now, on its assigned node");
-    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/maintenance", Change, api::run_housekeeping,
+    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/housekeeping", Change, api::run_housekeeping,
         || vec![body("force", FieldType::Boolean, "If housekeeping is already running, run it again afterwards"),
             body("no_compaction", FieldType::Boolean, "Skip downsampling")],
         "Run the hourly housekeeping now; the job list shows the result");

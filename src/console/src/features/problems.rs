@@ -19,7 +19,7 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[page!("/", &LIST, get(page::show))],
     forms: &[
         page!("/problems/ack", &ACK, post(page::acknowledge)),
-        page!("/problems/release", &UNACK, post(page::unacknowledge)),
+        page!("/problems/unack", &UNACK, post(page::unacknowledge)),
     ],
     menu: &[MenuEntry::new(Menu::Main, 10, "/", "Problems")],
     public_routes: || {

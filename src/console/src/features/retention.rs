@@ -15,21 +15,23 @@ use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
-    pages: &[page!("/settings/keep", &SHOW, get(page::show)), page!("/cluster/keep", &SHOW, get(page::show))],
+    pages: &[
+        page!("/settings/retention", &SHOW, get(page::show)),
+        page!("/cluster/retention", &SHOW, get(page::show)),
+    ],
     forms: &[
-        page!("/settings/keep", &SET, post(page::submit)),
+        page!("/settings/retention", &SET, post(page::submit)),
         page!("/settings/purge", &PURGE, post(page::submit_purge)),
-        page!("/cluster/keep", &SET, post(page::submit)),
+        page!("/cluster/retention", &SET, post(page::submit)),
     ],
-    menu: &[
-        MenuEntry::new(Menu::Settings(Topic::Data), 10, "/settings/keep", "Retention").with_loader(summary)
-    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 10, "/settings/retention", "Retention")
+        .with_loader(summary)],
     ..Feature::EMPTY
 };
 
 operations! {
-    SHOW = op!("database keep show", GET "/api/v1/keep", Read, api::show, NO_PARAMS, "Show the data retention periods, in days");
-    SET = op!("database keep", POST "/api/v1/keep", Change, api::set,
+    SHOW = op!("database keep show", GET "/api/v1/retention", Read, api::show, NO_PARAMS, "Show the data retention periods, in days");
+    SET = op!("database keep", POST "/api/v1/retention", Change, api::set,
         || vec![body("samples", FieldType::Duration, "Retention of numeric samples; 0 = forever"), body("texts", FieldType::Duration, "Retention of text samples; 0 = forever"),
             body("events", FieldType::Duration, "Retention of events; 0 = forever"),
             body("compact_after", FieldType::Duration, "Age after which numeric samples are downsampled; 0 = never"),

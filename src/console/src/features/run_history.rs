@@ -9,7 +9,7 @@ use elpis_monitor::Permission::Read;
 pub(super) static FEATURE: Feature = Feature { operations: OPERATIONS, ..Feature::EMPTY };
 
 operations! {
-    CHECK = op!("ledger check", GET "/api/v1/ledger", Read, api::check,
+    CHECK = op!("ledger check", GET "/api/v1/run-history", Read, api::check,
         || vec![FROM, TO],
         "Check the run history: count the check runs that were due, recorded, missed and recorded twice");
 }

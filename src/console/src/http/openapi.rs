@@ -1,6 +1,7 @@
 //! Generates the OpenAPI document from the features' operations.
 
 use super::operation::{Field, ParamLocation};
+use crate::compat;
 use crate::feature::Feature;
 use elpis_monitor::Permission;
 use elpis_monitor::setting::FieldType;
@@ -45,9 +46,7 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
             .chain(fields_in(ParamLocation::Query).into_iter().map(|field| parameter("query", field)))
             .collect();
         let mut operation = json!({
-            "operationId": op.name.replace([' ', '-'], "_"),
             "summary": op.help,
-            "tags": [op.name.split(' ').next().unwrap_or_default()],
             "parameters": parameters,
             "responses": {
                 "2XX": { "description": "Success", "content": { "application/json": { "schema": {} } } },
@@ -65,8 +64,21 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
         if op.permission != Permission::Read {
             operation["security"] = json!([{ "session": [], "csrf": [] }]);
         }
-        let path = paths.entry(op.path).or_insert_with(|| json!({}));
-        path[op.method.to_lowercase()] = operation;
+        let mut add = |path: &str, name: &str, mut operation: Value| {
+            operation["operationId"] = name.replace([' ', '-'], "_").into();
+            operation["tags"] = json!([name.split(' ').next().unwrap_or_default()]);
+            paths.entry(path).or_insert_with(|| json!({}))[op.method.to_lowercase()] = operation;
+        };
+        match compat::released_path(op.path) {
+            None => add(op.path, op.name, operation),
+            // Generated clients depend on the released operation ID, so it stays with the released path.
+            Some(released) => {
+                add(op.path, compat::command_name(op.name), operation.clone());
+                operation["deprecated"] = true.into();
+                operation["description"] = format!("Deprecated: use {} {}.", op.method, op.path).into();
+                add(released, op.name, operation);
+            }
+        }
     }
     json!({
         "openapi": "3.1.0",

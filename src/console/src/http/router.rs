@@ -5,6 +5,7 @@ use super::json::{MAX_BODY_BYTES, not_found};
 use super::retry;
 use crate::app::App;
 use crate::auth::{require_permission, sign_in};
+use crate::compat;
 use crate::feature::Page;
 use crate::health::healthz;
 use crate::ui::{ErrorPage, assets, set_theme};
@@ -24,7 +25,9 @@ fn api_routes(app: &Arc<App>, local: bool) -> Router<Arc<App>> {
     let operations = app.features.iter().flat_map(|feature| feature.operations);
     let mut router = Router::new();
     for operation in operations.filter(|operation| local || !operation.local) {
-        router = router.route(operation.path, require_permission(app, operation, &[], (operation.handler)()));
+        for path in compat::all_paths(operation.path) {
+            router = router.route(path, require_permission(app, operation, &[], (operation.handler)()));
+        }
     }
     router.layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
 }
@@ -32,8 +35,10 @@ fn api_routes(app: &Arc<App>, local: bool) -> Router<Arc<App>> {
 fn page_routes(app: &Arc<App>, pages: impl Iterator<Item = &'static Page>) -> Router<Arc<App>> {
     let mut router = Router::new();
     for page in pages {
-        router =
-            router.route(page.path, require_permission(app, page.operation, page.actions, (page.handler)()));
+        for path in compat::all_paths(page.path) {
+            router =
+                router.route(path, require_permission(app, page.operation, page.actions, (page.handler)()));
+        }
     }
     router
 }

@@ -35,7 +35,7 @@ async fn render_page(
     let local_s = app.now() + local_offset_s(&store, app.now()).await?;
     let commands = service::list(app, &store.channels().await?).await;
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Alerts" } span.sub { "rules, notification channels and delivery" } a.end href="/messages" { "Notifications" } }
+        (breadcrumbs()) div.head { h1 { "Alerts" } span.sub { "rules, notification channels and delivery" } a.end href="/notifications" { "Notifications" } }
         div.stack {
         section.panel {
             header { h2 { "Rules" } @if view.may_change() && !channels.is_empty() { a.button.end href="/settings/rule" { "Add a rule" } } }
@@ -58,7 +58,7 @@ async fn render_page(
             } } }
         }
         section.panel {
-            header { h2 { "Notification channels" } @if view.may_change() { a.button.end href="/settings/way" { "Add a channel" } } }
+            header { h2 { "Notification channels" } @if view.may_change() { a.button.end href="/settings/channel" { "Add a channel" } } }
             @if channels.is_empty() { div.empty { strong { "No channels yet" } "A channel sends notifications to an email address, or to a service such as Slack or ntfy." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Notification channels" { table { tbody { @for channel in &channels { (channel_row(view, channel, OnCallShift::at(&channels, channel, local_s))) } } } } }
         }
@@ -100,7 +100,7 @@ fn command_row(command: &AlertCommand) -> Markup {
         td {
             @if command.channels.is_empty() { span.muted { "no channel" } }
             @for (index, name) in command.channels.iter().enumerate() {
-                @if index > 0 { ", " } a href={"/settings/way?name=" (url_encode(name))} { (name) }
+                @if index > 0 { ", " } a href={"/settings/channel?name=" (url_encode(name))} { (name) }
             }
         }
     } }
@@ -151,12 +151,12 @@ fn channel_row(view: &View, channel: &NotificationChannel, on_call: Option<OnCal
     // A webhook URL is a credential: anyone who knows it can post to the service.
     let to = redact_target(&channel.target);
     html! { tr {
-        td.name { a href={"/settings/way?name=" (url_encode(&channel.name))} { (channel.name) } small { (ellipsize(&to, 120)) } }
+        td.name { a href={"/settings/channel?name=" (url_encode(&channel.name))} { (channel.name) } small { (ellipsize(&to, 120)) } }
         td {
             @if channel.disabled { (labelled_badge("not_init", "disabled")) }
             @else if let Some(on_call) = on_call { "on call: " (on_call.channel.name) small { "until " (format_utc(on_call.until, "%a %d %b, %H:%M")) } }
         }
-        @if view.may_change() { td.num { form method="post" action="/settings/way" {
+        @if view.may_change() { td.num { form method="post" action="/settings/channel" {
             (view.csrf()) input type="hidden" name="name" value=(channel.name);
             button.button name="order" value="test" disabled[!view.writable] { "Send test" }
         } } }
@@ -193,7 +193,7 @@ pub(crate) async fn setup(
         .for_operation(&TEST)?
         .execute(&app, &TestChannels { channel: String::new(), now_ms: app.now_ms() })
         .await?;
-    Ok(flash::redirect_with("/messages", "tested"))
+    Ok(flash::redirect_with("/notifications", "tested"))
 }
 
 #[derive(Default, Deserialize)]
@@ -292,7 +292,7 @@ async fn render_form(
             let name = if channel.is_some() { name } else { "" };
             ObjectForm {
                 title: "channel",
-                action: "/settings/way",
+                action: "/settings/channel",
                 name,
                 settings: CHANNEL_SETTINGS,
                 object,
@@ -339,7 +339,7 @@ async fn save(kind: ObjectKind, view: &View, app: &App, input: SettingValues) ->
         }
         ObjectKind::Channel if caller.performs(&TEST) => {
             caller.execute(app, &TestChannels { channel: name, now_ms: app.now_ms() }).await?;
-            return Ok(flash::redirect_with("/messages", "tested"));
+            return Ok(flash::redirect_with("/notifications", "tested"));
         }
         ObjectKind::Compound => {
             caller.execute(app, &PutCompound { name: name.clone(), values }).await.map(|_| "saved")

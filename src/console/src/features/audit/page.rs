@@ -2,6 +2,7 @@
 
 use crate::app::App;
 use crate::auth::sign_in::{CsrfForm, safe_redirect_path};
+use crate::compat::command_name;
 use crate::http::query::Query;
 use crate::ui::flash::redirect_with;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
@@ -54,7 +55,7 @@ pub(crate) async fn show(
         html! { tr {
             td.nowrap { time datetime=(format_utc(row.timestamp, "%Y-%m-%dT%H:%M:%SZ")) { (format_utc(row.timestamp, "%Y-%m-%d %H:%M:%S")) } }
             td.name { (ellipsize(&row.user, 80)) small { (row.source) @if !row.address.is_empty() { " from " (row.address) } } }
-            td { (row.operation) @if row.refused { " " (labelled_badge("critical", "rejected")) } }
+            td { (command_name(&row.operation)) @if row.refused { " " (labelled_badge("critical", "rejected")) } }
             td.text { (ellipsize(&row.summary, 400)) }
             @if view.may_change() { td {
                 @if !row.refused && row.objects > 0 && matches!(row.operation.as_str(), "module set" | "module set many" | "agent set" | "agent set many" | "undo") {

@@ -94,7 +94,7 @@ impl View {
             @if !message.is_empty() { p.note role="status" { (message) } }
             section.panel.account {
                 header { h2 { "Run an action" } span.muted { "enter the node's name to confirm" } }
-                form.pad method="post" action="/cluster/orders" {
+                form.pad method="post" action="/cluster/actions" {
                     @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
                     (self.csrf())
                     label { "Action"
@@ -111,7 +111,7 @@ impl View {
                 }
             }
             p.muted { "CLI: " code { "elpis node drain NAME" } ", " code { "elpis database switchover NAME" } ". API: " code { "POST /api/v1/cluster/ACTION" } "." }
-            p.muted { "If a disk is filling up, review the " a href="/cluster/keep" { "retention settings" } "." }
+            p.muted { "If a disk is filling up, review the " a href="/cluster/retention" { "retention settings" } "." }
             p.muted { "If an appliance cannot be reached in any other way, use its " a href="/cluster/emergency" { "emergency login" } "." }
         };
         // No auto-refresh: it would discard form input.

@@ -45,7 +45,7 @@ impl View {
     /// one. `code` is set only right after generating it.
     pub(crate) fn emergency_page(&self, node: &str, created_at: Option<i64>, code: Option<&str>) -> Response {
         let body = html! {
-            div.head { h1 { "Emergency login for " (node) } a href="/cluster/orders" { "Back to actions" } }
+            div.head { h1 { "Emergency login for " (node) } a href="/cluster/actions" { "Back to actions" } }
             @if let Some(code) = code {
                 p.note role="status" { "The code is " strong.mono { (code) } ". It is shown only once. Store it somewhere you can reach when this console is \
                  unavailable." }

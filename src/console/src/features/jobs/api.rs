@@ -36,7 +36,7 @@ struct HousekeepingRequest {
     no_compaction: bool,
 }
 
-/// `POST /api/v1/maintenance`: starts housekeeping and returns the names of the started jobs. The job list
+/// `POST /api/v1/housekeeping`: starts housekeeping and returns the names of the started jobs. The job list
 /// shows their results.
 pub(crate) async fn run_housekeeping(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let HousekeepingRequest { force, no_compaction } = parse_body(&body)?;

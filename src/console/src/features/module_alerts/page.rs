@@ -85,7 +85,7 @@ pub(crate) async fn force(
     view.caller.execute(&app, &command).await?;
     Ok(flash::redirect_with_text(
         &view,
-        "/messages",
+        "/notifications",
         "The rule has fired. The status of its notifications appears here in a moment.",
     ))
 }

@@ -49,7 +49,7 @@ pub(crate) async fn show(
     let body = html! {
         div.head { h1 { "Notifications" } span.sub { "delivery log" } @if view.may_change() { a.end href="/settings/alerts" { "Alert settings" } } }
         div.tools.under { nav.chips aria-label="Filter" { @for (value, label) in STATE_FILTERS {
-            a href={"/messages?state=" (value)} aria-current=[(state == value).then_some("true")] { (label) }
+            a href={"/notifications?state=" (value)} aria-current=[(state == value).then_some("true")] { (label) }
         } } }
         section.panel {
             @if rows.is_empty() { div.empty { strong { "No notifications" } "Alert notifications are listed here with their delivery status." } }
@@ -64,7 +64,7 @@ pub(crate) async fn show(
                     td.text.less { @if row.state == "sent" { (ellipsize(&row.result, 200)) } }
                 } } }
             } } }
-            @if let Some(last) = older_cursor { nav.pager aria-label="More notifications" { a.button href={"/messages?state=" (state) "&before=" (last)} rel="next" { "Older" } } }
+            @if let Some(last) = older_cursor { nav.pager aria-label="More notifications" { a.button href={"/notifications?state=" (state) "&before=" (last)} rel="next" { "Older" } } }
         }
     };
     let live = LiveUpdate::Refresh(if query.before.is_some() { 0 } else { 5 });
@@ -74,10 +74,10 @@ pub(crate) async fn show(
 /// Renders the Resend and Dismiss buttons for a notification that failed or needs review.
 fn review_buttons(view: &View, row: &NotificationRow) -> Markup {
     let needs_action = view.may_change() && ["failed", "held"].contains(&row.state.as_str());
-    html! { @if needs_action { form.tools method="post" action={"/messages/" (row.id) "/resend"} {
+    html! { @if needs_action { form.tools method="post" action={"/notifications/" (row.id) "/resend"} {
         (view.csrf())
         button.button disabled[!view.writable] { "Resend" }
-        button.button.quiet formaction={"/messages/" (row.id) "/dismiss"} disabled[!view.writable] { "Dismiss" }
+        button.button.quiet formaction={"/notifications/" (row.id) "/dismiss"} disabled[!view.writable] { "Dismiss" }
     } } }
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn resend(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &ReviewNotification::Resend(id, app.now_ms())).await?;
-    Ok(flash::redirect_with("/messages", "resent"))
+    Ok(flash::redirect_with("/notifications", "resent"))
 }
 
 pub(crate) async fn dismiss(
@@ -98,7 +98,7 @@ pub(crate) async fn dismiss(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &ReviewNotification::Dismiss(id)).await?;
-    Ok(flash::redirect_with("/messages", "dismissed"))
+    Ok(flash::redirect_with("/notifications", "dismissed"))
 }
 
 fn subject(row: &NotificationRow) -> Markup {

@@ -135,7 +135,7 @@ fn warnings(view: &View, undelivered: &[UndeliveredSummary]) -> Markup {
             @for one in undelivered.iter().take(8) {
                 p { strong { (one.count) @if one.count == 1 { " notification" } @else { " notifications" } " via " (one.channel) " could not be delivered. " } (ellipsize(&one.reason, 300)) }
             }
-            a href="/messages" { "View notifications" }
+            a href="/notifications" { "View notifications" }
         } }
         @if !list.is_empty() { ul.note { @for text in list.iter().take(8) { li { (text) } } } }
     }
@@ -153,7 +153,7 @@ fn notification_setup_form(view: &View) -> Markup {
                      recovers." } }
                     div.field { label for="setup-relay" { "SMTP server" } input #setup-relay name="relay" required maxlength="500" autocomplete="off" placeholder="smtp://mail.example.org:587"; small { "Your outgoing mail server. If it requires a password, use the " a href="/settings/alerts" { "delivery settings" } "." } }
                 }
-                div.tools { button.button.main disabled[!view.writable] { "Enable email alerts" } a.button.quiet href="/settings/way" { "Use a chat service instead" } }
+                div.tools { button.button.main disabled[!view.writable] { "Enable email alerts" } a.button.quiet href="/settings/channel" { "Use a chat service instead" } }
             }
         }
     }
@@ -283,7 +283,7 @@ fn acknowledgement_cell(view: &View, problem: &Problem, first: ModuleId) -> Mark
         @match &problem.acknowledgement {
             Some(owner) => { div.acts {
                 span.have { strong { (owner.user) } small { @if owner.note.is_empty() { "until resolved" } @else { "“" (ellipsize(&owner.note, 120)) "”" } } }
-                @if view.may_change() { form method="post" action="/problems/release" { (hidden) button.button disabled[!view.writable] { "Unacknowledge" } } }
+                @if view.may_change() { form method="post" action="/problems/unack" { (hidden) button.button disabled[!view.writable] { "Unacknowledge" } } }
             } }
             None if view.may_change() => { form.acts method="post" action="/problems/ack" {
                 (hidden)

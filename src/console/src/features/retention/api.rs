@@ -24,12 +24,12 @@ async fn retention_response(store: &ScopedStore) -> ApiResult {
     Ok(Json(response).into_response())
 }
 
-/// `GET /api/v1/keep`: returns the retention in days; 0 means forever.
+/// `GET /api/v1/retention`: returns the retention in days; 0 means forever.
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     retention_response(&caller.store(&app)?).await
 }
 
-/// `POST /api/v1/keep {"texts": 3}`.
+/// `POST /api/v1/retention {"texts": 3}`.
 pub(crate) async fn set(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     save(&caller, &app, &parse_body(&body)?).await?;
     retention_response(&caller.store(&app)?).await

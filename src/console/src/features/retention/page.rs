@@ -149,7 +149,7 @@ impl View {
             @if saved { p.note role="status" { "Saved. Expired data will be deleted within an hour." } }
             section.panel.account {
                 header { h2 { "Retention periods" } span.muted { "in days, or with a unit such as 6 weeks; 0 = forever" } }
-                form.pad method="post" action="/cluster/keep" {
+                form.pad method="post" action="/cluster/retention" {
                     @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
                     (self.csrf())
                     @for (name, label, days) in fields {
@@ -162,7 +162,7 @@ impl View {
                 }
             }
             @if self.may_change() { (self.purge_form(retention)) }
-            p.muted { "CLI: " code { "elpis database retention --texts DAYS" } ". API: " code { "POST /api/v1/keep" } "." }
+            p.muted { "CLI: " code { "elpis database retention --texts DAYS" } ". API: " code { "POST /api/v1/retention" } "." }
         };
         // No auto-refresh: it would discard form input.
         self.render("Retention", "Cluster", &LiveUpdate::Refresh(0), &body)
@@ -188,7 +188,7 @@ impl View {
         let (scope, counts) = (&command.description, command.counts);
         let rows = counts.rows();
         let body = html! {
-            div.head { h1 { "Purge data" } a href="/settings/keep" { "Back to retention" } }
+            div.head { h1 { "Purge data" } a href="/settings/retention" { "Back to retention" } }
             section.panel.account {
                 header { h2 { "Data older than " (command.days) " days for " (scope) } }
                 @if rows == 0 { div.empty { strong { "Nothing to delete" } "These modules have no data that old." } }

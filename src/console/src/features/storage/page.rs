@@ -49,7 +49,7 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
                 } }
             }
         }
-        p.muted { "CLI: " code { "elpis database show" } ". " a href="/settings/keep" { "Retention" } " · " a href="/settings/history" { "History database" } }
+        p.muted { "CLI: " code { "elpis database show" } ". " a href="/settings/retention" { "Retention" } " · " a href="/settings/history" { "History database" } }
     };
     Ok(view.render("Storage", "Cluster", &LiveUpdate::Refresh(60), &body))
 }
