@@ -1,0 +1,115 @@
+//! API handlers that list events, as JSON or CSV, and set their status.
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::features::agents;
+use crate::features::modules::service::HISTORY_UNREACHABLE_HEADER;
+use crate::http::csv;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, MAX_ROWS, json_response, parse_body};
+use crate::http::query::Query;
+use crate::ui::format_utc;
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::HeaderValue;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_store::{EventFilter, EventList, EventRow, EventStatus, UpdateEvents};
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+
+#[derive(Deserialize)]
+pub(crate) struct EventQuery {
+    agent: Option<String>,
+    limit: Option<u32>,
+    kind: Option<String>,
+    severity: Option<String>,
+    search: Option<String>,
+    before: Option<u64>,
+    format: Option<String>,
+}
+
+pub(crate) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<EventQuery>,
+) -> ApiResult {
+    let store = caller.store(&app)?;
+    let agent = query.agent.as_deref().filter(|agent| !agent.is_empty());
+    let agent = agents::service::find_optional(&store, agent, app.now()).await?.map(|row| row.agent.id);
+    let filter = EventFilter {
+        agent,
+        kind: query.kind.unwrap_or_default(),
+        severity: query.severity.unwrap_or_default(),
+        search: query.search.unwrap_or_default(),
+        before: query.before,
+        limit: query.limit.unwrap_or(100).clamp(1, MAX_ROWS),
+        ..EventFilter::default()
+    };
+    let EventList { rows, history_unavailable: history_unreachable, .. } = store.event_list(&filter).await?;
+    let mut response = match query.format.as_deref() {
+        None | Some("" | "json") => {
+            let event = |row: &EventRow| {
+                json!({
+                    "id": row.id, "timestamp": row.utimestamp, "type": row.event_type, "criticity": row.severity,
+                    "agent": row.agent_alias, "module": row.module_name, "status": row.status, "event": row.text,
+                    "notes": row.notes, "moved": row.archived,
+                })
+            };
+            json_response(&rows.iter().map(event).collect())
+        }
+        Some("csv") => csv::response("events.csv", &to_csv(&rows, history_unreachable)),
+        Some(other) => {
+            return Err(ApiError::bad_request(format!("unknown format {other:?}; use json or csv")));
+        }
+    };
+    if history_unreachable {
+        response.headers_mut().insert(HISTORY_UNREACHABLE_HEADER, HeaderValue::from_static("true"));
+    }
+    Ok(response)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct MarkRequest {
+    state: String,
+    note: String,
+}
+
+pub(crate) async fn mark(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let MarkRequest { state, note } =
+        if body.is_empty() { MarkRequest::default() } else { parse_body(&body)? };
+    let ids = id.split(',').map(|id| id.trim().parse()).collect::<Result<Vec<u64>, _>>();
+    let ids = ids.map_err(|_| {
+        ApiError::bad_request("an event ID must be a number; separate several IDs with commas")
+    })?;
+    let state = Some(state.as_str()).filter(|state| !state.is_empty());
+    let state = state.map(EventStatus::parse).transpose().map_err(ApiError::bad_request)?;
+    let user = caller.name().to_owned();
+    caller.execute(&app, &UpdateEvents { ids: ids.clone(), state, user, note }).await?;
+    Ok(Json(json!({ "ids": ids })).into_response())
+}
+
+fn to_csv(rows: &[EventRow], history_unreachable: bool) -> String {
+    let line = |row: &EventRow| {
+        let time = format_utc(row.utimestamp, "%Y-%m-%dT%H:%M:%SZ");
+        let severity = row.severity.to_string();
+        [&time, &severity, &row.event_type, &row.agent_alias, &row.module_name, &row.text]
+            .map(|text| csv::cell(text))
+            .join(",")
+    };
+    let lines = rows.iter().map(line);
+    let warning = history_unreachable
+        .then(|| "# older events are missing: the history database is unreachable".to_owned());
+    std::iter::once("time,severity,type,agent,module,event".to_owned())
+        .chain(lines)
+        .chain(warning)
+        .map(|line| line + "\r\n")
+        .collect()
+}

@@ -1,0 +1,106 @@
+//! A module's history as the time series that its graph shows, in JSON or CSV.
+
+use super::service::warnings;
+use crate::app::App;
+use crate::auth::Caller;
+use crate::features::modules;
+use crate::features::modules::service::parse_module_id;
+use crate::http::csv;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, json_response};
+use crate::http::query::Query;
+use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::ui::format_utc;
+use axum::extract::{Path, State};
+use elpis_monitor::graph::{Point, Window};
+use elpis_store::ModuleHistory;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+
+/// Length of the time range when no start is given, in seconds.
+const DEFAULT_RANGE_S: i64 = 86_400;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct SeriesQuery {
+    from: TimeInput,
+    to: TimeInput,
+    points: Option<u32>,
+    format: Option<String>,
+}
+
+pub(crate) async fn show(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    Query(query): Query<SeriesQuery>,
+) -> ApiResult {
+    let store = caller.store(&app)?;
+    let is_csv = match query.format.as_deref() {
+        None | Some("" | "json") => false,
+        Some("csv") => true,
+        Some(other) => {
+            return Err(ApiError::bad_request(format!("unknown format {other:?}; use json or csv")));
+        }
+    };
+    let now = app.now();
+    let (from, to) = ClusterClock::read(&store, now).await?.parse_range(&query.from, &query.to)?;
+    let to = to.unwrap_or(now);
+    let from = from.unwrap_or_else(|| to.saturating_sub(DEFAULT_RANGE_S));
+    let points = match query.points {
+        Some(points) => points,
+        None => store.graph_points().await?,
+    };
+    let window = Window::new((from, to), now, points).map_err(ApiError::bad_request)?;
+    let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
+    let series = store.sample_reader().module_history(&row.module, window).await?;
+    if is_csv {
+        return Ok(csv::response(&format!("module-{}.csv", row.module.id), &to_csv(&series)));
+    }
+    Ok(json_response(&json!({
+        "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
+        "unit": row.module.unit, "from": from, "to": to, "points": series.graph.points(),
+        "stored": series.graph.samples.is_some(), "unknown": series.unknown, "p95": series.graph.p95,
+        "last": series.graph.last, "cut": series.truncated, "history_away": series.history_unavailable,
+    })))
+}
+
+/// Returns the number of seconds within a point's interval during which the module was unknown.
+fn unknown_s(point: &Point, unknown: &[(i64, i64)]) -> i64 {
+    unknown.iter().map(|(begin, end)| (point.to.min(*end) - point.from.max(*begin)).max(0)).sum()
+}
+
+fn to_csv(series: &ModuleHistory) -> String {
+    let time = |at| format_utc(at, "%Y-%m-%dT%H:%M:%SZ");
+    let line = |point: &Point| {
+        let Point { from, to, min, mean, max } = point;
+        format!("{},{},{min},{mean},{max},{}\r\n", time(*from), time(*to), unknown_s(point, &series.unknown))
+    };
+    let lines = series.graph.points().iter().map(line);
+    let warning_lines = warnings(series).map(|text| format!("# {text}\r\n"));
+    std::iter::once("from,to,min,mean,max,unknown_s\r\n".to_owned())
+        .chain(lines)
+        .chain(warning_lines)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_monitor::graph::Graph;
+
+    #[test]
+    fn csv_rows_include_unknown_duration() {
+        let point = |from, mean| Point { from, to: from + 60, min: -1.5, mean, max: 1e20 };
+        let graph = Graph { buckets: vec![point(0, 0.25), point(60, 3.0)], ..Graph::default() };
+        let series = ModuleHistory { graph, unknown: vec![(50, 70), (80, 500)], ..ModuleHistory::default() };
+        let lines = "from,to,min,mean,max,unknown_s\r\n\
+            1970-01-01T00:00:00Z,1970-01-01T00:01:00Z,-1.5,0.25,100000000000000000000,10\r\n\
+            1970-01-01T00:01:00Z,1970-01-01T00:02:00Z,-1.5,3,100000000000000000000,50\r\n";
+        assert_eq!(to_csv(&series), lines);
+        let series = ModuleHistory { history_unavailable: true, truncated: true, ..series };
+        let more = to_csv(&series).strip_prefix(lines).map(|more| more.lines().count());
+        assert_eq!(more, Some(2), "an incomplete export must include warnings");
+    }
+}

@@ -1,0 +1,151 @@
+//! The History database page: the archiving settings and the archiving progress.
+
+use super::service::{Confirmations, configure, load_status, stop_archiving};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
+use crate::ui::{ErrorPage, flash, form, format, format_utc};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_monitor::SettingValues;
+use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, ReleaseRetentionHold};
+use maud::{Markup, html};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// Name of the "same host" checkbox. Browsers submit a checkbox only if it is checked.
+const SAME_HOST_FIELD: &str = "same_host";
+
+async fn render_page(
+    view: &View,
+    app: &App,
+    input: &SettingValues,
+    error: &str,
+) -> Result<Response, ErrorPage> {
+    let (history, retention, state) = load_status(&view.caller, app).await?;
+    let body = html! {
+        (breadcrumbs()) div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
+        @if let Some(notice) = history.hold_notice() {
+            form.note method="post" action="/settings/history/release-hold" {
+                p { (format::with_code(&notice)) }
+                @if view.may_change() && !history.hold.paused {
+                    (view.csrf())
+                    div.tools { button.button.danger disabled[!view.writable] { "Let retention delete this data" } }
+                }
+            }
+        }
+        @if history.is_configured() { (progress_panel(&state)) }
+        @if !history.is_configured() && view.may_change() {
+            section.panel { form.pad method="post" action="/settings/history" {
+                (view.csrf())
+                input type="hidden" name="was.url" value="";
+                input type="hidden" name="url" value="here";
+                p { "Two of the nodes can store old numeric data in a separate database, alongside the \
+                 main one." }
+                div.tools { button.button.main disabled[!view.writable] { "Run on the cluster's nodes" } }
+            } }
+        }
+        section.panel { form.pad method="post" action="/settings/history" {
+            (form::error_summary(HISTORY_SETTINGS, error))
+            (view.csrf())
+            (form::fields(HISTORY_SETTINGS, &history, input, error))
+            (form::fields(HISTORY_RETENTION_SETTINGS, &retention, input, error))
+            @if view.may_change() {
+                div.field { label { input type="checkbox" name=(SAME_HOST_FIELD) value="yes" checked[input.contains_key(SAME_HOST_FIELD)]; " Allow it to run on the same host as the main database" } }
+                div.tools { button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Start archiving" } } }
+            }
+        } }
+        @if (history.enabled || history.hold.paused) && view.may_change() {
+            section.panel { form.pad method="post" action="/settings/history/off" {
+                (view.csrf())
+                p { "Stop archiving. Archived data stays visible, and data that is waiting to be archived stays in the main database." }
+                div.tools { button.button disabled[!view.writable] { "Stop archiving" } }
+            } }
+        }
+    };
+    Ok(view.render("History database", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+fn progress_panel(state: &Value) -> Markup {
+    let time = |at: &Value| match at.as_i64().unwrap_or(0) {
+        0 => "none yet".to_owned(),
+        at => format_utc(at, "before %Y-%m-%d %H:%M UTC"),
+    };
+    let events = &state["events"];
+    let archives_events = state["event_days"] != 0 || events["rows"] != 0;
+    let problem = state["problem"].as_str().unwrap_or_default();
+    html! {
+        (server_error_banner(problem))
+        section.panel { header { h2 { "Progress" } } dl.facts.pad {
+            dt { "Server" } dd { @if problem.is_empty() { "available" } @else { "unavailable" } }
+            @if let Some(nodes) = state["nodes"].as_array().filter(|nodes| !nodes.is_empty()) {
+                dt { "Nodes" } dd { @for (index, node) in nodes.iter().filter_map(Value::as_str).enumerate() {
+                    @if index > 0 { ", " } (node)
+                } }
+            }
+            dt { "Numeric samples copied" } dd { (state["rows"]) }
+            dt { "Data copied" } dd { (time(&state["copied_until"])) }
+            dt { "Data only in the history database" } dd { (time(&state["watermark"])) }
+            @if archives_events {
+                dt { "Events copied" } dd { (events["rows"]) ", " (time(&events["copied_until"])) }
+                dt { "Events only in the history database" } dd { (time(&events["watermark"])) }
+            }
+        } }
+    }
+}
+
+fn server_error_banner(problem: &str) -> Markup {
+    html! { @if !problem.is_empty() { p.note.bad role="alert" { (problem) } } }
+}
+
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render_page(&view, &app, &SettingValues::new(), "").await
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (mut values, _) = form::changed_values(&input);
+    // Enabling text archiving requires an explicit text retention, so submit that field even if it is
+    // unchanged.
+    if let (true, Some(retention)) = (values.contains_key("text_days"), input.get("text_keep")) {
+        values.insert("text_keep".to_owned(), retention.clone());
+    }
+    let same_host = input.contains_key(SAME_HOST_FIELD);
+    let confirmations = Confirmations { same_host, ..Confirmations::default() };
+    Ok(match configure(&view.caller, &app, &values, confirmations).await {
+        Ok(result) => flash::redirect_after_save("/settings/history", &result),
+        Err(error) => {
+            if same_host {
+                values.insert(SAME_HOST_FIELD.to_owned(), "yes".to_owned());
+            }
+            (error.status, render_page(&view, &app, &values, &error.message).await?).into_response()
+        }
+    })
+}
+
+pub(crate) async fn disable(
+    view: View,
+    State(app): State<Arc<App>>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    Ok(match stop_archiving(&view.caller, &app, false).await {
+        Ok(_) => flash::redirect_with("/settings/history", "saved"),
+        Err(error) => (error.status, render_page(&view, &app, &SettingValues::new(), &error.message).await?)
+            .into_response(),
+    })
+}
+
+pub(crate) async fn release_hold(
+    view: View,
+    State(app): State<Arc<App>>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    Ok(flash::redirect_after_save(
+        "/settings/history",
+        &view.caller.execute(&app, &ReleaseRetentionHold).await?,
+    ))
+}

@@ -1,0 +1,106 @@
+//! Logic for data retention and manual purges that the API and the pages share.
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::time_input::TimeInput;
+use elpis_monitor::ModuleType;
+use elpis_monitor::time::Unit;
+use elpis_store::{Command, PurgeSelection, RequestPurge, Retention, SetCompaction, SetRetention};
+use serde::Deserialize;
+
+/// Maximum retention, in days.
+pub(crate) const MAX_DAYS: u32 = 36_500;
+
+/// A request to change retention. Values without a unit are days, or hours for the downsampling step. Omitted
+/// values are left unchanged.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct RetentionRequest {
+    pub(crate) samples: TimeInput,
+    pub(crate) texts: TimeInput,
+    pub(crate) events: TimeInput,
+    pub(crate) compact_after: TimeInput,
+    pub(crate) compact_step: TimeInput,
+}
+
+pub(crate) async fn save(caller: &Caller, app: &App, request: &RetentionRequest) -> Result<(), ApiError> {
+    let store = caller.store(app)?;
+    let (current, compaction) = (store.retention().await?, store.compaction().await?);
+    let in_days = |field, input: &TimeInput| {
+        let days = input.duration(field, Unit::Days, 0..=MAX_DAYS);
+        days.map_err(|error| ApiError::bad_request(format!("{}; use 0 to keep data forever", error.message)))
+    };
+    let days = SetRetention(Retention {
+        samples: in_days("samples", &request.samples)?.unwrap_or(current.samples),
+        texts: in_days("texts", &request.texts)?.unwrap_or(current.texts),
+        events: in_days("events", &request.events)?.unwrap_or(current.events),
+    });
+    let after = in_days("compact_after", &request.compact_after)?;
+    let step_h = request.compact_step.duration("compact_step", Unit::Hours, 1..=24)?;
+    let downsampling = SetCompaction {
+        days: after.unwrap_or(compaction.days),
+        step_h: step_h.unwrap_or(compaction.step_h.max(1)),
+    };
+    // Validate both commands first, so that invalid input changes nothing.
+    days.check()?;
+    downsampling.check()?;
+    caller.execute(app, &days).await?;
+    if after.is_some() || step_h.is_some() {
+        caller.execute(app, &downsampling).await?;
+    }
+    Ok(())
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PurgeRequest {
+    pub(crate) agent: String,
+    pub(crate) group: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) older_than: TimeInput,
+    pub(crate) dry_run: bool,
+}
+
+/// Resolves the selection, counts the affected rows and returns the purge command.
+pub(crate) async fn prepare_purge(
+    caller: &Caller,
+    app: &App,
+    request: &PurgeRequest,
+) -> Result<RequestPurge, ApiError> {
+    let store = caller.store(app)?;
+    let (mut agent, mut group, mut kind, mut selection) = (None, None, None, Vec::new());
+    let non_empty = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+    if let Some(key) = non_empty(&request.agent) {
+        // A bare ID is accepted only for reads, not for deletion.
+        let row = store.resolve_agent(&key, app.now()).await?;
+        let row = row.ok_or_else(|| {
+            ApiError::not_found(format!("agent {key} not found; `elpis agent list` shows all agents"))
+        })?;
+        selection.push(format!("agent {}", row.agent.name));
+        agent = Some(row.agent.id);
+    }
+    if let Some(name) = non_empty(&request.group) {
+        let groups = store.groups().await?;
+        let found = groups.iter().find(|one| one.name == name);
+        let found = found.ok_or_else(|| {
+            ApiError::not_found(format!("group {name} not found; `elpis group list` shows all groups"))
+        })?;
+        selection.push(format!("group {name}"));
+        group = Some(found.id);
+    }
+    if let Some(name) = non_empty(&request.kind) {
+        let found = ModuleType::from_name(&name);
+        kind = Some(found.ok_or_else(|| {
+            ApiError::bad_request(format!(
+                "unknown module type {name}; valid types include generic_data and remote_icmp"
+            ))
+        })?);
+        selection.push(format!("modules of type {name}"));
+    }
+    let days = request.older_than.duration("older_than", Unit::Days, 1..=MAX_DAYS)?.unwrap_or(0);
+    let scope = PurgeSelection::new(agent, group, kind, days, app.now())?;
+    let counted = store.count_purge(&scope).await?;
+    Ok(RequestPurge { selection: scope, description: selection.join(", "), days, counts: counted })
+}

@@ -1,0 +1,97 @@
+//! Global search across agents, modules and settings, and the list of keyboard shortcuts.
+
+use crate::app::App;
+use crate::auth::sign_in::redirect;
+use crate::features::settings;
+use crate::http::query::Query;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, badge, ellipsize, url_encode};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_store::{AgentFilter, AgentOrder, ModulePattern};
+use maud::html;
+use serde::Deserialize;
+use std::sync::Arc;
+
+/// Maximum number of results per category.
+const MAX_RESULTS: u32 = 20;
+
+#[derive(Default, Deserialize)]
+pub(crate) struct SearchQuery {
+    q: Option<String>,
+}
+
+pub(crate) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<SearchQuery>,
+) -> Result<Response, ErrorPage> {
+    let text: String = query.q.as_deref().unwrap_or("").trim().chars().take(200).collect();
+    if text.is_empty() {
+        return Ok(redirect("/agents"));
+    }
+    let store = view.caller.store(&app)?;
+    let filter = AgentFilter { search: text.clone(), group: None, limit: MAX_RESULTS, offset: 0 };
+    let like = ModulePattern { name: format!("*{}*", text.trim_matches('*')), ..ModulePattern::default() };
+    let (agents, modules) = tokio::try_join!(
+        store.ranked_agents(&filter, AgentOrder::Name, None, view.now),
+        store.list_modules(&like, None, MAX_RESULTS, 0),
+    )?;
+    // Go straight to an agent whose name or alias matches exactly.
+    if let Some(row) = agents.iter().find(|row| row.agent.name == text || row.agent.alias == text) {
+        return Ok(redirect(&format!("/agents/id:{}", row.agent.id)));
+    }
+    let settings = settings::index_page::search(&view, &app, &text).await?;
+    let body = html! {
+        div.head { h1 { "Search" } span.sub { "for " (text) } }
+        @if agents.is_empty() && modules.is_empty() && settings.is_empty() {
+            section.panel { div.empty { strong { "No results" } "The search covers agent names and addresses, module names and settings." } }
+        }
+        div.stack {
+            @if !agents.is_empty() { section.panel {
+                header { h2 { "Agents" } a.end href={"/agents?q=" (url_encode(&text))} { "View all" } }
+                table { tbody { @for row in &agents { tr {
+                    td { (badge(row.status.as_str())) } td.name { a href={"/agents/id:" (row.agent.id)} { (row.agent.alias) } } td.less.mono { (ellipsize(&row.agent.address, 40)) }
+                } } } }
+            } }
+            @if !modules.is_empty() { section.panel {
+                header { h2 { "Modules" } a.end href={"/modules?name=" (url_encode(&text))} { "View all" } }
+                table { tbody { @for row in &modules { tr {
+                    td { (badge(row.state.status.as_str())) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td { (row.agent_alias) }
+                } } } }
+            } }
+            @if !settings.is_empty() { section.panel {
+                header { h2 { "Settings" } }
+                ul.rows { @for (path, name, summary) in &settings { li { a href=(path) { strong { (name) } small { (summary) } } } } }
+            } }
+        }
+    };
+    Ok(view.render("Search", "", &LiveUpdate::Refresh(0), &body))
+}
+
+/// The keyboard shortcuts, which are active while no input field has the focus.
+const SHORTCUTS: [(&str, &str); 13] = [
+    ("/", "Search"),
+    ("g p", "Problems"),
+    ("g a", "Agents"),
+    ("g e", "Events"),
+    ("g c", "Cluster"),
+    ("g s", "Settings"),
+    ("j k", "Next or previous row"),
+    ("Enter", "Open the row"),
+    ("x", "Select the row"),
+    ("a", "Acknowledge the problem"),
+    ("s", "Snooze the problem"),
+    ("u", "Undo the last change"),
+    ("Esc", "Close"),
+];
+
+pub(crate) async fn keys(view: View) -> Response {
+    let body = html! {
+        section.panel.sheet {
+            header { h1 #keys-head { "Keyboard shortcuts" } a.button.end href="/" data-close { "Close" } }
+            dl.facts.pad { @for (keys, action) in SHORTCUTS { dt { @for key in keys.split(' ') { kbd { (key) } " " } } dd { (action) } } }
+        }
+    };
+    view.render("Keyboard shortcuts", "", &LiveUpdate::Refresh(0), &body)
+}

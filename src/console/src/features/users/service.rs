@@ -1,0 +1,87 @@
+//! Logic for console users that the API and the pages share.
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::auth::password::given_or_generated;
+use crate::auth::sign_in::{PasswordOrigin, hash_password};
+use crate::http::error::ApiError;
+use crate::http::operation::{Field, ParamLocation};
+use elpis_monitor::Role;
+use elpis_monitor::setting::FieldType;
+use elpis_store::{AddUser, DeleteUser, SetUser, User};
+use serde::Deserialize;
+
+pub(crate) const ROLES: FieldType = FieldType::Choice(&["reader", "admin"]);
+
+/// Returns the parameters of the `user add` operation.
+pub(crate) fn fields() -> Vec<Field> {
+    let field = |name, field_type, required, help| Field {
+        name,
+        help,
+        location: ParamLocation::Body,
+        field_type,
+        required,
+    };
+    vec![
+        field("name", FieldType::Text, true, "User name"),
+        field("role", ROLES, false, "reader = read-only viewer (default), admin = full access"),
+        field("full_name", FieldType::Text, false, "Display name"),
+        field(
+            "password",
+            FieldType::Secret,
+            false,
+            "Initial password. If omitted, one is generated and must be changed at the first sign-in",
+        ),
+    ]
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AddUserRequest {
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) role: Option<String>,
+    #[serde(default)]
+    pub(crate) full_name: String,
+    #[serde(default)]
+    pub(crate) password: Option<String>,
+}
+
+fn parse_is_admin(name: &str) -> Result<bool, ApiError> {
+    let role = Role::from_name(name);
+    let role =
+        role.ok_or_else(|| ApiError::bad_request(format!("unknown role {name:?}; use reader or admin")))?;
+    Ok(role == Role::Admin)
+}
+
+/// Adds a user. Returns the password if it was generated; it is shown only this once.
+pub(crate) async fn add_one(
+    caller: &Caller,
+    app: &App,
+    request: AddUserRequest,
+) -> Result<Option<String>, ApiError> {
+    let is_admin = parse_is_admin(request.role.as_deref().unwrap_or("reader"))?;
+    let (password, origin) = given_or_generated(request.password, &request.name)?;
+    let user = User {
+        name: request.name,
+        full_name: request.full_name,
+        password: hash_password(app, password.clone(), origin).await?,
+        is_admin,
+    };
+    caller.execute(app, &AddUser(user)).await?;
+    Ok(Some(password).filter(|_| origin == PasswordOrigin::Generated))
+}
+
+pub(crate) async fn set_role(caller: &Caller, app: &App, name: &str, role: &str) -> Result<(), ApiError> {
+    let command = SetUser { name: name.to_owned(), is_admin: parse_is_admin(role)? };
+    caller.execute(app, &command).await?;
+    // Evict the user's cached sessions so that the new role applies immediately on this node.
+    app.sessions.evict_user_except(name, None);
+    Ok(())
+}
+
+pub(crate) async fn delete_one(caller: &Caller, app: &App, name: &str) -> Result<(), ApiError> {
+    caller.execute_delete(app, &DeleteUser(name.to_owned())).await?;
+    app.sessions.evict_user_except(name, None);
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The error type of request handlers.
+
+use super::retry::TransientFailure;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use elpis_node_api::{ErrorResponse, NodeApiError, VERSION};
+use elpis_store::StoreError;
+
+/// An HTTP status and a message that says what happened, why, and what to do.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+    /// Whether the same request may succeed if it is retried shortly.
+    pub(crate) is_transient: bool,
+}
+
+impl ApiError {
+    pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
+        ApiError { status, message: message.into(), is_transient: false }
+    }
+    pub(crate) fn bad_request(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, message)
+    }
+    pub(crate) fn not_found(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::NOT_FOUND, message)
+    }
+    pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+    pub(crate) fn internal(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    }
+}
+
+impl From<StoreError> for ApiError {
+    fn from(error: StoreError) -> ApiError {
+        match &error {
+            StoreError::NotFound(_) => ApiError::not_found(error.to_string()),
+            StoreError::Invalid(_) => ApiError::bad_request(error.to_string()),
+            StoreError::Conflict(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
+            error if error.is_transient() => {
+                ApiError { is_transient: true, ..ApiError::unavailable(error.to_string()) }
+            }
+            _ => {
+                tracing::warn!(%error, "database request failed");
+                ApiError::unavailable(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<NodeApiError> for ApiError {
+    fn from(error: NodeApiError) -> ApiError {
+        ApiError::unavailable(error.to_string())
+    }
+}
+
+impl ApiError {
+    /// Marks the response as a transient failure, if it is one, so that [`retry`](crate::http::retry) repeats the
+    /// request.
+    pub(crate) fn mark_transient(&self, mut response: Response) -> Response {
+        if self.is_transient {
+            response.extensions_mut().insert(TransientFailure(self.message.clone()));
+        }
+        response
+    }
+}
+
+/// Renders the error as JSON for API clients.
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let payload = ErrorResponse { version: VERSION, error: self.message.clone() };
+        let body = serde_json::to_string(&payload).unwrap_or_default();
+        self.mark_transient((self.status, [(CONTENT_TYPE, "application/json")], body).into_response())
+    }
+}

@@ -1,0 +1,59 @@
+//! The embedded stylesheet, script and icon. Their file names contain a content hash, so browsers can cache
+//! them until they change.
+
+use crate::auth::sessions::hex;
+use aws_lc_rs::digest;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use std::sync::LazyLock;
+
+struct Asset {
+    /// File name with the content hash, such as `style.0123456789abcdef.css`.
+    name: String,
+    content_type: &'static str,
+    text: &'static str,
+}
+
+fn asset(stem: &str, extension: &str, content_type: &'static str, text: &'static str) -> Asset {
+    let hash = digest::digest(&digest::SHA256, text.as_bytes());
+    Asset { name: format!("{stem}.{}.{extension}", hex(&hash.as_ref()[..8])), content_type, text }
+}
+
+static STYLE: LazyLock<Asset> =
+    LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", include_str!("../../web/style.css")));
+
+static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
+    asset("live", "js", "text/javascript; charset=utf-8", include_str!("../../web/live.js"))
+});
+
+static ICON: LazyLock<Asset> =
+    LazyLock::new(|| asset("icon", "svg", "image/svg+xml", include_str!("../../web/icon.svg")));
+
+fn path(asset: &Asset) -> String {
+    format!("/static/{}", asset.name)
+}
+
+pub(crate) fn style() -> String {
+    path(&STYLE)
+}
+
+pub(crate) fn script() -> String {
+    path(&SCRIPT)
+}
+
+pub(crate) fn icon() -> String {
+    path(&ICON)
+}
+
+pub(crate) async fn serve(Path(name): Path<String>) -> Response {
+    let assets: [&Asset; 3] = [&STYLE, &SCRIPT, &ICON];
+    match assets.into_iter().find(|asset| asset.name == name) {
+        Some(asset) => {
+            let cache_control = "public, max-age=31536000, immutable";
+            ([(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, cache_control)], asset.text).into_response()
+        }
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
+}
