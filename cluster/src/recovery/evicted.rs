@@ -68,7 +68,7 @@ impl Eviction {
         format!(
             "the cluster was recovered without this node and is now in generation {}; this node is in \
              generation {own_generation} and serves nothing. Reset it: empty its data directory and join it again \
-             (docs/lost-majority.md)",
+             (docs/how-to/recover-quorum.md)",
             self.generation
         )
     }

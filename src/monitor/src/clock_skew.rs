@@ -1,5 +1,5 @@
-//! Distinguishes late reports from current reports of an agent whose clock is wrong (docs/monitoring.md, "An
-//! agent's clock").
+//! Distinguishes late reports from current reports of an agent whose clock is wrong
+//! (docs/reference/monitoring.md, "Clock skew").
 
 /// Seconds that a report may spend in transit, however short the agent's interval is.
 const MIN_TRANSIT_ALLOWANCE_S: u32 = 10;

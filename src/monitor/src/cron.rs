@@ -1,5 +1,5 @@
 //! Five-field cron patterns of modules. Each field is `*`, a number or a range; lists and steps are not
-//! supported (docs/monitoring.md, "Intervals and cron patterns").
+//! supported (docs/reference/monitoring.md, "Intervals and cron patterns").
 
 /// One field of a pattern: an inclusive range, or `None` for `*`.
 #[derive(Clone, Copy)]

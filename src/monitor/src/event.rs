@@ -1,4 +1,4 @@
-//! Events for status changes (docs/monitoring.md, "Events").
+//! Events for status changes (docs/reference/monitoring.md, "Events").
 
 use crate::{Agent, Context, Event, EventType, Module, Severity, Status};
 

@@ -1,5 +1,5 @@
-//! Decides when a raw status becomes the accepted status (docs/monitoring.md, "Flip-flop", "Lasting
-//! warnings").
+//! Decides when a raw status becomes the accepted status (docs/reference/monitoring.md, "Flip-flop",
+//! "Persistent warnings").
 
 use crate::{Module, ModuleState, Status};
 

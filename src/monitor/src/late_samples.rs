@@ -1,5 +1,5 @@
 //! Inserts late samples into the stored time series at their own time, so that the series ends up as if all
-//! samples had arrived on time (docs/monitoring.md, "Late samples").
+//! samples had arrived on time (docs/reference/monitoring.md, "Late samples").
 //!
 //! Only changes are stored, and a counter's value depends on the previous reading. One additional sample can
 //! therefore make one row redundant, make another necessary, and change the following value.

@@ -182,7 +182,7 @@ pub struct Module {
     /// Five-field cron pattern (`cron_interval`); empty = none.
     pub cron: String,
     /// Minimum of the valid range, applied after post-processing; `max = min` = no range
-    /// (docs/monitoring.md).
+    /// (docs/reference/monitoring.md).
     pub min: i64,
     /// Maximum of the valid range.
     pub max: i64,
@@ -250,7 +250,7 @@ pub struct Check {
 /// State of a module between two samples (`tmodule_state` and the module's position in `tagent_contact`).
 ///
 /// Times are Unix seconds. `last_status` is the last *raw* status, and `last_try` is the time of the last
-/// *stored* sample (docs/monitoring.md, "State of a module").
+/// *stored* sample (docs/reference/monitoring.md, "Module status").
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ModuleState {
     /// The last value, normalised: numbers have five decimals.

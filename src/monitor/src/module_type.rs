@@ -1,4 +1,4 @@
-//! Module types: their ids, their names, and the properties derived from the names (docs/monitoring.md,
+//! Module types: their ids, their names, and the properties derived from the names (docs/reference/monitoring.md,
 //! "Module types").
 
 /// The id of a module type (`ttype_module`).

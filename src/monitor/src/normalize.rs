@@ -1,4 +1,4 @@
-//! Converts the raw text of a reading to a value (docs/monitoring.md, "Values", "Counters").
+//! Converts the raw text of a reading to a value (docs/reference/monitoring.md, "Values", "Counters").
 
 use crate::{Module, ModuleState, Reading, ValueKind};
 use std::borrow::Cow;

@@ -1,5 +1,5 @@
-//! Applies a sample to a module's state (docs/monitoring.md, "State of a module", "Time of a sample", "Stored
-//! samples").
+//! Applies a sample to a module's state (docs/reference/monitoring.md, "Module status", "Sample time",
+//! "Stored samples").
 
 use crate::event::status_change_event;
 use crate::normalize::{Normalized, normalize_reading};
@@ -328,7 +328,7 @@ pub fn process_error(
 }
 
 /// Makes a module unknown if it has sent no data for too long. Returns `None` if nothing changes
-/// (docs/monitoring.md, "Unknown").
+/// (docs/reference/monitoring.md, "Unknown").
 ///
 /// Asynchronous modules return to normal instead, and keep-alive modules get the value 0.
 pub fn detect_unknown(

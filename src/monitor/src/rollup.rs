@@ -1,4 +1,4 @@
-//! Rolls up module counts into the status of an agent or a group (docs/monitoring.md, "Roll-up").
+//! Rolls up module counts into the status of an agent or a group (docs/reference/monitoring.md, "Roll-up").
 
 use crate::{Agent, Module, Status};
 

@@ -1,4 +1,5 @@
-//! Safe mode: while one module of an agent is critical, its other modules are paused (docs/monitoring.md, "Safe mode").
+//! Safe mode: while one module of an agent is critical, its other modules are paused
+//! (docs/reference/monitoring.md, "Safe mode").
 
 use crate::process::build_outcome;
 use crate::{Module, ModuleState, Outcome, Status};

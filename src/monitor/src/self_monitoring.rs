@@ -1,5 +1,5 @@
-//! The built-in agent through which the cluster monitors itself (docs/self-monitoring.md): its name, the measurements
-//! in its reports, and how a measurement changes a module's state.
+//! The built-in agent through which the cluster monitors itself (docs/how-to/self-monitoring.md): its name, the
+//! measurements in its reports, and how a measurement changes a module's state.
 
 use crate::event::status_change_event;
 use crate::process::build_outcome;

@@ -1,4 +1,4 @@
-//! Evaluates a value against a module's thresholds to get its raw status (docs/monitoring.md, "Thresholds").
+//! Evaluates a value against a module's thresholds to get its raw status (docs/reference/monitoring.md, "Thresholds").
 
 use crate::{Module, Status, Threshold, ValueKind};
 

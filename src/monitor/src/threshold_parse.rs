@@ -1,4 +1,4 @@
-//! Parses threshold bounds as users write them: `90`, `90%`, `> 90`, `23,5` (docs/monitoring.md,
+//! Parses threshold bounds as users write them: `90`, `90%`, `> 90`, `23,5` (docs/reference/monitoring.md,
 //! "Thresholds").
 
 use crate::parse_number;

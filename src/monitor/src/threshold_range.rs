@@ -1,4 +1,5 @@
-//! Parses and formats threshold ranges: `90..`, `..10`, `10..20`, `!10..20`, `none` (docs/monitoring.md).
+//! Parses and formats threshold ranges: `90..`, `..10`, `10..20`, `!10..20`, `none`
+//! (docs/how-to/settings.md, "Set thresholds").
 
 use crate::{RangeBound, Threshold, parse_threshold_bound};
 

@@ -1,5 +1,5 @@
 //! The parser for durations, times and schedules that every form, command, file and API field uses
-//! (docs/time.md).
+//! (docs/reference/time.md).
 //!
 //! Nothing is clamped or rounded: input that is ambiguous or out of range is rejected with the reason.
 

@@ -12,6 +12,7 @@ mod deb;
 mod dependencies;
 mod dev_accounts;
 mod dev_cluster;
+mod docs;
 mod faults;
 mod history;
 mod image;

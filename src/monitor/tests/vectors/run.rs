@@ -112,7 +112,7 @@ pub(crate) fn run(case: &Json) -> Result<bool, String> {
     if !unread.is_empty() {
         return Err(format!("{id}: these inputs are not applied: {}", unread.join(", ")));
     }
-    // The vector's source accepts this input as a number, but Elpis rejects it (docs/monitoring.md,
+    // The vector's source accepts this input as a number, but Elpis rejects it (docs/reference/monitoring.md,
     // "Numbers").
     let expected = if id == "numeric-009" { json!({"numeric": false}) } else { case["expected"].clone() };
     find_difference(&expected, &computed, id).map_or(Ok(true), Err)

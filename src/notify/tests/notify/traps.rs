@@ -78,7 +78,7 @@ async fn a_trap_is_signed_and_encrypted_and_one_of_the_past_is_refused() {
     }
 }
 
-/// The same at `snmptrapd`, with the lines of `docs/notifications.md`.
+/// The same at `snmptrapd`, with the lines of `docs/how-to/notifications.md`.
 #[tokio::test]
 #[ignore = "needs snmptrapd (Debian: snmptrapd) in PATH"]
 async fn net_snmp_takes_them() {

@@ -4,7 +4,7 @@
 //! Run `cargo run --release -p elpis-store --example schema_bench [-- LAYOUT ..]` as root. It takes half an
 //! hour and 8 GB of disk space under `BENCH_DIR` (default `/var/tmp`). It runs the product's own statements,
 //! because the layouts differ only in keys and partitions. `ROWS_M=3` loads 3 million rows instead. The
-//! results are in `docs/decisions/0007-layout-of-samples.md`.
+//! results are in `docs/measurements.md#sample-storage`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::large_futures)] // a developer tool may panic
 
 mod server;

@@ -1,13 +1,13 @@
-//! Checks that `docs/schema.md` matches a migrated database. To regenerate it, run `UPDATE=1 cargo test
-//! --workspace --test store schema_doc`.
+//! Generates `docs/reference/schema.md` from a migrated database, and fails if the file is outdated.
 
 use elpis_store::testdb::TestDb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// Descriptions of all tables and columns, in the order in which the document lists the tables.
-const DESCRIPTIONS: &str = include_str!("schema_words.txt");
-const DOC_PATH: &str = "../../docs/schema.md";
+const DESCRIPTIONS: &str = include_str!("schema_descriptions.txt");
+const DOC_PATH: &str = "../../docs/reference/schema.md";
+const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 cargo test --workspace --test store schema_doc";
 
 /// Columns that reference another table, with that table. There are no foreign keys: writers lock rows in a
 /// fixed order instead.
@@ -24,22 +24,22 @@ const REFERENCES: [(&str, &str); 8] = [
 
 struct Table {
     name: &'static str,
-    sentence: &'static str,
+    summary: &'static str,
     columns: BTreeMap<&'static str, &'static str>,
 }
 
 fn parse_descriptions() -> Vec<Table> {
     let mut tables: Vec<Table> = Vec::new();
     for line in DESCRIPTIONS.lines().filter(|line| !line.is_empty()) {
-        if let Some((name, sentence)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
-            tables.push(Table { name, sentence, columns: BTreeMap::new() });
+        if let Some((name, summary)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
+            tables.push(Table { name, summary, columns: BTreeMap::new() });
         } else {
             let (column, text) = line.split_once(": ").unwrap_or_else(|| {
-                panic!("schema_words.txt: expected `column: description`, but found: {line}")
+                panic!("schema_descriptions.txt: expected `column: description`, but found: {line}")
             });
             assert!(
                 tables.last_mut().unwrap().columns.insert(column, text).is_none(),
-                "schema_words.txt: duplicate column: {line}"
+                "schema_descriptions.txt: duplicate column: {line}"
             );
         }
     }
@@ -80,31 +80,43 @@ async fn render_document(db: &TestDb) -> String {
     let tables = parse_descriptions();
     let described: BTreeSet<&str> = tables.iter().map(|table| table.name).collect();
     let existing: BTreeSet<&str> = kinds.keys().map(String::as_str).collect();
-    assert_eq!(described, existing, "schema_words.txt (left) and the database (right) have different tables");
-    let mut text = String::from(
-        "# Schema\n\nGenerated from a migrated database by `src/store/tests/schema_doc.rs` (`UPDATE=1` writes it); the words \
-         come from\n`schema_words.txt` beside it. Times are Unix seconds by the server's clock unless stated otherwise. \
-         Names are\ncompared byte by byte; texts are UTF-8. There are no foreign keys.\n\n",
+    assert_eq!(
+        described, existing,
+        "schema_descriptions.txt (left) and the database (right) have different tables"
     );
-    text.push_str(&render_diagram(&tables, &columns, &kinds));
+    let mut text = format!(
+        "# Database schema\n\n\
+         <!-- Generated from schema_descriptions.txt. To update: {UPDATE} -->\n\n\
+         Times are Unix seconds by the server's clock unless stated otherwise; columns that end in `_ms` use\n\
+         milliseconds. Text is UTF-8, and names are compared byte by byte. There are no foreign keys; the diagram\n\
+         shows the main references between tables.\n\n"
+    );
+    text.push_str(&render_diagram(&columns, &kinds));
     for table in &tables {
         let view = kinds[table.name] == "VIEW";
-        write!(text, "\n## {}{}\n{}\n\n", table.name, if view { " (view)" } else { "" }, table.sentence)
+        write!(text, "\n## {}{}\n{}\n\n", table.name, if view { " (view)" } else { "" }, table.summary)
             .unwrap();
-        text.push_str("| column | type | what |\n|---|---|---|\n");
+        text.push_str("| Column | Type | Description |\n|---|---|---|\n");
         let mut rest: BTreeSet<&str> = table.columns.keys().copied().collect();
+        let mut entries: Vec<(&str, String, &str)> = Vec::new();
         for column in columns.iter().filter(|column| column[0] == table.name) {
             let description = table.columns.get(column[1].as_str());
             let description = description.unwrap_or_else(|| {
-                panic!("schema_words.txt has no description of {}.{}", column[0], column[1])
+                panic!("schema_descriptions.txt has no description of {}.{}", column[0], column[1])
             });
             rest.remove(column[1].as_str());
-            let null = if column[3] == "YES" && !view { ", may be NULL" } else { "" };
-            writeln!(text, "| {} | {}{null} | {description} |", column[1], column[2]).unwrap();
+            let null = if column[3] == "YES" && !view { ", nullable" } else { "" };
+            let column_type = column[2].trim_end_matches(" /* mariadb-5.3 */");
+            entries.push((column[1].as_str(), format!("{column_type}{null}"), *description));
+        }
+        // Adjacent columns with the same type and description share a row.
+        for group in entries.chunk_by(|a, b| a.1 == b.1 && a.2 == b.2) {
+            let names: Vec<&str> = group.iter().map(|entry| entry.0).collect();
+            writeln!(text, "| {} | {} | {} |", names.join(", "), group[0].1, group[0].2).unwrap();
         }
         assert!(
             rest.is_empty(),
-            "schema_words.txt describes columns that {} does not have: {rest:?}",
+            "schema_descriptions.txt describes columns that {} does not have: {rest:?}",
             table.name
         );
         let keys: Vec<String> = keys
@@ -112,8 +124,8 @@ async fn render_document(db: &TestDb) -> String {
             .filter(|key| key[0] == table.name)
             .map(|key| match (key[1].as_str(), key[2].as_str()) {
                 ("PRIMARY", _) => format!("primary ({})", key[3]),
-                (name, "0") => format!("unique {name} ({})", key[3]),
-                (name, _) => format!("{name} ({})", key[3]),
+                (_, "0") => format!("unique ({})", key[3]),
+                _ => format!("index ({})", key[3]),
             })
             .collect();
         if !keys.is_empty() {
@@ -123,8 +135,8 @@ async fn render_document(db: &TestDb) -> String {
     text
 }
 
-/// Returns a Mermaid diagram of the tables and the references between them.
-fn render_diagram(tables: &[Table], columns: &[Vec<String>], kinds: &BTreeMap<String, String>) -> String {
+/// Returns a Mermaid diagram of the references between tables.
+fn render_diagram(columns: &[Vec<String>], kinds: &BTreeMap<String, String>) -> String {
     let mut text = String::from("```mermaid\nerDiagram\n");
     for column in columns.iter().filter(|column| kinds[&column[0]] != "VIEW") {
         let target = REFERENCES.iter().find(|(name, _)| *name == column[1]);
@@ -132,13 +144,6 @@ fn render_diagram(tables: &[Table], columns: &[Vec<String>], kinds: &BTreeMap<St
             writeln!(text, "  {target} ||--o{{ {} : {name}", column[0]).unwrap();
         }
     }
-    let linked = |name: &str| text.contains(&format!(" {name} "));
-    let unlinked: Vec<String> = tables
-        .iter()
-        .filter(|table| kinds[table.name] != "VIEW" && !linked(table.name))
-        .map(|table| format!("  {}\n", table.name))
-        .collect();
-    text.push_str(&unlinked.concat());
     text.push_str("```\n");
     text
 }
@@ -147,12 +152,9 @@ fn render_diagram(tables: &[Table], columns: &[Vec<String>], kinds: &BTreeMap<St
 async fn schema_document_is_up_to_date() {
     let db = TestDb::fresh().await.unwrap();
     let text = render_document(&db).await;
-    if std::env::var_os("UPDATE").is_some() {
+    if std::env::var_os("ELPIS_UPDATE_DOCS").is_some() {
         std::fs::write(DOC_PATH, &text).unwrap();
     }
     let current = std::fs::read_to_string(DOC_PATH).unwrap_or_default();
-    assert!(
-        current == text,
-        "docs/schema.md is out of date; run UPDATE=1 cargo test --workspace --test store schema_doc"
-    );
+    assert!(current == text, "{DOC_PATH} is outdated; run: {UPDATE}");
 }

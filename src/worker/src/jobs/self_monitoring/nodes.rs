@@ -292,7 +292,7 @@ impl NodeModules<'_, '_> {
     }
 }
 
-/// Rates the spool's disk by the levels in docs/full-disk.md: space is low only if both the free percentage
+/// Rates the spool's disk by the levels in docs/how-to/full-disk.md: space is low only if both the free percentage
 /// and the free bytes are small.
 fn spool_disk((free_bytes, total_bytes): (u64, u64)) -> Disk {
     let is_below =
