@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn values_cannot_inject_headers_or_html() {
         let mut hostile = item(Cause::Fired, "a\r\nBcc: all@example.org", "<b>x</b>", Status::Critical);
-        hostile.news.value = "1\n\nSubject: <script>alert(1)</script>".into();
+        hostile.alert.value = "1\n\nSubject: <script>alert(1)</script>".into();
         let hostile = notification(vec![hostile]);
         assert!(hostile.text().lines().all(|line| !line.starts_with("Bcc") && !line.starts_with("Subject")));
         assert!(!hostile.html().contains("<b>") && !hostile.html().contains("<script>"));

@@ -35,7 +35,7 @@ pub struct Item {
     /// Identifies the problem. A trigger and its resolve have the same value.
     pub problem: String,
     /// The alert's payload.
-    pub news: AlertPayload,
+    pub alert: AlertPayload,
 }
 
 /// A notification about one or more problems.
@@ -125,25 +125,25 @@ pub(crate) fn single_line(text: &str) -> String {
 impl Item {
     /// Whether the notification should offer to acknowledge this item.
     pub fn can_be_acknowledged(&self) -> bool {
-        self.cause == Cause::Fired && self.module > 0 && !self.news.forced
+        self.cause == Cause::Fired && self.module > 0 && !self.alert.forced
     }
 
     /// When the problem began. Triggers queued by earlier releases have only the time of the last status change.
     pub(crate) fn began(&self) -> i64 {
-        match self.news.began {
-            0 if self.cause == Cause::Fired => self.news.since,
+        match self.alert.began {
+            0 if self.cause == Cause::Fired => self.alert.since,
             began => began,
         }
     }
 
     pub(crate) fn state(&self) -> State {
-        match (self.cause, self.news.status) {
+        match (self.cause, self.alert.status) {
             (Cause::Test, _) => State::Test,
             (Cause::Fired, Status::Critical) => State::Critical,
             (Cause::Fired, Status::Warning) => State::Warning,
             (Cause::Fired, Status::Unknown) => State::Unknown,
             (Cause::Fired, _) => State::Alert,
-            (Cause::Recovered, _) if !self.news.resolution.is_empty() || self.news.forced => State::Closed,
+            (Cause::Recovered, _) if !self.alert.resolution.is_empty() || self.alert.forced => State::Closed,
             (Cause::Recovered, Status::Critical) => State::NowCritical,
             (Cause::Recovered, Status::Warning) => State::NowWarning,
             (Cause::Recovered, Status::Unknown) => State::NowUnknown,
@@ -153,24 +153,24 @@ impl Item {
 
     fn is_about_missing_data(&self) -> bool {
         match self.state() {
-            State::Unknown => !self.news.forced,
-            state => state == State::Normal && self.news.agent_silent,
+            State::Unknown => !self.alert.forced,
+            state => state == State::Normal && self.alert.agent_silent,
         }
     }
 
     fn subject(&self) -> String {
         match self.cause {
-            Cause::Test => "Messages arrive".to_owned(),
-            _ if !self.news.text.is_empty() => single_line(&self.news.text),
-            _ => single_line(&format!("{} on {}", self.news.module, self.news.agent)),
+            Cause::Test => "Test notification".to_owned(),
+            _ if !self.alert.text.is_empty() => single_line(&self.alert.text),
+            _ => single_line(&format!("{} on {}", self.alert.module, self.alert.agent)),
         }
     }
 
     fn detail(&self) -> String {
-        let AlertPayload { value, threshold: limit, condition, reason, resolution, forced, .. } = &self.news;
+        let AlertPayload { value, threshold: limit, condition, reason, resolution, forced, .. } = &self.alert;
         let state = self.state();
         let parts = match state {
-            State::Test => return "This is a test: alerts go this way.".to_owned(),
+            State::Test => return "This channel is working.".to_owned(),
             State::Closed if resolution.is_empty() => {
                 return "the alert was forced by an operator".to_owned();
             }
@@ -186,7 +186,7 @@ impl Item {
     }
 
     fn rule_note(&self) -> Option<String> {
-        let AlertPayload { rule, priority, description, .. } = &self.news;
+        let AlertPayload { rule, priority, description, .. } = &self.alert;
         let priority = if priority.is_empty() { String::new() } else { format!(", priority {priority}") };
         let description = if description.is_empty() { String::new() } else { format!(": {description}") };
         (self.cause == Cause::Fired && !rule.is_empty())
@@ -259,14 +259,14 @@ impl Notification {
     fn entries(&self, items: Vec<(&Item, Option<&Item>)>) -> Vec<Entry> {
         let mut outages: HashMap<(&str, State), HashSet<u32>> = HashMap::new();
         for (item, _) in items.iter().filter(|(item, _)| item.is_about_missing_data()) {
-            outages.entry((&item.news.agent, item.state())).or_default().insert(item.module);
+            outages.entry((&item.alert.agent, item.state())).or_default().insert(item.module);
         }
         let mut listed = HashSet::new();
         let entry = |(item, earlier): (&Item, Option<&Item>)| {
-            let (agent, state) = (item.news.agent.as_str(), item.state());
+            let (agent, state) = (item.alert.agent.as_str(), item.state());
             let modules =
                 outages.get(&(agent, state)).filter(|_| item.is_about_missing_data()).map_or(0, HashSet::len);
-            if modules < if item.news.agent_silent { 2 } else { MIN_UNKNOWN_PER_AGENT } {
+            if modules < if item.alert.agent_silent { 2 } else { MIN_UNKNOWN_PER_AGENT } {
                 return Some(self.entry(item, earlier));
             }
             listed.insert((agent.to_owned(), state)).then(|| Entry {
@@ -349,7 +349,7 @@ pub(crate) mod tests {
             .bytes()
             .chain(module.bytes())
             .fold(1_u32, |id, byte| id.wrapping_mul(131) ^ u32::from(byte));
-        let news = AlertPayload {
+        let alert = AlertPayload {
             agent: agent.into(),
             module: module.into(),
             status,
@@ -357,7 +357,7 @@ pub(crate) mod tests {
             threshold: "critical from 90 %".into(),
             ..AlertPayload::default()
         };
-        Item { cause, module: id, problem: format!("{id}-1795000000"), news }
+        Item { cause, module: id, problem: format!("{id}-1795000000"), alert }
     }
 
     pub(crate) fn notification(items: Vec<Item>) -> Notification {
@@ -373,7 +373,7 @@ pub(crate) mod tests {
 
     fn title(cause: Cause, status: Status, change: impl FnOnce(&mut AlertPayload)) -> String {
         let mut one = item(cause, "db-2", "disk /", status);
-        change(&mut one.news);
+        change(&mut one.alert);
         notification(vec![one]).title()
     }
 
@@ -381,27 +381,29 @@ pub(crate) mod tests {
     fn the_title_of_one_problem_has_its_value_and_cause() {
         use {Cause::*, Status::*};
         assert_eq!(title(Fired, Critical, |_| {}), "critical: disk / on db-2 (94.3 %, critical from 90 %)");
-        let failed = |news: &mut AlertPayload| {
-            (news.value, news.threshold, news.reason) =
+        let failed = |alert: &mut AlertPayload| {
+            (alert.value, alert.threshold, alert.reason) =
                 ("down".into(), String::new(), "connection refused".into());
         };
         assert_eq!(title(Fired, Critical, failed), "critical: disk / on db-2 (down, connection refused)");
         assert_eq!(
-            title(Fired, Normal, |news| news.condition = "above 90".into()),
+            title(Fired, Normal, |alert| alert.condition = "above 90".into()),
             "alert: disk / on db-2 (94.3 %, above 90)"
         );
         assert_eq!(
-            title(Recovered, Normal, |news| news.resolution = "the module was deleted".into()),
+            title(Recovered, Normal, |alert| alert.resolution = "the module was deleted".into()),
             "closed: disk / on db-2 (the module was deleted)"
         );
-        assert!(title(Fired, Normal, |news| news.forced = true).contains("(forced by an operator, 94.3 %)"));
+        assert!(
+            title(Fired, Normal, |alert| alert.forced = true).contains("(forced by an operator, 94.3 %)")
+        );
         assert!(title(Recovered, Warning, |_| {}).starts_with("now warning: disk /"));
         assert!(
-            title(Fired, Critical, |news| news.text = "Disk full".into())
+            title(Fired, Critical, |alert| alert.text = "Disk full".into())
                 .starts_with("critical: Disk full (")
         );
         assert_eq!(
-            title(Fired, Critical, |news| news.value = "a\r\n\u{202e}b".into()).matches("a   b").count(),
+            title(Fired, Critical, |alert| alert.value = "a\r\n\u{202e}b".into()).matches("a   b").count(),
             1
         );
     }
@@ -409,8 +411,8 @@ pub(crate) mod tests {
     #[test]
     fn an_entry_has_the_start_time_and_the_rule() {
         let mut one = item(Cause::Fired, "db-2", "disk /", Status::Critical);
-        one.news.began = 1_795_000_000;
-        (one.news.rule, one.news.priority, one.news.description) =
+        one.alert.began = 1_795_000_000;
+        (one.alert.rule, one.alert.priority, one.alert.description) =
             ("Disks".into(), "warning".into(), "Call Kim".into());
         let time_zone = Some(TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap());
         let entries = Notification { time_zone, ..notification(vec![one]) }.summary();
@@ -433,7 +435,7 @@ pub(crate) mod tests {
 
         let resumed = |module| {
             let mut one = item(Cause::Recovered, "web-1", module, Status::Normal);
-            one.news.agent_silent = true;
+            one.alert.agent_silent = true;
             one
         };
         let title = notification(vec![resumed("cpu"), resumed("disk")]).title();
@@ -466,7 +468,7 @@ pub(crate) mod tests {
 
         // Two log lines are one problem, but the reader needs both.
         let mut second = critical.clone();
-        second.news.value = "another line".into();
+        second.alert.value = "another line".into();
         let log = notification(vec![critical, second]);
         assert!(log.title().starts_with("critical: disk / on db-2 (another line"));
         assert_eq!(log.summary().len(), 2);

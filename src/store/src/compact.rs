@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 #[cfg(feature = "testdb")]
-pub(crate) use settings::{READ_SETTINGS, STATEMENTS as OF_SETTINGS};
+pub(crate) use settings::{READ_SETTINGS, STATEMENTS as SETTINGS_STATEMENTS};
 
 const DAY: i64 = 86_400;
 /// Number of modules fetched per query.

@@ -13,7 +13,7 @@ pub use archiver::ArchiveStats;
 pub(crate) use archiver::test_statements;
 pub use plan::{ArchiveState, Progress};
 #[cfg(feature = "testdb")]
-pub(crate) use read::STATEMENTS as OF_READERS;
+pub(crate) use read::STATEMENTS as READ_STATEMENTS;
 pub(crate) use read::{ArchiveBoundary, HistoryClient, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
 pub use setup::{
     HistoryInspection, claim_history, create_history_schema, inspect_history, set_history_retention,

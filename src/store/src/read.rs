@@ -163,12 +163,12 @@ mod problems;
 mod rows;
 pub use events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
 #[cfg(feature = "testdb")]
-pub(crate) use events::{STATEMENTS as OF_EVENTS, sql_texts};
+pub(crate) use events::{STATEMENTS as EVENT_STATEMENTS, sql_texts};
 pub use module_alerts::ModuleAlert;
 #[cfg(feature = "testdb")]
-pub(crate) use module_alerts::STATEMENTS as OF_MODULE_ALERTS;
+pub(crate) use module_alerts::STATEMENTS as MODULE_ALERT_STATEMENTS;
 #[cfg(feature = "testdb")]
-pub(crate) use problems::STATEMENTS as OF_PROBLEMS;
+pub(crate) use problems::STATEMENTS as PROBLEM_STATEMENTS;
 pub use problems::{Acknowledgement, Attention, FiredAlert, Problem, ProblemPage, ProblemQuery};
 pub use rows::*;
 

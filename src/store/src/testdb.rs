@@ -1,9 +1,9 @@
 //! A private MariaDB for tests: one server per test process, one migrated database per test.
 
 use crate::{
-    AddChecks, AuditContext, Command as Order, CommitError, CreateRequest, Created, DbRole, DeleteAgent,
-    DeleteModule, Endpoint, LeaseCheck, LoadedAgent, NewCheck, RunCheck, Secret, Store, StoreError, Writer,
-    migrate,
+    AddChecks, AuditContext, Command as StoreCommand, CommitError, CreateRequest, Created, DbRole,
+    DeleteAgent, DeleteModule, Endpoint, LeaseCheck, LoadedAgent, NewCheck, RunCheck, Secret, Store,
+    StoreError, Writer, migrate,
 };
 use elpis_monitor::{Agent, AgentId, Module, ModuleId};
 use sqlx::mysql::MySqlConnection;
@@ -244,7 +244,7 @@ fn start(settings: &[&str]) -> Result<Server, String> {
 /// Helpers for tests and tools that execute commands without a real user.
 impl Store {
     /// Executes a command and returns its result.
-    pub async fn run_command<C: Order>(
+    pub async fn run_command<C: StoreCommand>(
         &self,
         w: &Writer,
         command: &C,

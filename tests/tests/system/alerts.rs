@@ -330,6 +330,6 @@ fn runs_command_for_problem_and_recovery() {
     // An SMS is short, and is also sent through a command.
     dev.run(&["alert", "way", "set", "Phone", "--to", "sms: +49 170 1234567 via page"]);
     dev.run(&["alert", "test", "Phone"]);
-    let text = "test: Messages arrive, This is a test: alerts go this way.";
+    let text = "test: Test notification, This channel is working.";
     assert_eq!(runs()[2], format!("+491701234567|{text}|{text}"));
 }

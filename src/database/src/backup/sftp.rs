@@ -10,7 +10,7 @@ use crate::Error;
 use crate::datadir::find_program;
 use bytes::Bytes;
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use russh_sftp::client::error::Error as Refusal;
+use russh_sftp::client::error::Error as Rejection;
 use russh_sftp::client::{Config, SftpSession};
 use russh_sftp::protocol::{OpenFlags, StatusCode};
 use std::fs::File;
@@ -267,7 +267,7 @@ impl Sftp {
     pub(super) async fn delete(&self, name: &str) -> Result<(), Error> {
         let result = self.run_with_retries(INTERACTIVE_RETRIES, async |sftp| {
             match sftp.remove_file(self.path(name)).await {
-                Err(Refusal::Status(status)) if status.status_code == StatusCode::NoSuchFile => {}
+                Err(Rejection::Status(status)) if status.status_code == StatusCode::NoSuchFile => {}
                 done => done.map_err(|e| classify_sftp_error(&e))?,
             }
             if let Some((folder, _)) = name.split_once('/') {
@@ -360,7 +360,7 @@ impl Sftp {
                             let mut chunk = vec![0; CHUNK_SIZE];
                             let count = from.read(&mut chunk).await?;
                             if count == 0 {
-                                return Err(Refusal::IO("the download ended prematurely".to_owned()));
+                                return Err(Rejection::IO("the download ended prematurely".to_owned()));
                             }
                             chunk.truncate(count);
                             offset += count as u64;
@@ -393,7 +393,7 @@ impl Sftp {
 
     /// Determines why a write failed. SFTP has a single status code for all disk errors, so this checks the
     /// free space.
-    async fn diagnose_write_error(&self, sftp: &SftpSession, error: &Refusal) -> RemoteError {
+    async fn diagnose_write_error(&self, sftp: &SftpSession, error: &Rejection) -> RemoteError {
         if let Ok(Some(disk)) = sftp.fs_info(self.folder.as_str()).await
             && disk.blocks_avail.saturating_mul(disk.fragment_size) < MIN_FREE_BYTES
         {
@@ -404,9 +404,9 @@ impl Sftp {
 }
 
 /// Converts an SFTP error into an actionable message and decides whether to retry. Does no I/O.
-fn classify_sftp_error(error: &Refusal) -> RemoteError {
+fn classify_sftp_error(error: &Rejection) -> RemoteError {
     match error {
-        Refusal::Status(status) => match status.status_code {
+        Rejection::Status(status) => match status.status_code {
             StatusCode::NoSuchFile => {
                 permanent("no such file or directory; create the directory first".to_owned())
             }

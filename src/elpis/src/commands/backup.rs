@@ -13,8 +13,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use elpis_cluster::daemon::Status;
 use elpis_cluster::identity::Identity;
 use elpis_database::backup::{
-    self, BackupEntry, BackupOrigin, Destination, PausedJobs, Recipient, RecoveryTarget, RemoteConfig,
-    SecretKey,
+    self, BackupEntry, Destination, PausedJobs, Recipient, RecoveryTarget, RemoteConfig, SecretKey,
 };
 use elpis_monitor::GlobalSettings;
 use elpis_monitor::time::{Direction, format_time, parse_time, zone_name};

@@ -7,7 +7,6 @@ use crate::cli::{self, Adopt, GlobalOptions, Recover};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, bail, ensure};
-use clap::Parser;
 use elpis_cluster::daemon::Status;
 use elpis_node_api::Method;
 use serde_json::{Value, json};

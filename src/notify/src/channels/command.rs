@@ -51,7 +51,7 @@ impl Transport for CommandTransport {
 /// The problem's macros, or placeholders for a test.
 fn macros(notification: &Notification) -> BTreeMap<String, String> {
     let Some(item) = notification.items.first() else { return BTreeMap::new() };
-    let mut macros = item.news.macros();
+    let mut macros = item.alert.macros();
     if item.cause == Cause::Test {
         for (name, value) in
             [("_agent_", notification.cluster.as_str()), ("_module_", "test"), ("_alert_name_", "test")]

@@ -90,7 +90,7 @@ async fn long_notifications_fit_each_service_and_keep_the_acknowledge_link() {
     let many = |name: &str| notification((1..=300).map(|n| item(n, &format!("{name} {n}"), "95")).collect());
     let huge = |unit: &str| {
         let mut one = item(1, &unit.repeat(600), &unit.repeat(2_000));
-        (one.news.agent, one.news.reason, one.news.description) =
+        (one.alert.agent, one.alert.reason, one.alert.description) =
             (unit.repeat(600), unit.repeat(2_000), unit.repeat(5_000));
         notification(vec![one])
     };
@@ -153,7 +153,7 @@ async fn values_cannot_format_link_or_mention() {
 #[tokio::test]
 async fn every_service_shows_the_reason_and_the_start() {
     let mut check = item(1, "tcp 443", "down");
-    check.news.reason = "connection refused".into();
+    check.alert.reason = "connection refused".into();
     for name in SERVICES {
         let body = request(name, &notification(vec![check.clone()])).await.body;
         assert!(body.contains("connection refused") && body.contains("11:06:40"), "{name}: {body}");
@@ -163,7 +163,7 @@ async fn every_service_shows_the_reason_and_the_start() {
 #[tokio::test]
 async fn an_incident_is_resolved_under_the_key_of_its_trigger() {
     let mut above = item(12, "disk /", "94 %");
-    (above.news.status, above.news.condition, above.news.priority) =
+    (above.alert.status, above.alert.condition, above.alert.priority) =
         (Status::Normal, "above 90".into(), "critical".into());
     let mut resolve = above.clone();
     resolve.cause = Cause::Recovered;

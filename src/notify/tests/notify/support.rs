@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(crate) const ACK_URL: &str = "https://elpis.example.org/p/6B1F0A55C2D94E7788A1B2C3D4E5F607";
 
 pub(crate) fn item(id: u32, module: &str, value: &str) -> Item {
-    let news = AlertPayload {
+    let alert = AlertPayload {
         agent: "db-2".into(),
         module: module.into(),
         status: Status::Critical,
@@ -20,7 +20,7 @@ pub(crate) fn item(id: u32, module: &str, value: &str) -> Item {
         began: 1_795_000_000,
         ..AlertPayload::default()
     };
-    Item { cause: Cause::Fired, module: id, problem: format!("{id}-1-1795000000"), news }
+    Item { cause: Cause::Fired, module: id, problem: format!("{id}-1-1795000000"), alert }
 }
 
 pub(crate) fn notification(items: Vec<Item>) -> Notification {

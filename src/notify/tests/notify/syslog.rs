@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, UdpSocket};
 /// A module recovers, and then fails again with a long value.
 fn two_changes() -> Notification {
     let mut recovered = item(12, "ping\n1", "up");
-    (recovered.cause, recovered.news.status) = (Cause::Recovered, Status::Normal);
+    (recovered.cause, recovered.alert.status) = (Cause::Recovered, Status::Normal);
     notification(vec![recovered, item(12, "ping\n1", &"я".repeat(2_000))])
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-const ANSWER: Duration = Duration::from_secs(20);
+const RESPONSE: Duration = Duration::from_secs(20);
 
 async fn send(port: u16, options: &str, boots: u32, module: &str) {
     let sender = Sender::new(&Settings::default(), "north", None);
@@ -37,7 +37,7 @@ async fn a_v2c_trap_has_strings_of_at_most_255_bytes() {
     sent(crate::support::send(&manager, &notification(vec![trigger, resolve])).await);
     let mut names = Vec::new();
     for trap_oid in ["1.3.6.1.2.1.88.2.0.2", "1.3.6.1.2.1.88.2.0.3"] {
-        let trap = timeout(ANSWER, receiver.recv()).await.unwrap().unwrap().notification;
+        let trap = timeout(RESPONSE, receiver.recv()).await.unwrap().unwrap().notification;
         assert_eq!(trap.trap_oid().unwrap().to_string(), trap_oid);
         let strings: Vec<&str> =
             trap.varbinds().iter().filter_map(|varbind| varbind.value.as_str()).collect();
@@ -64,7 +64,7 @@ async fn a_trap_is_signed_and_encrypted_and_one_of_the_past_is_refused() {
     let port = receiver.local_addr().port();
     let options = "?auth=sha512&priv=aes256";
     let heard = async || {
-        let one = timeout(ANSWER, receiver.recv()).await.unwrap().unwrap().notification;
+        let one = timeout(RESPONSE, receiver.recv()).await.unwrap().unwrap().notification;
         assert!(matches!(one, Notification::TrapV3 { .. }), "{one:?}");
         format!("{:?}", one.varbinds())
     };
@@ -102,7 +102,7 @@ async fn net_snmp_takes_them() {
         BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| says.blocking_send(line))
     });
     let mut until = async |part: &str| loop {
-        let line = timeout(ANSWER, said.recv()).await.unwrap().unwrap();
+        let line = timeout(RESPONSE, said.recv()).await.unwrap().unwrap();
         assert!(!line.contains("past on db-2"), "{line}");
         if line.contains(part) {
             break;

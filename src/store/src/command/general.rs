@@ -104,8 +104,8 @@ macro_rules! text {
             FieldType::Text,
             "_module_ and _data_ are replaced by the module's name and value; empty = the default text",
             |g| g.monitoring.$field.clone(),
-            |g, typed| {
-                g.monitoring.$field = match parse_line(typed, 500)? {
+            |g, input| {
+                g.monitoring.$field = match parse_line(input, 500)? {
                     text if text.is_empty() => GlobalSettings::default().$field,
                     text => text,
                 };
@@ -121,7 +121,7 @@ macro_rules! yes_or_no {
             FieldType::Boolean,
             $help,
             |g| format_bool(g.monitoring.$field),
-            |g, typed| g.monitoring.$field = parse_bool(typed)?
+            |g, input| g.monitoring.$field = parse_bool(input)?
         )
     };
 }

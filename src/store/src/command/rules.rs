@@ -57,7 +57,7 @@ macro_rules! field {
             FieldType::Text,
             $help,
             |r| r.rule.template.fields.$list.get($index).cloned().unwrap_or_default(),
-            |r, typed| set_field(&mut r.rule.template.fields.$list, $index, parse_line(typed, 500)?)
+            |r, input| set_field(&mut r.rule.template.fields.$list, $index, parse_line(input, 500)?)
         )
     };
 }

@@ -152,7 +152,7 @@ fn counts(r: &mut Reader<'_>, agent: AgentId, fired: &FiredCounts) -> Result<Sta
 
 /// Returns an agent's roll-up status with a grace period. After a takeover, modules get one extra interval to
 /// report, and so does their agent.
-fn shown(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
+fn rollup_with_grace(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
     let grace_s = if counts.unknown > 0 { 0 } else { i64::from(agent.interval_s) };
     RollupStatus::for_agent(counts, agent, synchronous, now - grace_s)
 }
@@ -198,7 +198,7 @@ pub(super) fn agent(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<Age
     let group = r.take()?;
     let counts = counts(&mut r, agent.id, fired)?;
     let synchronous: bool = r.take::<i64>()? != 0;
-    let status = shown(&counts, &agent, synchronous, now);
+    let status = rollup_with_grace(&counts, &agent, synchronous, now);
     Ok(AgentRow { agent, group, counts, status })
 }
 
@@ -211,7 +211,7 @@ pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<A
     agent.disabled = r.flag()?;
     let counts = counts(&mut r, agent.id, fired)?;
     let synchronous: bool = r.take::<i64>()? != 0;
-    let status = shown(&counts, &agent, synchronous, now);
+    let status = rollup_with_grace(&counts, &agent, synchronous, now);
     Ok(AgentRollup { agent, counts, status })
 }
 

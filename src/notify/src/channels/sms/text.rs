@@ -78,7 +78,7 @@ mod tests {
 
     fn text(module: &str) -> String {
         let mut one = item(Cause::Fired, "db-2", module, Status::Critical);
-        (one.news.value, one.news.began) = ("94.3\u{a0}%".into(), 1_795_000_000);
+        (one.alert.value, one.alert.began) = ("94.3\u{a0}%".into(), 1_795_000_000);
         render(&notification(vec![one]))
     }
 

@@ -28,9 +28,9 @@ fn incident_key(notification: &Notification) -> String {
 
 /// PagerDuty's severity. It follows the module's status, or the rule's priority if the rule tests the value.
 fn severity(item: &Item) -> &'static str {
-    match (item.state(), item.news.priority.as_str()) {
+    match (item.state(), item.alert.priority.as_str()) {
         (State::Critical, _) => "critical",
-        (State::Warning, "critical") if !item.news.condition.is_empty() => "critical",
+        (State::Warning, "critical") if !item.alert.condition.is_empty() => "critical",
         (State::Alert, "critical") => "critical",
         (State::Unknown, _) => "error",
         (State::Warning, _) | (State::Alert, "warning" | "") => "warning",
@@ -44,20 +44,20 @@ pub(super) fn is_critical(item: &Item) -> bool {
 
 fn details(notification: &Notification) -> Map<String, Value> {
     let Some(item) = notification.items.first() else { return Map::new() };
-    let news = &item.news;
+    let alert = &item.alert;
     let began = notification.format_time(item.began(), "%Y-%m-%d %H:%M:%S %Z").unwrap_or_default();
     let fields = [
         ("cluster", &notification.cluster),
-        ("agent", &news.agent),
-        ("module", &news.module),
-        ("value", &news.value),
-        ("threshold", &news.threshold),
-        ("condition", &news.condition),
-        ("reason", &news.reason),
+        ("agent", &alert.agent),
+        ("module", &alert.module),
+        ("value", &alert.value),
+        ("threshold", &alert.threshold),
+        ("condition", &alert.condition),
+        ("reason", &alert.reason),
         ("began", &began),
-        ("rule", &news.rule),
-        ("priority", &news.priority),
-        ("description", &news.description),
+        ("rule", &alert.rule),
+        ("priority", &alert.priority),
+        ("description", &alert.description),
     ];
     let field = |(name, value): (&str, &String)| {
         (name.to_owned(), truncate(&single_line(value), DETAIL_LENGTH, char::len_utf16).into())
@@ -67,7 +67,7 @@ fn details(notification: &Notification) -> Map<String, Value> {
 
 /// The agent, or the cluster if the notification is about none.
 fn source(notification: &Notification) -> String {
-    let agent = notification.items.first().map(|item| &item.news.agent).filter(|agent| !agent.is_empty());
+    let agent = notification.items.first().map(|item| &item.alert.agent).filter(|agent| !agent.is_empty());
     single_line(agent.unwrap_or(&notification.cluster))
 }
 

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 
 pub(crate) fn payload(notification: &Notification) -> Value {
     let problem = |item: &Item| {
-        let news = &item.news;
+        let alert = &item.alert;
         json!({
-            "problem": item.problem, "is_over": item.cause == Cause::Recovered, "state": news.status.as_str(),
-            "agent": news.agent, "module": news.module, "id": item.module,
-            "value": news.data, "shown": news.value, "limit": news.threshold, "since": news.since, "rule": news.rule,
-            "began": item.began(), "reason": news.reason, "condition": news.condition, "priority": news.priority,
-            "description": news.description, "resolution": news.resolution, "forced": news.forced,
+            "problem": item.problem, "is_over": item.cause == Cause::Recovered, "state": alert.status.as_str(),
+            "agent": alert.agent, "module": alert.module, "id": item.module,
+            "value": alert.data, "shown": alert.value, "limit": alert.threshold, "since": alert.since, "rule": alert.rule,
+            "began": item.began(), "reason": alert.reason, "condition": alert.condition, "priority": alert.priority,
+            "description": alert.description, "resolution": alert.resolution, "forced": alert.forced,
         })
     };
     json!({

@@ -88,7 +88,7 @@ impl Context {
             },
             module: message.module.0,
             problem: format!("{}-{}-{}", message.module, message.rule, message.reference),
-            news: message.payload.clone(),
+            alert: message.payload.clone(),
         };
         let items: Vec<Item> = group.iter().map(item).collect();
         // The idempotency key starts with the cluster's UUID rather than its name, because a node with an

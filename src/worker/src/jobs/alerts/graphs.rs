@@ -29,7 +29,7 @@ pub(super) async fn add_graphs(run: &RunContext, notifications: &mut [Notificati
     for notification in notifications {
         let curve = |module: u32| {
             let item = notification.items.iter().rfind(|item| item.module == module)?;
-            Some((module, Sparkline::from_graph(graphs.get(&ModuleId(module))?, &item.news, now)?))
+            Some((module, Sparkline::from_graph(graphs.get(&ModuleId(module))?, &item.alert, now)?))
         };
         notification.curves = notification.modules_to_graph().into_iter().filter_map(curve).collect();
     }

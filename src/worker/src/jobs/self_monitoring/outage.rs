@@ -268,7 +268,7 @@ impl Notifier {
                 .unwrap_or_default(),
             is_repeat: delivery.is_repeat,
             time_zone: Some(zone),
-            items: vec![Item { cause, module: 0, problem, news: payload }],
+            items: vec![Item { cause, module: 0, problem, alert: payload }],
             ..Notification::default()
         }
     }
