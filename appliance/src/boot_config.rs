@@ -426,7 +426,7 @@ mod tests {
         let (config, errors) = roles("roles=web");
         assert_eq!(config.roles, None);
         assert!(
-            errors[0].starts_with("elpis.txt, line 1: elpis.roles=web: \"web\" is no role"),
+            errors[0].starts_with("elpis.txt, line 1: elpis.roles=web: \"web\" is not a selectable role"),
             "{errors:?}"
         );
     }

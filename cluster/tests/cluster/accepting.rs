@@ -153,7 +153,7 @@ async fn waiting_machine_is_discovered_and_added_with_its_code() {
     let snapshot = member.wait_until("the machine is joining", joins).await.accept.unwrap();
     assert_eq!((snapshot.name.as_str(), snapshot.progress.steps.len()), ("wren-1177", 4));
     let again = member.call(Method::POST, "/v1/cluster/accept", request).await.unwrap_err();
-    assert!(again.contains("on its way"), "{again}");
+    assert!(again.contains("already joining"), "{again}");
     let (host, offered) = machine.invitation.lock().unwrap().clone().unwrap();
     assert_eq!(host, member.config.raft.advertise);
     // Simulate the reset: an empty data directory, with the same name and address.
@@ -178,7 +178,10 @@ async fn rejects_machine_that_is_in_use() {
     // The machine's first agents have just appeared.
     machine.agents.store(3, Ordering::SeqCst);
     let error = accept(&member, &address, &words).await;
-    assert!(error.contains("3 agents of its own") || error.contains("no machine is waiting"), "{error}");
+    assert!(
+        error.contains("3 agents that would be lost") || error.contains("no machine is waiting"),
+        "{error}"
+    );
     let started = Instant::now();
     while displayed_code(&candidate).await.is_some() {
         assert!(started.elapsed() < TIMEOUT, "the machine has agents but is still waiting");

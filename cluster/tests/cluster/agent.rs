@@ -180,7 +180,7 @@ async fn master_creates_accounts_and_reports_failures() {
             status.database.as_ref().is_some_and(|database| database.accounts.error == "it lacks something")
         })
         .await;
-    assert!(status.warnings.iter().any(|text| text.contains("0 of 4 database accounts are made")));
+    assert!(status.warnings.iter().any(|text| text.contains("0 of 4 database accounts have been created")));
     let (console, tentacle) = (
         NodeClient::connect(&node.socket(), Role::Console).await.unwrap(),
         NodeClient::connect(&node.socket(), Role::TentacleServer).await.unwrap(),
@@ -190,7 +190,7 @@ async fn master_creates_accounts_and_reports_failures() {
     assert!(!first.ready && first.password != "very secret" && first.user != "root");
     // The master learns of it from the node's next heartbeat.
     node.wait_until("the node is unhealthy because of its accounts", |status| {
-        status.nodes[0].unfit.contains("accounts are not made")
+        status.nodes[0].unfit.contains("accounts have not been created")
     })
     .await;
 

@@ -83,10 +83,10 @@ async fn checks_move_without_shards_and_roles_can_be_switched() {
         .await;
 
     for (node, roles, expected) in [
-        ("n2", "none", "nobody would take agents' files"),
+        ("n2", "none", "agent reports would not be processed"),
         ("n2", "console", "was started without a console"),
-        ("n9", "all", "no node n9"),
-        ("n2", "db-gate", "no role to choose"),
+        ("n9", "all", "node n9 does not exist"),
+        ("n2", "db-gate", "not a selectable role"),
     ] {
         let error = set_roles(node, roles).await.unwrap_err();
         assert!(error.contains(expected), "{error}");

@@ -139,7 +139,7 @@ async fn updates_nodes_one_at_a_time_with_master_last() {
 
     // An invalid image is rejected, and so is an update without an image.
     let error = upload_image(&nodes[1], " nothing".repeat(100_000)).await.unwrap_err();
-    assert!(error.contains("the image is not taken: it is not signed"), "{error}");
+    assert!(error.contains("the image was rejected: it is not signed"), "{error}");
     let start = |node: &Node, body: Value| {
         let socket = node.socket();
         async move {
@@ -147,7 +147,7 @@ async fn updates_nodes_one_at_a_time_with_master_last() {
         }
     };
     let error = start(&nodes[1], json!({})).await.unwrap_err().to_string();
-    assert!(error.contains("no node has an image"), "{error}");
+    assert!(error.contains("no node has an update image"), "{error}");
 
     // Larger than one chunk of the transfer between nodes.
     let image = format!("2 {}", "x".repeat(3 << 20));
@@ -165,7 +165,7 @@ async fn updates_nodes_one_at_a_time_with_master_last() {
     assert_eq!(plan["nodes"].as_array().unwrap().last().unwrap().as_str(), Some(master.as_str()));
     start(&nodes[1], json!({ "watch_s": 1 })).await.unwrap();
     let again = start(&nodes[0], json!({})).await.unwrap_err().to_string();
-    assert!(again.contains("an update to 2 goes on"), "{again}");
+    assert!(again.contains("an update to 2 is in progress"), "{again}");
     let (status, restarted) = wait_until(&mut nodes, &machines, "all nodes are updated", |status| {
         status.update.as_ref().is_some_and(|update| update.state != "going")
     })
@@ -200,7 +200,7 @@ async fn failed_update_on_one_node_stops_the_rollout() {
     })
     .await;
     let why = status.update.unwrap().why.unwrap();
-    assert!(why.contains(&format!("2 did not work on {}, which runs 1 again", restarted[0])), "{why}");
+    assert!(why.contains(&format!("2 failed on {}, which rolled back to 1", restarted[0])), "{why}");
     assert_eq!(restarted.len(), 1, "{restarted:?}");
     assert!(status.nodes.iter().all(|node| node.program == "1"), "{:#?}", status.nodes);
 
@@ -208,9 +208,9 @@ async fn failed_update_on_one_node_stops_the_rollout() {
     nodes[0].call(Method::POST, "/v1/update/start", json!({ "watch_s": 3600 })).await.unwrap();
     nodes[0].call(Method::POST, "/v1/update/stop", json!({})).await.unwrap();
     let status = nodes[0].status().await.unwrap();
-    assert_eq!(status.update.unwrap().why.as_deref(), Some("somebody stopped it"));
+    assert_eq!(status.update.unwrap().why.as_deref(), Some("stopped by an operator"));
     let error = nodes[0].call(Method::POST, "/v1/update/stop", json!({})).await.unwrap_err();
-    assert!(error.contains("no update goes on"), "{error}");
+    assert!(error.contains("no update is in progress"), "{error}");
     for node in nodes {
         node.shutdown().await;
     }

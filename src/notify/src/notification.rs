@@ -103,7 +103,7 @@ pub(crate) struct Entry {
     pub(crate) state: State,
     /// For example `disk / on db-2`.
     pub(crate) subject: String,
-    /// For example `94.3 %, critical from 90 %`.
+    /// For example `94.3 %, critical at ≥ 90 %`.
     pub(crate) detail: String,
     /// Further lines: the start time, the rule, earlier states.
     pub(crate) notes: Vec<String>,
@@ -354,7 +354,7 @@ pub(crate) mod tests {
             module: module.into(),
             status,
             value: "94.3 %".into(),
-            threshold: "critical from 90 %".into(),
+            threshold: "critical at ≥ 90 %".into(),
             ..AlertPayload::default()
         };
         Item { cause, module: id, problem: format!("{id}-1795000000"), alert }
@@ -380,7 +380,7 @@ pub(crate) mod tests {
     #[test]
     fn the_title_of_one_problem_has_its_value_and_cause() {
         use {Cause::*, Status::*};
-        assert_eq!(title(Fired, Critical, |_| {}), "critical: disk / on db-2 (94.3 %, critical from 90 %)");
+        assert_eq!(title(Fired, Critical, |_| {}), "critical: disk / on db-2 (94.3 %, critical at ≥ 90 %)");
         let failed = |alert: &mut AlertPayload| {
             (alert.value, alert.threshold, alert.reason) =
                 ("down".into(), String::new(), "connection refused".into());
@@ -453,7 +453,7 @@ pub(crate) mod tests {
             (step(Cause::Recovered, Status::Critical, "a"), step(Cause::Fired, Status::Critical, "b"));
         for items in [[&unknown, &resolve, &critical], [&unknown, &critical, &resolve]] {
             let changed = notification(items.map(Item::clone).into());
-            assert_eq!(changed.title(), "critical: disk / on db-2 (94.3 %, critical from 90 %)");
+            assert_eq!(changed.title(), "critical: disk / on db-2 (94.3 %, critical at ≥ 90 %)");
             assert_eq!(
                 changed.summary()[0].notes,
                 ["Previously unknown (no data; the last value was 94.3 %)"]

@@ -173,7 +173,7 @@ pub(crate) mod tests {
 
     #[test]
     fn bars_rise_to_threshold() {
-        let alert = payload(Status::Critical, "critical from 90 %", "90", "0");
+        let alert = payload(Status::Critical, "critical at ≥ 90 %", "90", "0");
         let sparkline = Sparkline::from_graph(&graph_of(&[10.0, 50.0, 100.0]), &alert, NOW).unwrap();
         let line_level = "▁".repeat(12) + &"▄".repeat(12) + &"█".repeat(12) + " last 6 h: 10 to 100\u{a0}%";
         assert_eq!(sparkline.text(), line_level);
@@ -199,10 +199,14 @@ pub(crate) mod tests {
         // The alert fired in the current second.
         let mut fold = GraphBuilder::new(Sparkline::window(NOW).unwrap(), Some((NOW - 30_000, 20.0)), None);
         fold.push(NOW, 95.0);
-        let high =
-            AlertPayload { data: "95".into(), ..payload(Status::Critical, "critical from 90 %", "90", "0") };
+        let high = AlertPayload {
+            data: "95".into(),
+            ..payload(Status::Critical, "critical at ≥ 90 %", "90", "0")
+        };
         let sparkline = Sparkline::from_graph(&fold.finish(None), &high, NOW).unwrap();
         assert_eq!((sparkline.bars[34], sparkline.bars[35]), (Some((2, false)), Some((8, true))));
+        // The outbox may still hold the wording of an earlier release.
+        assert_eq!(payload(Status::Critical, "critical from 90 %", "90", "0").threshold_bounds(), [90.0]);
         let changes = payload(Status::Critical, "critical when it rises by 50 % at once", "0", "50");
         assert!(Sparkline::from_graph(&graph_of(&[1.0, 2.0]), &changes, NOW).unwrap().thresholds.is_empty());
     }

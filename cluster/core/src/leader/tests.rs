@@ -352,7 +352,8 @@ fn begin_update() -> Command {
 #[test]
 fn shards_still_move_when_no_node_runs_checks() {
     let mut cluster = TestCluster::new(3);
-    cluster.capabilities = (2..5).map(|id| (id, cannot_probe("no network-server runs here"))).collect();
+    cluster.capabilities =
+        (2..5).map(|id| (id, cannot_probe("network-server is not enabled on this node"))).collect();
     cluster.state.apply(50, &begin_update()).unwrap();
     cluster.run(5_000, &[2, 3, 4]);
     cluster.state.apply(5_000, &Command::Drain { node: 3 }).unwrap();

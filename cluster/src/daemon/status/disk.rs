@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(messages.len(), 3, "{messages:?}");
         assert!(messages[0].contains("n2") && messages[0].contains("1.0 GiB of 40.0 GiB"), "{}", messages[0]);
         assert!(
-            messages[0].contains("give it a larger disk")
+            messages[0].contains("enlarge the disk")
                 && messages[1].contains("raft")
                 && messages[2].contains("reserve"),
             "{messages:?}"

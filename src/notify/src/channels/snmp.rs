@@ -113,11 +113,14 @@ fn varbinds(notification: &Notification, entry: &Entry) -> Vec<VarBind> {
         _ => 0,
     };
     let notes: String = entry.notes.iter().map(|note| format!("; {note}")).collect();
+    // Without the MIB, managers show a string in hex if it has a non-ASCII character.
+    let detail = format!("{}: {}{notes}", entry.state.label(), entry.detail);
+    let detail = detail.replace('≥', ">=").replace('\u{a0}', " ");
     vec![
         // Managers pair a falling trap with its rising one by this name.
         string(1, &entry.subject),
         string(2, &notification.cluster),
-        string(3, &format!("{}: {}{notes}", entry.state.label(), entry.detail)),
+        string(3, &detail),
         VarBind::new(oid(OBJECTS, &[4, 0]), Value::ObjectIdentifier(Oid::from_slice(&[0, 0]))),
         VarBind::new(oid(OBJECTS, &[5, 0]), Value::Integer(status)),
     ]

@@ -48,6 +48,18 @@ async fn a_v2c_trap_has_strings_of_at_most_255_bytes() {
 }
 
 #[tokio::test]
+async fn threshold_is_sent_as_ascii() {
+    let receiver = NotificationReceiver::bind("127.0.0.1:0").await.unwrap();
+    let mut trigger = item(12, "disk /", "94\u{a0}%");
+    trigger.news.threshold = "critical at ≥ 90\u{a0}%".into();
+    let manager = channel(&format!("snmp://{}", receiver.local_addr()), "", "secret-1");
+    sent(crate::support::send(&manager, &notification(vec![trigger])).await);
+    let trap = timeout(ANSWER, receiver.recv()).await.unwrap().unwrap().notification;
+    let strings: Vec<&str> = trap.varbinds().iter().filter_map(|varbind| varbind.value.as_str()).collect();
+    assert!(strings[2].starts_with("critical: 94 %, critical at >= 90 %"), "{strings:?}");
+}
+
+#[tokio::test]
 async fn a_trap_is_signed_and_encrypted_and_one_of_the_past_is_refused() {
     let own = AuthoritativeEngine::install(b"receiver".to_vec(), |_| Ok::<(), std::io::Error>(())).unwrap();
     let receiver = NotificationReceiver::builder()

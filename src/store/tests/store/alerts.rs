@@ -118,7 +118,7 @@ async fn initial_setup_creates_a_channel_and_rules_and_later_setups_extend_them(
     assert_eq!(store.alerting(Some(0)).await.unwrap(), None);
     let email = SetUpAlerts { email: "kim@example.org".into(), ..SetUpAlerts::default() };
     let error = store.run_command(w, &email, NOW).await.unwrap_err().to_string();
-    assert!(error.contains("Name a relay"), "{error}");
+    assert!(error.contains("email requires an SMTP server"), "{error}");
     let email = SetUpAlerts { delivery: setting_values(&[("relay", "smtp://127.0.0.1:25")]), ..email };
     assert_eq!(store.run_command(w, &email, NOW).await.unwrap(), ["Mail"]);
     let webhook = SetUpAlerts { webhook_url: "https://hooks.slack.com/x".into(), ..SetUpAlerts::default() };
@@ -200,10 +200,10 @@ async fn rule_settings_round_trip_and_invalid_ones_are_rejected() {
     }
     assert!(rule.rule.scope.groups.contains(&inner), "the scope should include subgroups");
     for (list, expected) in [
-        (&[("tell", "Nobody")][..], "there are: Kim, Phone"),
-        (&[("when", "soon")], "when: \"soon\" is not understood"),
-        (&[("group", "Nowhere")], "there are"),
-        (&[("tell", "")], "who should be told"),
+        (&[("tell", "Nobody")][..], "existing channels: Kim, Phone"),
+        (&[("when", "soon")], "when: \"soon\" is not a valid condition"),
+        (&[("group", "Nowhere")], "the existing groups are"),
+        (&[("tell", "")], "specify at least one channel"),
     ] {
         let error = store.run_command(w, &put(list), NOW).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -213,7 +213,7 @@ async fn rule_settings_round_trip_and_invalid_ones_are_rejected() {
         .await
         .unwrap_err()
         .to_string();
-    assert!(error.contains("stand in for itself"), "{error}");
+    assert!(error.contains("be its own fallback"), "{error}");
     store.run_command(w, &DeleteRule("disks".into()), NOW).await.unwrap();
     assert_eq!(store.rules().await.unwrap(), []);
 }
@@ -383,11 +383,11 @@ async fn schedules_and_ends_downtimes() {
     );
     assert_eq!((downtimes[1].to, downtimes[1].length_s), (0, 7200));
     for (invalid, expected) in [
-        (AddDowntime { agents: String::new(), ..plan.clone() }, "what is down"),
-        (AddDowntime { duration_s: 5, ..plan.clone() }, "a minute at least"),
-        (AddDowntime { cron: "sometimes".into(), ..plan.clone() }, "no cron pattern"),
-        (AddDowntime { from: 5, ..plan.clone() }, "over already"),
-        (AddDowntime { group: "Nowhere".into(), ..plan }, "there are"),
+        (AddDowntime { agents: String::new(), ..plan.clone() }, "specify the agent, module or group"),
+        (AddDowntime { duration_s: 5, ..plan.clone() }, "at least a minute"),
+        (AddDowntime { cron: "sometimes".into(), ..plan.clone() }, "not a valid cron pattern"),
+        (AddDowntime { from: 5, ..plan.clone() }, "in the past"),
+        (AddDowntime { group: "Nowhere".into(), ..plan }, "the existing groups are"),
     ] {
         assert!(
             store.run_command(w, &invalid, NOW).await.unwrap_err().to_string().contains(expected),
@@ -431,7 +431,7 @@ async fn suppression_can_depend_on_a_single_parent_module() {
     let cascade_module = async || store.agent_overrides(server).await.unwrap().cascade_module;
 
     assert!(
-        error_for(&[("cascade_module", "ping")]).await.contains("the agent has no parent; set that, too")
+        error_for(&[("cascade_module", "ping")]).await.contains("the agent has no parent; set a parent too")
     );
     let (on, parent) = (("cascade_protection", "yes"), &*format!("id:{switch}"));
     set(&[on, ("parent", parent)]).await.unwrap();
@@ -440,7 +440,7 @@ async fn suppression_can_depend_on_a_single_parent_module() {
     assert!(!is_suppressed().await);
     let error = error_for(&[on, ("cascade_module", "fan")]).await;
     assert!(
-        error.contains("10.0.0.1 has no module \"fan\"; set cascade_module to one that it has"),
+        error.contains("10.0.0.1 has no module \"fan\"; set cascade_module to one of the parent's modules"),
         "{error}"
     );
     set(&[on, ("cascade_module", "Ping")]).await.unwrap();
@@ -587,8 +587,8 @@ async fn notification_postponed_by_channel_hours_is_sent_only_if_the_problem_per
     store.run_command(&w, &rotation("On call", "weekly: Kim"), NOW).await.unwrap();
     for (name, to, expected) in [
         ("Night", "daily: Kim, Robin", "\"Robin\""),
-        ("Night", "daily: on call", "takes turns itself"),
-        ("Kim", "daily: Robin", "takes part in the turns of On call"),
+        ("Night", "daily: on call", "is itself an on-call rotation"),
+        ("Kim", "daily: Robin", "is a member of the on-call rotation On call"),
     ] {
         let invalid = store.run_command(&w, &rotation(name, to), NOW).await.unwrap_err().to_string();
         assert!(invalid.contains(expected), "{invalid}");
@@ -665,9 +665,12 @@ async fn users_set_the_status_of_events_and_add_notes() {
     store.run_command(w, &mark(Some(EventStatus::New), ""), NOW).await.unwrap();
     assert_eq!(of_kind("states").await[0].ack_utimestamp, 0);
     for (invalid, expected) in [
-        (mark(None, " "), "what is to be said"),
-        (UpdateEvents { ids: vec![one.id, 999], ..mark(Some(EventStatus::New), "") }, "old ones are deleted"),
-        (UpdateEvents { ids: vec![], ..mark(Some(EventStatus::New), "") }, "which events"),
+        (mark(None, " "), "specify a status or a note"),
+        (
+            UpdateEvents { ids: vec![one.id, 999], ..mark(Some(EventStatus::New), "") },
+            "old events are deleted",
+        ),
+        (UpdateEvents { ids: vec![], ..mark(Some(EventStatus::New), "") }, "specify 1 to"),
     ] {
         assert!(
             store.run_command(w, &invalid, NOW).await.unwrap_err().to_string().contains(expected),
@@ -676,7 +679,7 @@ async fn users_set_the_status_of_events_and_add_notes() {
     }
     let invalid =
         store.events(&EventFilter { kind: "odd".into(), ..EventFilter::default() }).await.unwrap_err();
-    assert!(invalid.to_string().contains("there are states, alerts, cluster, agents"), "{invalid}");
+    assert!(invalid.to_string().contains("valid values are states, alerts, cluster, agents"), "{invalid}");
 }
 
 #[tokio::test]
@@ -709,11 +712,11 @@ async fn compound_alert_requires_existing_modules() {
     };
     let on_agent = ("agent", "10.0.0.1");
     for (name, list, expected) in [
-        ("Offline", vec![("when", "line 1")], "to which agent it belongs"),
-        ("Offline", vec![on_agent, ("when", "line 3")], "module \"line 3\" of its agent"),
+        ("Offline", vec![("when", "line 1")], "specify the agent that it belongs to"),
+        ("Offline", vec![on_agent, ("when", "line 3")], "module \"line 3\" on the alert's agent"),
         ("Offline", vec![on_agent, ("when", "line 1 on mars")], "agent mars"),
-        ("Offline", vec![on_agent, ("when", "line 1 and")], "lacks a name"),
-        ("line 1", vec![on_agent, ("when", "line 2")], "has a module \"line 1\" already"),
+        ("Offline", vec![on_agent, ("when", "line 1 and")], "a name is missing"),
+        ("line 1", vec![on_agent, ("when", "line 2")], "already has a module \"line 1\""),
         ("", vec![on_agent, ("when", "line 2")], "1 to 100 characters"),
     ] {
         let error = try_put(name, &list).await;
@@ -725,7 +728,7 @@ async fn compound_alert_requires_existing_modules() {
             .starts_with("module ")
     );
     assert!(try_put("Any", &[on_agent, ("when", "Offline or not line 2")]).await.starts_with("module "));
-    assert!(try_put("offline", &[("when", "Any and line 1")]).await.contains("would look at itself"));
+    assert!(try_put("offline", &[("when", "Any and line 1")]).await.contains("would depend on itself"));
     let all = store.compounds().await.unwrap();
     let conditions: Vec<_> = all.iter().map(|one| (one.name.as_str(), one.when.as_str())).collect();
     assert_eq!(conditions, [("Any", "Offline or not line 2"), ("Offline", "line 1 and line 2")]);

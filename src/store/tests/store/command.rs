@@ -84,7 +84,7 @@ async fn setting_changes_are_audited_and_can_be_undone() {
     store.run_command(&w, &other, NOW).await.unwrap();
     let error =
         error_text(store.execute(&w, &audit_context("undo", 2), &Undo(result.audit_id.unwrap()), NOW).await);
-    assert!(error.contains("changed meanwhile: its interval is \"30\" now"), "{error}");
+    assert!(error.contains("changed in the meantime: interval is now \"30\""), "{error}");
     let revert = SetModules(vec![SettingsUpdate::new(ping.id, setting_values(&[("interval", "60")]))]);
     store.run_command(&w, &revert, NOW).await.unwrap();
     store.execute(&w, &audit_context("undo", 3), &Undo(result.audit_id.unwrap()), NOW).await.unwrap();
@@ -209,25 +209,28 @@ async fn configures_agents_and_groups_by_name() {
     assert_eq!(load_agent().await, before);
     // The response was lost, and the client retries the command.
     let repeated = error_text(store.execute(&w, &audit_context("undo", 8), &undo, NOW).await);
-    assert!(repeated.contains("it was carried out"), "{repeated}");
+    assert!(repeated.contains("already applied this change"), "{repeated}");
     // A name that matches only another agent's alias is still available.
     let other = AddAgent { name: "WEB SHOP".into(), values: setting_values(&[("group", "Nowhere")]) };
-    assert!(error_text(store.run_command(&w, &other, NOW).await).contains("`elpis group add` makes one"));
+    assert!(
+        error_text(store.run_command(&w, &other, NOW).await)
+            .contains("Create a group with `elpis group add`")
+    );
     let other = AddAgent { values: setting_values(&[("group", "Shop")]), ..other };
     let (other, new) = store.run_command(&w, &other, NOW).await.unwrap();
     assert!(new && other != web, "the failed command should not have created the agent");
     store.run_command(&w, &DeleteAgent(other), NOW).await.unwrap();
 
     for (result, expected) in [
-        (set(switch, &[("parent", "web")]).await, "stands below it"),
-        (set(web, &[("group", "Shops")]).await, "`elpis group add` makes one"),
-        (set(web, &[("mode", "wild")]).await, "is not learning, fixed or auto-disable"),
+        (set(switch, &[("parent", "web")]).await, "would create a cycle"),
+        (set(web, &[("group", "Shops")]).await, "Create a group with `elpis group add`"),
+        (set(web, &[("mode", "wild")]).await, "is not a valid mode; use learning, fixed or auto-disable"),
     ] {
         let error = error_text(result);
         assert!(error.contains(expected), "{error}");
     }
     for (name, expected) in
-        [("Shop", "1 agents"), ("Web", "1 groups"), ("Unknown", "names no group"), ("None", "no group")]
+        [("Shop", "1 agents"), ("Web", "1 groups"), ("Unknown", "name no group"), ("None", "no group")]
     {
         let error = error_text(store.run_command(&w, &DeleteGroup(name.into()), NOW).await);
         assert!(error.contains(expected), "{name}: {error}");
@@ -261,7 +264,7 @@ async fn changes_general_settings_without_leaking_secrets() {
     assert_eq!(store.general_settings().await.unwrap().agents_password.expose(), "s3cret");
     set(&[("text_going_unknown", "")]).await.unwrap();
     assert_eq!(store.settings().await.unwrap().text_unknown, GlobalSettings::default().text_unknown);
-    assert!(error_text(set(&[("unknown_interval", "0")]).await).contains("no whole number from 1 to 100"));
+    assert!(error_text(set(&[("unknown_interval", "0")]).await).contains("not a whole number from 1 to 100"));
     assert_eq!(store.graph_points().await.unwrap(), 150);
     set(&[("graph_res", "5")]).await.unwrap();
     assert_eq!(
@@ -288,7 +291,7 @@ async fn changes_general_settings_without_leaking_secrets() {
         "sftp://nas/srv",
         "sftp://me:word@nas/srv",
     ] {
-        assert!(error_text(set(&[("backup_folder", invalid)]).await).contains("is no"), "{invalid}");
+        assert!(error_text(set(&[("backup_folder", invalid)]).await).contains("is not a valid"), "{invalid}");
     }
     let secret = db.rows("SELECT COUNT(*) FROM taudit WHERE detail LIKE '%s3cret%'").await.unwrap();
     assert_eq!(secret, ["0"], "the audit log must not contain secrets");
@@ -349,7 +352,7 @@ async fn applying_a_configuration_is_idempotent() {
     assert_eq!(apply(&other, 3).await.unwrap().affected.len(), 1);
     other.agents[0].modules[1].base = check("", "cpu", "remote_icmp").module;
     let error = error_text(apply(&other, 4).await);
-    assert!(error.contains("has a module \"cpu\" of the type generic_data"), "{error}");
+    assert!(error.contains("has a module \"cpu\" of type generic_data"), "{error}");
 
     let copy = CopyChecks { from: "web".into(), to: "web-2".into() };
     store

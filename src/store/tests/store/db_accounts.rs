@@ -359,7 +359,7 @@ async fn missing_admin_privileges_are_reported_with_the_fix() {
     let accounts = [account(&db, DbRole::Network)];
     let error_message = async || provision_accounts(&admin, &accounts, &[]).await.unwrap_err().to_string();
     let denied = error_message().await;
-    assert!(denied.contains("refuses the administration account") && !denied.contains("p'w"), "{denied}");
+    assert!(denied.contains("rejected the admin account") && !denied.contains("p'w"), "{denied}");
 
     db.execute(&format!("CREATE USER '{user}'@'localhost' IDENTIFIED BY 'p''w'")).await.unwrap();
     let none = error_message().await;

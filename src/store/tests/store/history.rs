@@ -131,7 +131,7 @@ async fn graph_across_the_archive_boundary_matches_a_single_database() {
     let from = world.main.rows("SELECT DATABASE()").await.unwrap().remove(0);
     single_db.execute(&format!("INSERT INTO tagent_data SELECT * FROM {from}.tagent_data")).await.unwrap();
     let expected = read_all(&single_db).await;
-    assert!(expected[0].contains("cut: false") && expected[0].len() > 5000);
+    assert!(expected[0].contains("truncated: false") && expected[0].len() > 5000);
     assert!(read_all(&world.main).await == expected, "results differ before archiving");
     world.run(NOW).await.unwrap();
     assert!(
@@ -333,10 +333,7 @@ async fn samples_beyond_the_archive_retention_are_not_copied() {
     // database.
     world.archive.execute("UPDATE tconfig SET value=20 WHERE token='days_purge'").await.unwrap();
     let error = world.run(NOW + 2 * DAY).await.unwrap_err().to_string();
-    assert!(
-        error.contains("would lose what moves there: keep: ") && error.contains("more than 31"),
-        "{error}"
-    );
+    assert!(error.contains("would lose archived data: keep: ") && error.contains("more than 31"), "{error}");
 }
 
 #[tokio::test]
@@ -399,7 +396,7 @@ async fn rejects_a_conflicting_settings_change() {
     world.store.run_command(&console, &command(40), NOW).await.unwrap();
     world.store.run_command(&console, &command(40), NOW).await.unwrap();
     let error = world.store.run_command(&console, &command(50), NOW).await.unwrap_err().to_string();
-    assert!(error.contains("somebody else has just changed"), "{error}");
+    assert!(error.contains("just changed by someone else"), "{error}");
     assert_eq!(world.store.history_settings().await.unwrap().days, 40);
 }
 
@@ -551,7 +548,10 @@ async fn server_errors_are_reported_and_nothing_is_deleted() {
         SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO=1114, MESSAGE_TEXT='The table is full'";
     world.archive.execute(full).await.unwrap();
     let error = world.run(NOW).await.unwrap_err().to_string();
-    assert!(error.contains("cannot store more (The table is full); make room on its disk"), "{error}");
+    assert!(
+        error.contains("cannot store more data (The table is full); free up space on its disk"),
+        "{error}"
+    );
     assert_eq!(world.all_samples().await, before);
     world.archive.execute("DROP TRIGGER full").await.unwrap();
 
@@ -560,26 +560,26 @@ async fn server_errors_are_reported_and_nothing_is_deleted() {
         "CREATE TRIGGER odd BEFORE INSERT ON tagent_data FOR EACH ROW SET NEW.data=NEW.data+1";
     world.archive.execute(corrupt_trigger).await.unwrap();
     let error = world.run(NOW).await.unwrap_err().to_string();
-    assert!(error.contains("with other values; they stay in the main database"), "{error}");
+    assert!(error.contains("have other values when read back; they remain in the main database"), "{error}");
     world.archive.execute("DROP TRIGGER odd").await.unwrap();
 
     // Switch to another account, which initially has no privileges.
     let (name, user) = (world.settings.name.clone(), format!("h{}", world.settings.name));
     world.archive.execute(&format!("CREATE USER {user}@localhost IDENTIFIED BY 'right'")).await.unwrap();
     world.settings.user = user.clone();
-    world.settings.password = Secret::new("wrong");
+    world.settings.password = Secret::new("wr0ng");
     world.save_settings().await;
     let error = world.run(NOW).await.unwrap_err().to_string();
-    assert!(error.contains("refuses the account") && !error.contains("wrong"), "{error}");
-    assert!(inspect_history(&world.settings, TIME_LIMIT).await.problem.contains("refuses the account"));
+    assert!(error.contains("rejected the account") && !error.contains("wr0ng"), "{error}");
+    assert!(inspect_history(&world.settings, TIME_LIMIT).await.problem.contains("rejected the account"));
 
     world.settings.password = Secret::new("right");
     world.save_settings().await;
     let error = world.run(NOW).await.unwrap_err().to_string();
-    assert!(error.contains("`elpis history test` says what it lacks"), "{error}");
+    assert!(error.contains("`elpis history test` shows the missing privileges"), "{error}");
     let test_result = inspect_history(&world.settings, TIME_LIMIT).await;
     assert!(test_result.reachable && test_result.missing_privileges.len() == 7, "{test_result:?}");
-    assert!(test_result.problem.contains("lacks rights on the database"), "{}", test_result.problem);
+    assert!(test_result.problem.contains("lacks privileges on the database"), "{}", test_result.problem);
     for statement in &test_result.statements {
         world.archive.execute(statement).await.unwrap();
     }
@@ -594,10 +594,13 @@ async fn server_errors_are_reported_and_nothing_is_deleted() {
 
     // Neither the main database nor a recreated database is accepted as the history database.
     let main = HistorySettings { id: String::new(), ..history_settings_for(&world.main) };
-    assert!(inspect_history(&main, TIME_LIMIT).await.problem.contains("holds other tables"));
+    assert!(inspect_history(&main, TIME_LIMIT).await.problem.contains("contains other tables"));
     world.archive.execute("UPDATE tconfig SET value='other' WHERE token='history_id'").await.unwrap();
     let error = world.run(NOW + 4 * DAY).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("the database {name} on localhost:3306 is another one")), "{error}");
+    assert!(
+        error.contains(&format!("the database {name} on localhost:3306 is not the one that was set up")),
+        "{error}"
+    );
 }
 
 /// A dedicated MariaDB server that a test can kill and restart.

@@ -84,7 +84,10 @@ async fn manual_purge_deletes_exactly_the_counted_rows() {
         "nothing should be deleted until the job runs"
     );
     let summary = db.rows("SELECT summary FROM taudit ORDER BY id_audit DESC LIMIT 1").await.unwrap();
-    assert_eq!(summary, ["data older than 10 days of agent a deleted: 2000 numbers, 10 texts, 1 events"]);
+    assert_eq!(
+        summary,
+        ["data older than 10 days of agent a deleted: 2000 numeric samples, 10 text samples, 1 events"]
+    );
 
     let purged = store.purge(&job, NOW).await.unwrap();
     assert_eq!((purged.rows["tagent_data"], purged.has_more), (2000, false));
@@ -114,7 +117,7 @@ async fn housekeeping_runs_do_not_overlap() {
             .map_err(|error| error.to_string())
     };
     let no_worker = run(true, false).await.unwrap_err();
-    assert!(no_worker.contains("no worker has taken it yet"), "{no_worker}");
+    assert!(no_worker.contains("no worker has registered it yet"), "{no_worker}");
     assert_eq!(
         store.job(&purge).await.unwrap().requested_at,
         0,
@@ -125,7 +128,7 @@ async fn housekeeping_runs_do_not_overlap() {
     assert_eq!(run(true, false).await.unwrap(), HOUSEKEEPING_JOBS);
     for _ in 0..2 {
         let busy = run(true, false).await.unwrap_err();
-        assert!(busy.contains("under way already"), "{busy}");
+        assert!(busy.contains("already in progress"), "{busy}");
         store.begin_job(&purge, NOW).await.unwrap();
     }
     assert_eq!(run(false, true).await.unwrap(), ["purge"]);

@@ -139,7 +139,7 @@ async fn requested_purge_runs_promptly_and_reports_result() {
     let mut known: Vec<&str> = jobs::all(None).iter().map(|job| job.name()).collect();
     known.sort_unstable();
     let unknown = world.request_run("cleaning").await.unwrap_err().to_string();
-    let list = format!("there is no job cleaning; jobs are {}", known.join(", "));
+    let list = format!("there is no job cleaning; the available jobs are {}", known.join(", "));
     assert!(unknown.ends_with(&list), "{unknown}");
 }
 
@@ -357,7 +357,7 @@ async fn interrupted_command_is_not_rerun_automatically() {
     wait_until("the command has run again", async || world.message().await.state == "sent").await;
     assert_eq!(pager.starts(), ["0", "1"]);
     let why = world.execute(&ReviewNotification::Dismiss(notification.id)).await.unwrap_err().to_string();
-    assert!(why.contains("is sent: only one that failed or is held"), "{why}");
+    assert!(why.contains("has the state sent; only a notification that failed or needs review"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -367,7 +367,7 @@ async fn snmp_boot_count_increases_after_job_restart() {
     let to = ("to".to_owned(), format!("snmp://elpis@{}", manager.local_addr().unwrap()));
     let channel = |settings| PutChannel { name: "NMS".into(), values: settings };
     let why = world.execute(&channel([to.clone()].into())).await.unwrap_err().to_string();
-    assert!(why.contains("way NMS: the SNMP user elpis needs a password"), "{why}");
+    assert!(why.contains("channel NMS: the SNMP user elpis needs a password"), "{why}");
     world.execute(&channel([to, ("secret".to_owned(), "secret-1".to_owned())].into())).await.unwrap();
     let sent = async || {
         let messages = world
@@ -402,7 +402,7 @@ async fn queue_critical_alert(world: &World, number: u64) {
         module: "disk /".into(),
         status: Status::Critical,
         value: "95 %".into(),
-        threshold: "critical from 90 %".into(),
+        threshold: "critical at ≥ 90 %".into(),
         extra_macros: thresholds.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         ..AlertPayload::default()
     };

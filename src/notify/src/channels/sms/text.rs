@@ -84,14 +84,14 @@ mod tests {
 
     #[test]
     fn a_message_is_one_sms_in_either_alphabet() {
-        assert_eq!(text("disk /"), "critical: disk / on db-2, 94.3 %, critical from 90 % 11:06");
+        assert_eq!(text("disk /"), "critical: disk / on db-2, 94.3 %, critical at >= 90 % 11:06");
         for (character, count) in [("ä", 133), ("[", 66), ("ł", 43), ("🔥", 21)] {
             let expected = format!("critical: {}... on db-2 11:06", character.repeat(count));
             assert_eq!(text(&character.repeat(300)), expected);
         }
         assert_eq!(
             text("Свободное место на томе"),
-            "critical: Свободное место на томе on db-2, 94.3 %, critical f... 11:06"
+            "critical: Свободное место на томе on db-2, 94.3 %, critical a... 11:06"
         );
     }
 }

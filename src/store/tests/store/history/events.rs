@@ -177,7 +177,7 @@ async fn events_in_use_stay_and_their_changes_reach_the_archive() {
     );
     assert_eq!(world.archive.rows(few).await.unwrap(), ["4|2", "5|1", "6|0", "7|1"]);
     let error = mark(7, Some(EventStatus::New), "").await.unwrap_err().to_string();
-    assert!(error.contains("have moved to the history database"), "{error}");
+    assert!(error.contains("archived to the history database"), "{error}");
 
     mark(4, Some(EventStatus::Validated), "").await.unwrap();
     // The problem of module 5 is resolved.
@@ -311,7 +311,7 @@ async fn each_database_applies_its_own_retention_and_unarchived_events_are_kept(
     world.archive.execute("UPDATE tconfig SET value=31 WHERE token='event_purge'").await.unwrap();
     let error = world.run(later + 2 * DAY).await.unwrap_err().to_string();
     assert!(
-        error.contains("would lose what moves there: event_keep: ") && error.contains("more than 31"),
+        error.contains("would lose archived data: event_keep: ") && error.contains("more than 31"),
         "{error}"
     );
 }
@@ -337,7 +337,7 @@ async fn older_history_database_is_migrated_for_events_with_its_existing_privile
     (world.settings.user, world.settings.password) = (user, Secret::new("right"));
     world.save_settings().await;
     let error = world.run(NOW).await.unwrap_err().to_string();
-    assert!(error.contains("`elpis history test` says what it lacks"), "{error}");
+    assert!(error.contains("`elpis history test` shows the missing privileges"), "{error}");
     assert_eq!(create_history_schema(&world.settings).await.unwrap(), world.settings.id);
     assert_eq!(world.count(&world.archive, "1").await, 1);
     // An interrupted migration is restarted.
