@@ -1,6 +1,6 @@
 //! Discovery of machines that are waiting to join a cluster. Each one sends a small datagram to a multicast
-//! group that routers do not forward. This module is pure: it defines the datagram and the list of discovered
-//! machines.
+//! group that routers do not forward. This module performs no I/O: it defines the datagram and the list of
+//! discovered machines.
 //!
 //! Beacons are unauthenticated, so they are only a hint for operators: they supply an address to connect to
 //! and a name to display, nothing else.

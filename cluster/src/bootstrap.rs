@@ -47,7 +47,7 @@ pub struct JoinInvitation {
     pub words: String,
     /// Expiry in cluster time, in Unix milliseconds.
     pub expires_ms: i64,
-    /// Cluster port of the node that created the code. That of any other member works too.
+    /// Cluster port of the node that created the join code. That of any other member works too.
     pub address: String,
 }
 
@@ -152,7 +152,7 @@ impl JoinError {
 }
 
 /// Creates a join code that replaces a node that is down. The node that joins with it takes over the old
-/// node's name, and the same entry removes the old node.
+/// node's name, and the same Raft log entry removes the old node.
 ///
 /// # Errors
 /// If the node is up, or no leader accepts the proposal.

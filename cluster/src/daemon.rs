@@ -6,9 +6,9 @@
 //!
 //! | task | interval | file |
 //! |---|---|---|
-//! | socket server, with one task per connection and watch stream | | `daemon/sock.rs` |
+//! | socket server, with one task per connection and stream of lease updates | | `daemon/sock.rs` |
 //! | lease renewal | 200 ms, immediately after a shard release | `daemon/renew.rs` |
-//! | lease publication to the watch streams | 100 ms and on change | `daemon/renew.rs` |
+//! | lease publication to the streams of lease updates | 100 ms and on change | `daemon/renew.rs` |
 //! | service watchdog | 100 ms | `daemon/watchdog.rs` |
 //! | master tasks, while this node is master | 50 ms | `daemon/master.rs` |
 //! | commands for the local database supervisors | on change | `daemon/database.rs` |

@@ -9,7 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 
 const CONSONANTS: &[u8; 16] = b"bdfghjklmnprstvz";
 const VOWELS: &[u8; 4] = b"aeio";
-/// Number of words in a code.
+/// Number of words in a join code.
 pub const WORD_COUNT: usize = 6;
 /// Number of words in the word list.
 pub const WORD_LIST_LEN: u16 = 2048;

@@ -81,7 +81,7 @@ pub(crate) struct Inner {
     /// milliseconds. It changes only across a suspend.
     suspend: Mutex<(i64, i64)>,
     handler: RwLock<Option<CallHandler>>,
-    /// Current boot ID of each member, with the time of its last frame.
+    /// Current boot ID of each member, with the time of its last network message.
     boot_ids: Mutex<BTreeMap<u64, (String, i64)>>,
     /// Serializes membership changes.
     membership_lock: tokio::sync::Mutex<()>,
@@ -90,7 +90,7 @@ pub(crate) struct Inner {
     membership_changed_ms: AtomicI64,
     /// Limits the joins that this node serves.
     pub(crate) join_limiter: crate::bootstrap::JoinLimiter,
-    /// This machine's own code, while it waits for an invitation from another cluster.
+    /// This machine's own join code, while it waits for an invitation from another cluster.
     pub(crate) candidate: crate::bootstrap::CandidateState,
 }
 
@@ -307,7 +307,7 @@ impl RaftNode {
         &self.inner.config
     }
 
-    /// Subscribes to the replicated state, which is published after each batch of applied entries.
+    /// Subscribes to the replicated state, which is published after each batch of applied Raft log entries.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.state.clone()

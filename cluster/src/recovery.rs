@@ -259,8 +259,8 @@ fn sync_dir(folder: &Path) -> Result<(), RecoveryError> {
     std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(file_error(folder))
 }
 
-/// Reads a whole store. Returns the state with every possibly committed entry applied, the last index and the
-/// term.
+/// Reads a whole store. Returns the state with every possibly committed Raft log entry applied, the last
+/// index and the term.
 async fn read_all(path: &Path) -> Result<(ClusterState, u64, u64), RecoveryError> {
     let failed = |why: String| RecoveryError::Store { path: path.to_owned(), why };
     let io = |error: io::Error| failed(error.to_string());

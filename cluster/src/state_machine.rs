@@ -1,6 +1,6 @@
-//! Applies committed entries to the in-memory [`ClusterState`] and publishes it to subscribers. Snapshots are
-//! stored in the log store's file. After a restart, the state is rebuilt from the last snapshot and the
-//! entries committed since.
+//! Applies committed Raft log entries to the in-memory [`ClusterState`] and publishes it to subscribers.
+//! Snapshots are stored in the log store's file. After a restart, the state is rebuilt from the last snapshot
+//! and the entries committed since.
 
 use crate::log_store::LogStore;
 use crate::state::ClusterState;

@@ -19,7 +19,7 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// The result of applying an entry, or `None` for an entry without a command.
+/// The result of applying a Raft log entry, or `None` for an entry without a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outcome(pub Option<Result<ApplyOutcome, CommandError>>);
 

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A node's capabilities. Reporting them also shows that the node understands the entries of
+/// A node's capabilities. Reporting them also shows that the node understands the Raft log entries of
 /// [`crate::state::roles`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -24,8 +24,8 @@ pub struct Capabilities {
 const MAX_REASON_CHARS: usize = 200;
 
 impl Capabilities {
-    /// Converts the report of a node that runs an older version. In those versions a shard's owner always ran
-    /// its checks, so a single reason covered both capabilities.
+    /// Converts the capability report of a node that runs an older version. In those versions a shard's owner
+    /// always ran its checks, so a single reason covered both capabilities.
     #[must_use]
     pub fn from_legacy(reason: &str) -> Capabilities {
         Capabilities {

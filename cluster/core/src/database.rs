@@ -1,8 +1,8 @@
-//! Decisions for the database group that the nodes run themselves: which node is the primary, which replicas
-//! may acknowledge commits, and what each node does next.
+//! Decisions for the database replication group that the nodes run themselves: which node is the primary,
+//! which replicas may acknowledge commits, and what each node does next.
 //!
-//! Everything in this module is pure. [`Group`] is the state agreed in Raft. [`Planner::plan`] combines it
-//! with the supervisors' reports and returns the next entry to propose and a command for each supervisor.
+//! This module performs no I/O. [`Group`] is the state agreed in Raft. [`Planner::plan`] combines it with the
+//! supervisors' status reports and returns the next entry to propose and a command for each supervisor.
 //! [`supervise`] combines such a command with the status of the node's server and returns the next action.
 //! Commands describe a target state, not a step, so the next leader can safely repeat any of them. The
 //! simulator runs the same code against servers that model the measured behaviour of MariaDB.

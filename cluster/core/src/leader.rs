@@ -1,8 +1,9 @@
 //! The leader's decisions: which nodes are up, whose lease has expired, which node owns what, and which shard
 //! moves start, complete or are aborted.
 //!
-//! Pure. [`Leader::handle_renewal`] and [`Leader::tick`] take the time, the Raft view and the replicated
-//! state, and return a grant or one command to propose. The caller keeps at most one such command in flight.
+//! Performs no I/O. [`Leader::handle_renewal`] and [`Leader::tick`] take the time, the Raft view and the
+//! replicated state, and return a grant or one command to propose. The caller keeps at most one such command
+//! in flight.
 
 mod moves;
 mod profile_change;
@@ -62,7 +63,7 @@ struct NodeRecord {
 #[derive(Clone, Debug)]
 pub struct Leader {
     me: NodeId,
-    /// The profile that this node's Raft instance runs with.
+    /// The timing profile that this node's Raft instance runs with.
     election_delay: Profile,
     timings: LeaseTimings,
     granter: LeaseGranter,

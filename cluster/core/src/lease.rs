@@ -1,11 +1,11 @@
 //! Lease arithmetic: until when a node may act, and when the leader may declare its lease expired.
 //!
-//! Pure. Every time is in `CLOCK_BOOTTIME` milliseconds of the machine that reads it, and this module reads
-//! no clock itself. The two sides never compare clocks, only durations: the holder counts from the moment it
-//! *sent* a renewal, the leader from the moment it *responded*, and [`drift_ms`] covers the difference in
-//! clock rates in between. The holder's deadline therefore always passes first. The length of a lease is the
-//! *lease validity*, and the time that others wait for it to end is the *election delay*. Each is given by a
-//! profile; see [`crate::profile`].
+//! Performs no I/O. Every time is in `CLOCK_BOOTTIME` milliseconds of the machine that reads it, and this
+//! module reads no clock itself. The two sides never compare clocks, only durations: the holder counts from
+//! the moment it *sent* a renewal, the leader from the moment it *responded*, and [`drift_ms`] covers the
+//! difference in clock rates in between. The holder's deadline therefore always passes first. The length of a
+//! lease is the *lease validity*, and the time that others wait for it to end is the *election delay*. Each
+//! is given by a timing profile; see [`crate::profile`].
 
 use crate::capabilities::Capabilities;
 use crate::mutants;
@@ -37,7 +37,7 @@ pub struct LeaseTimings {
 }
 
 impl LeaseTimings {
-    /// Returns the timings of a profile.
+    /// Returns the timings of a timing profile.
     #[must_use]
     pub fn for_profile(profile: Profile) -> LeaseTimings {
         let lease_ms = match profile {
@@ -74,7 +74,7 @@ pub struct Renewal {
     pub version: u16,
     /// The node's session according to its own applied state.
     pub session: u64,
-    /// Index of the last entry that the node has applied.
+    /// Index of the last Raft log entry that the node has applied.
     pub applied_index: u64,
     /// The node's wall clock, in Unix milliseconds.
     pub unix_ms: i64,
@@ -97,7 +97,7 @@ pub struct Renewal {
     /// data server runs the jobs.
     #[serde(default)]
     pub lacks_worker: bool,
-    /// The profile that the node runs with, or `None` if its version predates profiles.
+    /// The timing profile that the node runs with, or `None` if its version predates profiles.
     #[serde(default)]
     #[serde(rename = "shown")]
     pub reported_profile: Option<ReportedProfile>,
@@ -231,8 +231,8 @@ pub struct LeaseGranter {
     election_delay: LeaseTimings,
     term: u64,
     peers: BTreeMap<NodeId, Peer>,
-    /// The sessions that this leader has proposed to end. They get no further grants, whether or not the
-    /// entry has been applied.
+    /// The sessions that this leader has proposed to end. They get no further grants, whether or not the Raft
+    /// log entry has been applied.
     ending: BTreeSet<(NodeId, u64)>,
     /// Whether all nodes that were live when this leader was elected have been registered.
     initial_scan_done: bool,
@@ -282,7 +282,7 @@ impl LeaseGranter {
     /// Checks whether the leader may grant leases at `now`.
     ///
     /// # Errors
-    /// If this node is not the leader, has not applied the first entry of its term, is transferring
+    /// If this node is not the leader, has not applied the first Raft log entry of its term, is transferring
     /// leadership, or has had no acknowledgement from a quorum for too long.
     pub fn check_can_grant(&self, view: &RaftView, now: i64) -> Result<(), &'static str> {
         if !view.is_leader {

@@ -17,7 +17,7 @@ pub const CLUSTER_MUTANTS: [&str; 12] = [
     "impatient-at-once",
 ];
 
-/// The names of the mutants for the database group.
+/// The names of the mutants for the database replication group.
 pub const DATABASE_MUTANTS: [&str; 6] = [
     "stop-slave-before-promotion",
     "promotion-without-a-member",

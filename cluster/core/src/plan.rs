@@ -1,9 +1,9 @@
 //! Shard placement: which node should own each shard, and which runs its checks. Placement is sticky, prefers
 //! the least-loaded node, and limits the number of moves.
 //!
-//! Pure. A plan is computed from the replicated state and the leader's information about load and health. It
-//! is a *diff*, and every entry is checked again when it is applied, so a plan based on an older state is
-//! harmless.
+//! Performs no I/O. A plan is computed from the replicated state and the leader's information about load and
+//! health. It is a *diff*, and every Raft log entry is checked again when it is applied, so a plan based on
+//! an older state is harmless.
 
 mod probers;
 

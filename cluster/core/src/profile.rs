@@ -1,8 +1,8 @@
 //! The timing profile: the election and lease timings that the whole cluster has agreed on, and how they
 //! change while the cluster is running.
 //!
-//! Pure. At any time a node uses a profile for each of two quantities, and lease safety rests on one rule
-//! between them:
+//! Performs no I/O. At any time a node uses a profile for each of two quantities, and lease safety rests on
+//! one rule between them:
 //!
 //! * The **election delay** is the profile that the node's Raft instance was started with. After contact with
 //!   a leader, the node votes for no replacement for this profile's `election_max`. As a new leader, it waits
@@ -59,7 +59,7 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// All profiles, fastest first.
+    /// All timing profiles, fastest first.
     pub const ALL: [Profile; 3] = [Profile::Lan, Profile::Safe, Profile::Metro];
 
     /// Returns the name that users and scripts use.
@@ -101,17 +101,17 @@ impl FromStr for Profile {
 /// The timing profile state that the cluster has agreed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProfileState {
-    /// The most recently requested profile, on which the other two fields converge.
+    /// The most recently requested timing profile, on which the other two fields converge.
     #[serde(rename = "wanted")]
     pub target: Profile,
-    /// The profile that leases are measured by.
+    /// The timing profile that leases are measured by.
     #[serde(rename = "claim")]
     pub lease_validity: Profile,
-    /// The profile that nodes must run Raft with. Never faster than the lease validity.
+    /// The timing profile that nodes must run Raft with. Never faster than the lease validity.
     #[serde(rename = "patience")]
     pub election_delay: Profile,
-    /// Incremented by every change. 0 means that no profile has been agreed: each node runs with the profile
-    /// it was started with, and uses no longer lease validity.
+    /// Incremented by every change. 0 means that no timing profile has been agreed: each node runs with the
+    /// profile it was started with, and uses no longer lease validity.
     pub step: u64,
 }
 
@@ -129,9 +129,9 @@ impl Default for ProfileState {
 /// A Raft entry that changes the timing profile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProfileChange {
-    /// The cluster is created with this profile.
+    /// The cluster is created with this timing profile.
     Formed(Profile),
-    /// An operator requests a different profile.
+    /// An operator requests a different timing profile.
     #[serde(rename = "Wanted")]
     Requested(Profile),
     /// Extends the lease validity to the target profile. The nodes in `confirmed` have reported a sufficient
@@ -169,8 +169,8 @@ impl ProfileState {
         self.lease_validity == self.target && self.election_delay == self.target
     }
 
-    /// Applies an entry and returns whether it changed anything. `members` are the members in the replicated
-    /// state. An entry for a stale step has no effect.
+    /// Applies a Raft log entry and returns whether it changed anything. `members` are the members in the
+    /// replicated state. An entry for a stale step has no effect.
     pub(crate) fn apply(&mut self, change: &ProfileChange, members: &BTreeSet<NodeId>) -> bool {
         let before = *self;
         let target = self.target;
@@ -232,8 +232,8 @@ impl SavedProfile {
     }
 }
 
-/// The profile that a node reports with its renewals: the election delay it is running with, and the latest
-/// step it has saved.
+/// The timing profile that a node reports with its renewals: the election delay it is running with, and the
+/// latest step it has saved.
 pub type ReportedProfile = SavedProfile;
 
 /// Returns the second phase of a change if it is due. `reported` holds the members' reports, `raft` the nodes
@@ -281,7 +281,7 @@ pub fn nodes_needing_restart(
 /// The timings that two nodes exchange when they connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProfileHandshake {
-    /// The profile that the node's Raft instance runs with.
+    /// The timing profile that the node's Raft instance runs with.
     #[serde(rename = "patience")]
     pub election_delay: Profile,
     /// The lease validity that the node would use, and the agreed step it is based on. The node with the

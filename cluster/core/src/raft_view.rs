@@ -7,8 +7,8 @@ pub struct RaftView {
     pub term: u64,
     pub leader: Option<u64>,
     pub is_leader: bool,
-    /// Whether the first entry of the leader's own term has been applied. Only then may the leader grant
-    /// leases.
+    /// Whether the first Raft log entry of the leader's own term has been applied. Only then may the leader
+    /// grant leases.
     pub first_entry_applied: bool,
     /// The send time of the newest message that a quorum acknowledged. `None` if this node is not the leader,
     /// or if the machine has been suspended since.
@@ -19,7 +19,7 @@ pub struct RaftView {
     pub predecessor: Option<u64>,
     /// Whether this node is transferring leadership. If so, it must not grant any more leases in this term.
     pub transferring: bool,
-    /// Index of the last applied entry.
+    /// Index of the last applied Raft log entry.
     pub applied_index: u64,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,

@@ -1,7 +1,7 @@
 //! The replicated state: the members and their sessions, and the owner and epoch of each shard.
 //!
-//! Pure. [`ClusterState::apply`] depends only on its arguments, so every member computes the same state from
-//! the same log. This module maintains these invariants:
+//! Performs no I/O. [`ClusterState::apply`] depends only on its arguments, so every member computes the same
+//! state from the same log. This module maintains these invariants:
 //!
 //! * A shard has at most one owner, and its epochs only increase.
 //! * A shard leaves a *live* owner only through a release that this owner acknowledged.
@@ -54,7 +54,7 @@ pub struct ClusterState {
     pub name: String,
     /// Incremented when the cluster is recovered from a single node or restored from a backup.
     pub generation: u64,
-    /// The index of the last entry that changed the map that services see.
+    /// The index of the last Raft log entry that changed the map that services see.
     pub revision: u64,
     pub config_revision: u64,
     pub nodes: BTreeMap<NodeId, Node>,
@@ -68,7 +68,7 @@ pub struct ClusterState {
     /// The nodes whose database accounts have been created, with the database epoch they were created for.
     #[serde(default)]
     pub accounts: BTreeMap<NodeId, u64>,
-    /// The database group that the nodes run themselves, or `None` if the database is external.
+    /// The database replication group that the nodes run themselves, or `None` if the database is external.
     #[serde(default)]
     pub group: Option<Group>,
     /// The history database, if the nodes run one.
@@ -105,8 +105,8 @@ pub struct Node {
     pub draining: bool,
     /// Starts at 1, and is incremented whenever the node's lease is declared expired.
     pub session: u64,
-    /// The index of the entry that last made the node live. The node gets a lease only after it has applied
-    /// that entry itself, so that it cannot act on shards that it lost while it was offline.
+    /// The index of the Raft log entry that last made the node live. The node gets a lease only after it has
+    /// applied that entry itself, so that it cannot act on shards that it lost while it was offline.
     pub up_index: u64,
     pub hold: HoldDown,
 }
@@ -137,9 +137,9 @@ pub enum NodeState {
 pub struct JoinCode {
     pub verifier: Secret,
     pub expires_ms: i64,
-    /// The number of failed attempts still allowed. 0 means that the code is used up or invalidated.
+    /// The number of failed attempts still allowed. 0 means that the join code is used up or invalidated.
     pub tries: u32,
-    /// The node whose place and name go to the node that joins with this code.
+    /// The node whose place and name go to the node that joins with this join code.
     #[serde(default)]
     pub replaces: Option<NodeId>,
 }
@@ -181,7 +181,7 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// Creates the state before the first entry.
+    /// Creates the state before the first Raft log entry.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -224,7 +224,7 @@ impl ClusterState {
         next.apply(self.revision, command).is_ok_and(|outcome| outcome != ApplyOutcome::Unchanged)
     }
 
-    /// Fills in the group's epoch and primary if the nodes run the database themselves.
+    /// Fills in the replication group's epoch and primary if the nodes run the database themselves.
     fn with_primary(&self, mut database: Database) -> Database {
         if let Some(group) = self.group.as_ref().filter(|_| database.mode == MANAGED) {
             (database.epoch, database.primary) = (group.epoch, group.primary);

@@ -1,4 +1,4 @@
-//! Rolling update of the cluster to a newer image, one node at a time. Pure.
+//! Rolling update of the cluster to a newer image, one node at a time. Performs no I/O.
 //!
 //! Every node fetches the image before any node restarts. Then each node in turn writes the image next to the
 //! running version, is drained, hands over the primary database and the leadership, restarts, shows for a

@@ -1,9 +1,10 @@
 //! Delays voting after a restart, because a restarted voter has forgotten which leader it promised not to
 //! depose.
 //!
-//! Pure. Times are milliseconds on a single clock of this machine. openraft keeps that promise (its leader
-//! lease) only in memory. For the longest election timeout after startup, a voter therefore responds to no
-//! vote or pre-vote request and does not campaign. A sole voter has made no promise, so it is exempt.
+//! Performs no I/O. Times are milliseconds on a single clock of this machine. openraft keeps that promise
+//! (its leader lease) only in memory. For the longest election timeout after startup, a voter therefore
+//! responds to no vote or pre-vote request and does not campaign. A sole voter has made no promise, so it is
+//! exempt.
 
 use crate::mutants;
 

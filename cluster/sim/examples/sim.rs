@@ -1,5 +1,5 @@
 //! Runs simulator seeds: `sim --seed N [--verbose]` or `sim --seeds FROM..TO [--expect-violation]`. With
-//! `--database`, runs the database group simulator instead.
+//! `--database`, runs the database replication group simulator instead.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // developer tool
 
 use std::process::ExitCode;

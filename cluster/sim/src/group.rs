@@ -1,4 +1,5 @@
-//! Database group simulator: runs the real planner and the real supervisor logic against MariaDB models.
+//! Database replication group simulator: runs the real planner and the real supervisor logic against MariaDB
+//! models.
 //!
 //! A seed is a sequence of random steps: replication advances by one transaction, a supervisor takes one
 //! action, a report or command is delayed or lost, the leader plans, or a client writes. Faults kill, pause
@@ -54,7 +55,7 @@ impl std::fmt::Display for Report {
     }
 }
 
-/// A node's supervisor state, and the last command it received.
+/// A node's database supervisor state, and the last command it received.
 #[derive(Debug, Default)]
 struct Node {
     up: bool,
@@ -65,9 +66,9 @@ struct Node {
     /// Term and round of the newest accepted command.
     newest: (u64, u64),
     command: Option<SupervisorCommand>,
-    /// Disk space level, as seen by the supervisor.
+    /// Disk space level, as seen by the database supervisor.
     disk_level: DiskLevel,
-    /// A row written by the supervisor that is waiting for its acknowledgement.
+    /// A row written by the database supervisor that is waiting for its acknowledgement.
     pending_row: Option<(u64, Action)>,
 }
 
@@ -197,7 +198,7 @@ impl Sim {
         }
     }
 
-    /// Sends a supervisor's status report, which may be lost or delayed.
+    /// Sends a database supervisor's status report, which may be lost or delayed.
     fn send_report(&mut self, node: usize) {
         if !self.nodes[node].up || self.rng.chance(if self.faults_disabled { 0 } else { 10 }) {
             return;

@@ -75,8 +75,8 @@ impl Checker {
 }
 
 impl World {
-    /// Checks that a node applies the same entry as every other node, and that the entry preserves the
-    /// invariants.
+    /// Checks that a node applies the same Raft log entry as every other node, and that the entry preserves
+    /// the invariants.
     pub(crate) fn check_entry(&mut self, host: usize, entry: &EntryOf<SimConfig>) {
         let index = entry.log_id.index;
         let at = usize::try_from(index).unwrap_or(usize::MAX);
@@ -128,7 +128,8 @@ impl World {
         }
     }
 
-    /// Compares a node's state with the reference after it has applied entries or a snapshot up to `index`.
+    /// Compares a node's state with the reference after it has applied Raft log entries or a snapshot up to
+    /// `index`.
     pub(crate) fn check_applied_state(&mut self, host: usize, index: u64, state: &ClusterState) {
         if let Some(reference) = self.check.state_at(index)
             && **reference != *state
@@ -282,7 +283,7 @@ fn count_owner_changes(before: &ClusterState, after: &ClusterState) -> usize {
     before.shards.iter().zip(after.shards.iter()).filter(|(a, b)| a.owner != b.owner && a.owner != 0).count()
 }
 
-/// Returns the violations of invariants I1 and I5 in the shard changes made by one entry.
+/// Returns the violations of invariants I1 and I5 in the shard changes made by one Raft log entry.
 fn transition_violations(before: &ClusterState, after: &ClusterState) -> Vec<String> {
     let mut violations = Vec::new();
     for ((old, new), shard) in before.shards.iter().zip(after.shards.iter()).zip(0u16..) {

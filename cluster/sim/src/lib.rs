@@ -104,7 +104,7 @@ pub struct Report {
     pub recorded: u64,
     /// Number of writes rejected by the fence.
     pub fenced: u64,
-    /// Number of profile changes, and of the node restarts they caused.
+    /// Number of timing profile changes, and of the node restarts they caused.
     pub profile_changes: (u64, u64),
     /// Virtual time from the end of the last fault until the cluster was healthy.
     pub recovery_ms: u64,
@@ -341,8 +341,8 @@ async fn form_cluster(group: &SimCluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Simulates an operator who changes the profile occasionally, sometimes before the previous change has
-/// completed.
+/// Simulates an operator who changes the timing profile occasionally, sometimes before the previous change
+/// has completed.
 async fn change_profiles(hosts: Vec<usize>) {
     loop {
         let (wait, profile) = world(|w| (w.rng.between(3000, 40_000), w.rng.pick(&Profile::ALL)));
@@ -372,7 +372,7 @@ async fn toggle_probers(hosts: Vec<usize>) {
 }
 
 /// Waits until there is one leader, all nodes are live, every shard has an owner with a valid lease, and all
-/// nodes have applied the same entries.
+/// nodes have applied the same Raft log entries.
 async fn wait_until_healthy(group: &SimCluster, within_ms: u64) -> Result<(), String> {
     let until = virtual_ms() + within_ms;
     loop {

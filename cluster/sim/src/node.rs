@@ -329,7 +329,7 @@ impl Node {
         self.changed.notify_one();
     }
 
-    /// Restarts the node daemon for a profile change, if the leader has requested it.
+    /// Restarts the node daemon for a timing profile change, if the leader has requested it.
     fn restart_for_profile(&self, restart: bool) {
         let saved = host(self.host, |host| host.saved_profile);
         if !restart

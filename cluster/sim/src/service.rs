@@ -17,7 +17,7 @@ const SAMPLE_STRIDE: u16 = 128;
 const SAMPLED_SHARDS: usize = SHARDS / SAMPLE_STRIDE as usize;
 const SLOT_MS: i64 = 200;
 
-/// A frame of the watch stream, with its arrival time (microseconds on the host's boot clock).
+/// A lease update from the node daemon, with its arrival time (microseconds on the host's boot clock).
 struct Frame {
     at_us: u64,
     lease: Lease,
@@ -132,7 +132,7 @@ impl Service {
         wakers.into_iter().for_each(std::task::Waker::wake);
     }
 
-    /// Queues a frame from the node daemon. Frames of one stream stay in order.
+    /// Queues a lease update from the node daemon. Updates of one stream stay in order.
     pub(crate) fn send_frame(at: usize, lease: Lease, state: Arc<ClusterState>) {
         let at_us = world(|w| {
             let late = if w.rng.chance(2) { w.rng.between(5, 60) * 1000 } else { 0 };
@@ -424,7 +424,7 @@ async fn store(at: usize, id: NodeId, session: u64, incarnation: u64, batch: Vec
     });
 }
 
-/// Resets all services and their queued frames.
+/// Resets all services and their queued lease updates.
 pub(crate) fn stop_all() {
     SERVICES.set(Default::default());
     INBOX.set(Default::default());

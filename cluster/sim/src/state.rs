@@ -1,4 +1,4 @@
-//! The real state machine, wrapped to check every applied entry.
+//! The real state machine, wrapped to check every applied Raft log entry.
 
 use crate::SimConfig;
 use crate::world::world;

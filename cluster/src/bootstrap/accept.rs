@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Timeout for the machine's join request. The machine first counts its agents to check that it may be reset.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Invites the machine that waits at `address` (its cluster port, as `host:port`) and displays the code
+/// Invites the machine that waits at `address` (its cluster port, as `host:port`) and displays the join code
 /// `words`. Returns the machine's name once it has been sent the invitation; a normal join follows.
 ///
 /// # Errors

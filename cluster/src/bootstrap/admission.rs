@@ -1,5 +1,5 @@
-//! The member's side of a join: it verifies the proof, runs all checks, and writes one entry that admits the
-//! node and consumes the code.
+//! The member's side of a join: it verifies the proof, runs all checks, and writes one Raft log entry that
+//! admits the node and consumes the join code.
 
 use super::checks::{AdmissionInput, find_already_admitted, reasons};
 use super::proof::{ChannelBinding, JoinKey, ProofRole, exporter};
@@ -29,7 +29,7 @@ use tokio_rustls::server::TlsStream;
 const MAX_CONCURRENT_JOINS: usize = 8;
 /// Timeout for connecting back to the joining node.
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(4);
-/// Minimum interval between audit records of failed attempts while no code is active, in milliseconds.
+/// Minimum interval between audit records of failed attempts while no join code is active, in milliseconds.
 const AUDIT_INTERVAL_MS: i64 = 10_000;
 
 /// Limits concurrent joins and serializes their attempts.
@@ -37,7 +37,7 @@ const AUDIT_INTERVAL_MS: i64 = 10_000;
 pub(crate) struct JoinLimiter {
     permits: Semaphore,
     /// Serializes attempts, so that none is verified while an earlier one is still being counted. Holds the
-    /// monotonic time of the last audit record of an attempt without an active code.
+    /// monotonic time of the last audit record of an attempt without an active join code.
     attempt_lock: Mutex<i64>,
 }
 
@@ -73,7 +73,7 @@ async fn handle_join(
     stream: &mut TlsStream<TcpStream>,
     from: SocketAddr,
 ) -> Result<u64, JoinError> {
-    // Catch up first, so that a lagging member does not reject a code that the others know.
+    // Catch up with the Raft log first, so that a lagging member does not reject a new join code.
     let has_leader = inner.catch_up().await;
     let connection = stream.get_ref().1;
     let exporter = exporter(connection)?;
@@ -195,8 +195,8 @@ async fn verify_code(
     Err(JoinError::Refused(vec![why]))
 }
 
-/// Admits the node and consumes the code in one entry, so that no code admits two nodes. The same entry
-/// removes the node that is being replaced, if any.
+/// Admits the node and consumes the join code in one Raft log entry, so that no code admits two nodes. The
+/// same entry removes the node that is being replaced, if any.
 async fn admit(
     inner: &Arc<Inner>,
     code: &str,

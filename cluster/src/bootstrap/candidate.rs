@@ -1,6 +1,6 @@
-//! The waiting machine's side of an invitation. The machine has its own six-word code, which appears only on
-//! its screen. A member that proves the code receives the machine's join request and may direct it to a
-//! cluster.
+//! The waiting machine's side of an invitation. The machine has its own six-word join code, which appears
+//! only on its screen. A member that proves the code receives the machine's join request and may direct it to
+//! a cluster.
 
 use super::admission::audit;
 use super::proof::{ChannelBinding, JoinKey, ProofRole, derive_key, exporter, random_code_bits};
@@ -30,7 +30,7 @@ const LOCKOUT_MS: i64 = 60_000;
 /// Timeout for the member to run its checks and create a join code.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The actions of a waiting machine for a member that has proven its code.
+/// The actions of a waiting machine for a member that has proven its join code.
 pub trait Candidate: Send + Sync {
     /// Returns a message for each reason why the machine cannot join another cluster.
     fn blockers(&self) -> BoxFuture<'static, Vec<String>>;
@@ -39,7 +39,7 @@ pub trait Candidate: Send + Sync {
     fn start_join(&self, offer: JoinInvitation) -> BoxFuture<'static, Result<(), String>>;
 }
 
-/// The state of a machine that may be waiting to join. It has a code only while it waits.
+/// The state of a machine that may be waiting to join. It has a join code only while it waits.
 #[derive(Debug)]
 pub(crate) struct CandidateState {
     permits: Semaphore,
@@ -55,11 +55,11 @@ impl Default for CandidateState {
 #[derive(Debug, Default)]
 struct CodeState {
     active: Option<ActiveCode>,
-    /// End of the lockout, in milliseconds of `CLOCK_MONOTONIC`. No new code is generated before then.
+    /// End of the lockout, in milliseconds of `CLOCK_MONOTONIC`. No new join code is generated before then.
     locked_until_ms: i64,
 }
 
-/// A code that is valid until it expires or runs out of attempts.
+/// A join code that is valid until it expires or runs out of attempts.
 struct ActiveCode {
     bits: u64,
     key: JoinKey,
@@ -77,7 +77,7 @@ impl std::fmt::Debug for ActiveCode {
 /// The result of verifying a proof.
 #[derive(Debug, PartialEq, Eq)]
 enum ProofResult {
-    /// The proof matches the code.
+    /// The proof matches the join code.
     Valid,
     /// The proof does not match. Holds the number of attempts left.
     Invalid(u32),
@@ -90,7 +90,7 @@ impl CodeState {
         self.active.as_ref().filter(|open| now_ms < open.expires_ms)
     }
 
-    /// Verifies a proof and counts a failure. The last failed attempt revokes the code and starts the
+    /// Verifies a proof and counts a failure. The last failed attempt revokes the join code and starts the
     /// lockout.
     fn verify(&mut self, now_ms: i64, is_valid: impl FnOnce(&JoinKey) -> bool) -> ProofResult {
         let Some(open) = self.active.as_mut().filter(|open| now_ms < open.expires_ms) else {
@@ -114,8 +114,8 @@ impl CandidateState {
     }
 }
 
-/// Makes this node wait for an invitation from another cluster: generates a code if none is active and the
-/// lockout is over. Call it periodically while the node waits. The code exists only in this process, so a
+/// Makes this node wait for an invitation from another cluster: generates a join code if none is active and
+/// the lockout is over. Call it periodically while the node waits. The code exists only in this process, so a
 /// restart changes it.
 ///
 /// # Errors
@@ -137,13 +137,13 @@ pub async fn wait_for_invitation(node: &RaftNode, candidate: Arc<dyn Candidate>)
     Ok(())
 }
 
-/// Stops waiting for an invitation and discards the code.
+/// Stops waiting for an invitation and discards the join code.
 pub fn stop_waiting(node: &RaftNode) {
     node.inner().candidate.code().active = None;
 }
 
-/// Returns the code to display, as words separated by spaces, or `None` if the node is not waiting. The code
-/// is a secret.
+/// Returns the join code to display, as words separated by spaces, or `None` if the node is not waiting. The
+/// code is a secret.
 #[must_use]
 pub fn displayed_code(node: &RaftNode) -> Option<String> {
     node.inner().candidate.code().active_at(monotonic_ms()).map(|open| join_code::encode(open.bits))

@@ -149,7 +149,7 @@ fn check_conflicts(state: &ClusterState, input: &AdmissionInput<'_>, reasons: &m
     }
 }
 
-/// Returns the reason why this node cannot be replaced, if there is one. Pure.
+/// Returns the reason why this node cannot be replaced, if there is one. Performs no I/O.
 pub(super) fn replacement_blocker(state: &ClusterState, id: u64) -> Option<String> {
     let node = match state.nodes.get(&id) {
         Some(node) if node.state != NodeState::Removed => node,

@@ -54,7 +54,7 @@ pub async fn remove(node: &RaftNode, target: u64) -> Result<(), JoinError> {
     Ok(())
 }
 
-/// Returns all reasons why the node cannot be replaced. Pure.
+/// Returns all reasons why the node cannot be replaced. Performs no I/O.
 #[must_use]
 pub fn replacement_blockers(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     let mut reasons: Vec<String> = super::checks::replacement_blocker(state, target).into_iter().collect();
@@ -64,7 +64,7 @@ pub fn replacement_blockers(state: &ClusterState, view: &RaftView, target: u64) 
     reasons
 }
 
-/// Returns all reasons why the node cannot be removed. Pure.
+/// Returns all reasons why the node cannot be removed. Performs no I/O.
 fn removal_blockers(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     let Some(node) = state.nodes.get(&target) else {
         return vec![format!("node {target} is not a member; list the members with `elpis cluster status`")];

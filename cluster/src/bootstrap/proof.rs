@@ -7,7 +7,7 @@ use aws_lc_rs::hmac;
 use std::fmt;
 
 /// Argon2id memory (KiB) and passes. They take a fraction of a second on a small machine, which is enough for
-/// a code of 60 random bits.
+/// a join code of 60 random bits.
 const MEMORY_KIB: u32 = 32 * 1024;
 const PASSES: u32 = 3;
 /// Label for the TLS exporter.

@@ -1,5 +1,5 @@
-//! Handles a lost primary. Reports which nodes the database group is waiting for, and lets an operator
-//! promote a replica without them.
+//! Handles a lost primary. Reports which nodes the database replication group is waiting for, and lets an
+//! operator promote a replica without them.
 
 use super::member::Member;
 use super::messages::MasterInfo;
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// Waiting time after which the status shows the command that declares the missing nodes lost.
 const HINT_DELAY_MS: i64 = 120_000;
 
-/// Status of a database group that has no primary and is waiting for missing nodes.
+/// Status of a database replication group that has no primary and is waiting for missing nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostPrimaryStatus {
     /// Description for operators.
@@ -71,7 +71,7 @@ fn name(state: &ClusterState, node: NodeId) -> String {
     state.nodes.get(&node).map_or_else(|| node.to_string(), |node| node.name.clone())
 }
 
-/// Returns the positions of all group members, primary first.
+/// Returns the positions of all database replication group members, primary first.
 fn positions(state: &ClusterState, group: &Group, info: &MasterInfo) -> Vec<PositionStatus> {
     let mut nodes: Vec<NodeId> = group.members.keys().copied().collect();
     nodes.sort_by_key(|node| (*node != group.primary, *node));
@@ -87,7 +87,8 @@ fn positions(state: &ClusterState, group: &Group, info: &MasterInfo) -> Vec<Posi
     nodes.into_iter().map(line).collect()
 }
 
-/// Describes what the group is waiting for. Returns `None` if it has a primary or is promoting one.
+/// Describes what the database replication group is waiting for. Returns `None` if it has a primary or is
+/// promoting one.
 pub(super) fn wait_status(state: &ClusterState, info: &MasterInfo) -> Option<LostPrimaryStatus> {
     let (group, wait) = (state.group.as_ref()?, info.wait.as_ref()?);
     let name = |node: &NodeId| name(state, *node);

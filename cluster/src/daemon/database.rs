@@ -1,6 +1,6 @@
-//! This node's side of a database group. Forwards the master's commands to the supervisor of the local
-//! database server, and the supervisor's reports to the master. This module contains no SQL or process
-//! handling; a [`SupervisorLauncher`] supplies the supervisor.
+//! This node's side of a database replication group. Forwards the master's commands to the supervisor of the
+//! local database server, and the supervisor's status reports to the master. This module contains no SQL or
+//! process handling; a [`SupervisorLauncher`] supplies the supervisor.
 //!
 //! Each managed database has its own group, supervisor and supervisor handle.
 
@@ -24,21 +24,21 @@ use tokio_util::sync::CancellationToken;
 pub const ADMIN_USER: &str = "elpis-admin";
 /// Name of the account that consoles and workers use for the managed history database.
 pub const HISTORY_USER: &str = "elpis-history";
-/// Minimum interval between lease renewals triggered by a changed report.
+/// Minimum interval between lease renewals triggered by a changed member status report.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The state that the supervisor must reach, and the data that it needs to do so.
+/// The state that the database supervisor must reach, and the data that it needs to do so.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SupervisorTask {
-    /// Term and round of the command. A supervisor follows the latest command.
+    /// Term and round of the command. A database supervisor follows the latest command.
     pub term_and_round: (u64, u64),
     pub order: SupervisorCommand,
-    /// Positions that the group members have applied; `None` if unknown.
+    /// Positions that the database replication group members have applied; `None` if unknown.
     pub applied: Option<AppliedPositions>,
     pub context: Arc<SupervisorContext>,
 }
 
-/// Cluster data that the supervisor's actions need.
+/// Cluster data that the database supervisor's actions need.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SupervisorContext {
     /// ID of this node.
@@ -58,7 +58,7 @@ pub struct Login {
     pub password: Secret,
 }
 
-/// The channels between a supervisor and its node daemon.
+/// The channels between a database supervisor and its node daemon.
 #[derive(Debug)]
 pub struct SupervisorChannels {
     /// The database to supervise.
@@ -71,12 +71,12 @@ pub struct SupervisorChannels {
     pub stop: CancellationToken,
 }
 
-/// A supervisor's report, with the command that was in effect when it was created.
+/// A database supervisor's status report, with the command that was in effect when it was created.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SupervisorReport {
     pub term: u64,
     pub order: SupervisorCommand,
-    /// The report. Its `echo` field is the round of the command.
+    /// The member status report. Its `echo` field is the round of the command.
     pub report: MemberReport,
     /// Disk usage, for the status only. A changed byte count does not trigger a renewal; `report` contains
     /// the resulting disk space level.
@@ -100,7 +100,7 @@ impl SupervisorReport {
 
 type EventFn = dyn Fn(&str, &str) + Send + Sync;
 
-/// Sink for the events that the supervisor reports to operators.
+/// Sink for the events that the database supervisor reports to operators.
 #[derive(Clone)]
 pub struct EventSink(Arc<EventFn>);
 
@@ -179,7 +179,7 @@ pub(super) struct SupervisorHandle {
     reports: watch::Receiver<Option<SupervisorReport>>,
     pub(super) traffic: Arc<watch::Sender<Option<Traffic>>>,
     done: watch::Sender<TrafficAck>,
-    /// Sender for reports; moved to the supervisor when it starts.
+    /// Sender for member status reports; moved to the database supervisor when it starts.
     report_tx: Mutex<Option<watch::Sender<Option<SupervisorReport>>>>,
 }
 
@@ -197,7 +197,8 @@ impl Default for SupervisorHandle {
 }
 
 impl SupervisorHandle {
-    /// Passes a command from the master to the supervisor, unless the supervisor already has a newer one.
+    /// Passes a command from the master to the database supervisor, unless the supervisor already has a newer
+    /// one.
     pub(super) fn send_command(&self, term: u64, order: &GroupCommand) {
         self.tasks.send_if_modified(|task| {
             let Some(task) = task.as_mut().filter(|task| (term, order.round) > task.term_and_round) else {
@@ -210,7 +211,7 @@ impl SupervisorHandle {
         });
     }
 
-    /// Returns the supervisor's latest report for the master of `term`.
+    /// Returns the database supervisor's latest member status report for the master of `term`.
     pub(super) fn report(&self, term: u64) -> Option<GroupReport> {
         let latest = self.reports.borrow().clone()?;
         let mut report = latest.report;
@@ -221,7 +222,7 @@ impl SupervisorHandle {
         Some(GroupReport { report, disks: latest.disks })
     }
 
-    /// Returns the supervisor's latest report.
+    /// Returns the database supervisor's latest member status report.
     pub(super) fn last_report(&self) -> Option<SupervisorReport> {
         self.reports.borrow().clone()
     }
@@ -232,7 +233,7 @@ impl SupervisorHandle {
     }
 }
 
-/// Starts the supervisor and forwards state changes to it until the daemon stops.
+/// Starts the database supervisor and forwards state changes to it until the daemon stops.
 pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>, kind: DatabaseKind) {
     let supervisor = member.supervisors.get(kind);
     let Some((launcher, reports)) =

@@ -198,7 +198,7 @@ async fn join_blockers(daemon: &Daemon, member: &Member) -> Result<Vec<String>, 
     })
 }
 
-/// This machine as presented to a cluster that has proved knowledge of its join code.
+/// This machine's join request, shown once the cluster has proved the join code.
 struct LocalCandidate {
     daemon: Weak<Daemon>,
     member: Weak<Member>,

@@ -99,7 +99,7 @@ pub(super) fn apply_local(daemon: &Daemon, request: &LogRequest) -> Result<LogLe
 }
 
 /// Validates the directives and duration and builds an override. Returns `None` for a reset to the startup
-/// level.
+/// log level.
 fn parse_override(directives: &str, for_s: Option<u64>) -> Result<Option<LogOverride>, String> {
     let for_s = for_s.unwrap_or(DEFAULT_DURATION_S);
     if !(1..=MAX_DURATION_S).contains(&for_s) {

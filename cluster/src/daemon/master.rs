@@ -446,7 +446,7 @@ fn next_failover_update(member: &Member, now: &LeaderContext<'_>) -> Option<Fail
 }
 
 /// Transfers leadership if this node is draining and owns no more shards, if its services neither work nor
-/// release their shards, or if it must restart for a profile change.
+/// release their shards, or if it must restart for a timing profile change.
 fn maybe_transfer_leadership(daemon: &Daemon, member: &Arc<Member>, now: &LeaderContext<'_>) {
     let me = member.id();
     let drains = now.state.nodes.get(&me).is_some_and(|node| node.draining);

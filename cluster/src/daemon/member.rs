@@ -110,7 +110,7 @@ impl Member {
         self.renew_now.notify_one();
     }
 
-    /// Returns the profile that this node runs with, and the number of the last profile change that it
+    /// Returns the timing profile that this node runs with, and the number of the last profile change that it
     /// persisted.
     pub(super) fn profile_report(&self) -> ReportedProfile {
         let step = self.saved_profile().map_or(0, |saved_profile| saved_profile.step);
@@ -197,7 +197,7 @@ impl Member {
         self.republish.notify_one();
     }
 
-    /// Computes the current lease, and publishes it to the watch streams if it changed.
+    /// Computes the current lease, and publishes it to the streams of lease updates if it changed.
     pub(super) fn publish(&self) -> Lease {
         let view = self.node.raft_view();
         let state = self.state();
@@ -256,7 +256,7 @@ impl Member {
         (state.revision, json)
     }
 
-    /// Encodes one line of the watch stream.
+    /// Encodes one line of the stream of lease updates.
     pub(super) fn encode_frame(
         lease: Lease,
         map: Option<&[u8]>,

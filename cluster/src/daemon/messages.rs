@@ -57,10 +57,10 @@ pub struct RenewRequest {
     /// Health and metrics of the services that have a running process.
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
-    /// Report on the node's database server, if the database is managed.
+    /// Status report on the node's database server, if the database is managed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<GroupReport>,
-    /// Report on the node's history database server.
+    /// Status report on the node's history database server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<GroupReport>,
     /// Version report, if the cluster updates this node.
@@ -71,7 +71,7 @@ pub struct RenewRequest {
     pub margins: Option<LatencyStats>,
 }
 
-/// Report from the supervisor of a node's database server.
+/// Status report from the supervisor of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupReport {
     pub report: MemberReport,
@@ -115,7 +115,7 @@ pub struct RenewResponse {
     /// The update step that the node must perform.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<update::UpdateCommand>,
-    /// Whether it is this node's turn to restart for a profile change.
+    /// Whether it is this node's turn to restart for a timing profile change.
     #[serde(default)]
     #[serde(rename = "anew")]
     pub restart: bool,
@@ -129,9 +129,9 @@ pub struct LogRequest {
     pub node: Option<String>,
     /// A role, or `node` for the node daemon; `None` selects all of the node's processes.
     pub role: Option<String>,
-    /// Log directives. `None` only queries the levels; `default` restores the startup level.
+    /// Log directives. `None` only queries the log levels; `default` restores the startup log level.
     pub directives: Option<String>,
-    /// Seconds after which the process reverts to its startup level.
+    /// Seconds after which the process reverts to its startup log level.
     pub for_s: Option<u64>,
 }
 
@@ -147,7 +147,7 @@ pub struct LogLevels {
 pub struct LogLevel {
     /// A role, or `node` for the node daemon.
     pub role: String,
-    /// Log directives; `default` means the startup level.
+    /// Log directives; `default` means the startup log level.
     pub directives: String,
     pub ms_left: u64,
 }
@@ -206,16 +206,16 @@ pub struct MasterInfo {
     /// Warnings for operators.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// Reports from the database supervisors, if the database is managed.
+    /// Status reports from the database supervisors, if the database is managed.
     #[serde(default)]
     pub database: BTreeMap<NodeId, ReplicaInfo>,
-    /// Reports from the history database supervisors.
+    /// Status reports from the history database supervisors.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub history: BTreeMap<NodeId, ReplicaInfo>,
     /// Last reported replication position of each node.
     #[serde(default)]
     pub positions: BTreeMap<NodeId, LastPosition>,
-    /// Set if the database group has no primary and is waiting for missing nodes.
+    /// Set if the database replication group has no primary and is waiting for missing nodes.
     #[serde(default)]
     pub wait: Option<BlockedFailover>,
     /// The latest account provisioning error; empty if there is none.

@@ -145,7 +145,8 @@ fn status_text(master: Option<(bool, &str)>, has_lease: bool) -> String {
     }
 }
 
-/// Publishes the lease to the watch streams and the status text to systemd, until the daemon stops.
+/// Publishes the lease to the streams of lease updates and the status text to systemd, until the daemon
+/// stops.
 pub(super) async fn publish(daemon: Arc<Daemon>, member: Arc<Member>) {
     let mut states = member.node.state();
     let mut ticks = super::interval(PUBLISH_INTERVAL);

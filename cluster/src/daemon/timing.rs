@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// Measurement time required to select a profile. Measurements are more frequent during this period.
+/// Measurement time required to select a timing profile. Measurements are more frequent during this period.
 const INITIAL_PERIOD_MS: i64 = 5_000;
 /// Duration of the sleeps whose overshoot is measured: during the initial period, and afterwards.
 const SLEEP_DURATIONS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(50)];
@@ -46,17 +46,17 @@ pub(super) struct SetProfileRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProfileStatus {
-    /// The profile most recently requested, or selected when the cluster was created.
+    /// The timing profile most recently requested, or selected when the cluster was created.
     pub wanted: String,
-    /// The profile that determines lease validity.
+    /// The timing profile that determines lease validity.
     pub claim: String,
-    /// The profile that determines the election delay, which nodes must run with.
+    /// The timing profile that determines the election delay, which nodes must run with.
     pub patience: String,
     /// Whether the latest change is complete.
     pub settled: bool,
     /// What a change in progress is waiting for; empty if nothing.
     pub waits: String,
-    /// The profile that fits the measurements of all nodes; empty if unknown.
+    /// The timing profile that fits the measurements of all nodes; empty if unknown.
     pub fits: String,
 }
 
@@ -64,9 +64,9 @@ pub struct ProfileStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeTimingStatus {
-    /// The profile that the node runs with.
+    /// The timing profile that the node runs with.
     pub runs: String,
-    /// The fastest profile that fits the node's measurements.
+    /// The fastest timing profile that fits the node's measurements.
     pub fits: String,
     #[serde(flatten)]
     pub margins: LatencyStats,
@@ -135,7 +135,7 @@ pub(super) fn margins(daemon: &Daemon) -> LatencyStats {
     lock(&daemon.gauge).stats(monotonic_ms())
 }
 
-/// Returns the profile for a new cluster: the configured one, or the one that fits the measurements.
+/// Returns the timing profile for a new cluster: the configured one, or the one that fits the measurements.
 pub(super) async fn initial_profile(daemon: &Daemon) -> Profile {
     if !daemon.config.auto_profile {
         return daemon.config.raft.profile;
@@ -158,7 +158,7 @@ pub(super) async fn initial_profile(daemon: &Daemon) -> Profile {
     }
 }
 
-/// Persists the agreed profile, which must be on disk before it is reported to the master.
+/// Persists the agreed timing profile, which must be on disk before it is reported to the master.
 pub(super) async fn persist_profile(daemon: Arc<Daemon>, member: Arc<Member>) {
     let mut states = member.node.state();
     loop {
@@ -192,7 +192,7 @@ pub(super) fn restart_for_profile(daemon: &Daemon, member: &Member) {
     }
 }
 
-/// Handles an operator's request to change the profile.
+/// Handles an operator's request to change the timing profile.
 pub(super) async fn set_profile(
     daemon: &Daemon,
     member: &Member,
@@ -264,7 +264,7 @@ fn runs_agreed_profile(agreed: &ProfileState, reported: ReportedProfile) -> bool
     reported.step == agreed.step && reported.election_delay == agreed.election_delay
 }
 
-/// Builds a node's timing status from its report.
+/// Builds a node's timing status from the timing profile and latencies that it reported.
 pub(super) fn node_timing(
     reported: Option<ReportedProfile>,
     margins: Option<LatencyStats>,
@@ -274,7 +274,7 @@ pub(super) fn node_timing(
     Some(NodeTimingStatus { runs: reported.election_delay.name().to_owned(), fits, margins })
 }
 
-/// Returns a warning, with measurements and advice, for each node that is too slow for the profile.
+/// Returns a warning, with measurements and advice, for each node that is too slow for the timing profile.
 pub(super) fn warnings(state: &ClusterState, info: &MasterInfo) -> Vec<String> {
     let wanted = state.profile.target;
     let tight = state.members().filter_map(|(id, node)| {

@@ -43,8 +43,8 @@ pub trait Machine: Send + Sync + Debug {
 /// The versions and update activity of a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineState {
-    /// The running version. This field and the next five are copied into the version report sent to the
-    /// master.
+    /// The running version. `running`, `confirmed`, `installed`, `activity`, `fell_back` and `blocker` are
+    /// copied into the version report sent to the master.
     pub running: String,
     pub confirmed: bool,
     pub installed: String,

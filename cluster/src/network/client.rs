@@ -250,7 +250,7 @@ impl Peers {
 
 /// Returns how long to keep waiting for a response after its request has timed out. After that the connection
 /// is probably dead. With heartbeats tenths of a second apart, this must be detected before an election is
-/// due. Pure.
+/// due. Performs no I/O.
 fn grace_period(ttl: Duration) -> Duration {
     (ttl * 8).clamp(Duration::from_millis(500), Duration::from_secs(3))
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 const MAX_VOTERS: usize = 5;
 /// Timeout for a membership change. It is long because a change waits for a learner to catch up.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of entries that a node may lag by and still count as caught up.
+/// Maximum number of Raft log entries that a node may lag by and still count as caught up.
 const MAX_LAG_ENTRIES: u64 = 32;
 /// Minimum time from an election to a leadership transfer, and between two membership changes, in
 /// milliseconds.

@@ -12,7 +12,8 @@ use std::sync::{Arc, PoisonError};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-/// Time without a frame after which a member may reconnect with a different boot ID, in milliseconds.
+/// Time without a network message after which a member may reconnect with a different boot ID, in
+/// milliseconds.
 const BOOT_ID_EXPIRY_MS: i64 = 3000;
 
 impl Service for Inner {

@@ -1,4 +1,4 @@
-//! Inviting a waiting machine with the code on its screen. Uses real TLS, real Raft, node daemons in one
+//! Inviting a waiting machine with the join code on its screen. Uses real TLS, real Raft, node daemons in one
 //! process, and real datagrams on loopback.
 
 use crate::agents;

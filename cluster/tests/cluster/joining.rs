@@ -37,7 +37,7 @@ async fn join_node(config: Config, address: &str, words: &str) -> Result<RaftNod
     join(config, &mut identity, address, words, |_| {}).await
 }
 
-/// Returns a code that is well-formed but wrong.
+/// Returns a join code that is well-formed but wrong.
 fn wrong_code(words: &str) -> String {
     join_code::encode(join_code::decode(words).unwrap() ^ 1)
 }

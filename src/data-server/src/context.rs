@@ -97,7 +97,8 @@ impl ServerContext {
                 if !std::mem::replace(&mut has_logged, true) {
                     tracing::info!("waiting for the database to be ready");
                 }
-                // The watch stream stays open as long as the link exists, so the result can be ignored.
+                // The stream of lease updates stays open as long as the link exists, so the result can be
+                // ignored.
                 let _ = tokio::time::timeout(Duration::from_secs(1), maps.changed()).await;
                 continue;
             };

@@ -1,10 +1,10 @@
-//! The data server, which alone evaluates the agents in its shards. It follows the watch stream, ingests
-//! agent reports and the readings of other services ([`elpis_source_api`]), holds the module states, and
-//! writes them in batches.
+//! The data server, which alone evaluates the agents in its shards. It follows the node daemon's lease
+//! updates, ingests agent reports and the readings of other services ([`elpis_source_api`]), holds the module
+//! states, and writes them in batches.
 //!
-//! Pure modules ([`shards`], [`batch`]) make the decisions, and a thin event loop around them does the I/O.
-//! Invariant: no state is read before the fence is raised, and no in-memory state outlives the session in
-//! which it was read.
+//! Modules without I/O ([`shards`], [`batch`]) make the decisions, and a thin event loop around them does the
+//! I/O. Invariant: no state is read before the fence is raised, and no in-memory state outlives the session
+//! in which it was read.
 #![forbid(unsafe_code)]
 
 mod agent_cache;

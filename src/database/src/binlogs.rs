@@ -1,4 +1,4 @@
-//! Lists the server's binary logs and purges those that no group member needs.
+//! Lists the server's binary logs and purges those that no database replication group member needs.
 
 use crate::Error;
 use crate::sql::{
@@ -19,8 +19,8 @@ pub(crate) struct PurgeResult {
     pub(crate) summary: Option<String>,
 }
 
-/// Purges the binary logs that neither a group member nor the backup archive needs. `low_space` means that
-/// the disk is almost full.
+/// Purges the binary logs that neither a database replication group member nor the backup archive needs.
+/// `low_space` means that the disk is almost full.
 pub(crate) async fn purge(
     socket: PathBuf,
     data: PathBuf,

@@ -48,7 +48,7 @@ impl DatabaseDir {
         self.path("data")
     }
 
-    /// Returns the server's socket, which only its supervisor and the proxy use.
+    /// Returns the server's socket, which only its database supervisor and the proxy use.
     pub(crate) fn socket(&self) -> PathBuf {
         socket(&self.node_dir, self.kind)
     }
@@ -98,8 +98,8 @@ impl DatabaseDir {
     }
 
     /// Returns the contents of `my.cnf`. Commits survive a power failure, the server always starts as a
-    /// read-only replica, and the proxy is its only network access. The supervisor purges binary logs; the
-    /// server's own 14-day expiry is a fallback for an unsupervised server.
+    /// read-only replica, and the proxy is its only network access. The database supervisor purges binary
+    /// logs; the server's own 14-day expiry is a fallback for an unsupervised server.
     ///
     /// A binary log is limited to 1/40 of the disk, because only whole logs can be purged. The system
     /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
@@ -133,7 +133,7 @@ impl DatabaseDir {
         )
     }
 
-    /// Initializes an empty database as the first copy in a group.
+    /// Initializes an empty database as the first copy in a replication group.
     pub(crate) async fn install(&self) -> Result<(), Error> {
         self.create_dirs()?;
         let new = self.path("new");
@@ -242,8 +242,8 @@ pub(crate) fn run_as_root_args() -> Vec<OsString> {
     if nix::unistd::geteuid().is_root() { vec!["--user=root".into()] } else { Vec::new() }
 }
 
-/// Returns the name of the current operating system user, as which the supervisor authenticates over the
-/// socket.
+/// Returns the name of the current operating system user, as which the database supervisor authenticates over
+/// the socket.
 ///
 /// # Errors
 /// If the user ID has no name.

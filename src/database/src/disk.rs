@@ -61,13 +61,13 @@ pub(crate) fn disk_usage(folder: &Path) -> u64 {
     entries.flatten().map(of).fold(0, u64::saturating_add)
 }
 
-/// The supervisor's view of the node's disks.
+/// The database supervisor's view of the node's disks.
 #[derive(Debug)]
 pub(crate) struct DiskMonitor {
     /// Monitored locations as (label, path), with the database first. A disk shared by several locations is
     /// reported once.
     locations: Vec<(&'static str, PathBuf)>,
-    /// Whether to emit events for level changes. Only one supervisor per node does.
+    /// Whether to emit events when the disk level changes. Only one database supervisor per node does.
     emits_events: bool,
     status: Disks,
     reserve: PathBuf,

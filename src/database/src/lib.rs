@@ -35,7 +35,7 @@ pub use supervisor::run;
 use elpis_node_api::DatabaseKind;
 use std::path::PathBuf;
 
-/// Configuration of a supervisor.
+/// Configuration of a database supervisor.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The node's data directory.

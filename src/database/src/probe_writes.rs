@@ -36,7 +36,7 @@ pub(crate) enum WritePurpose {
 #[derive(Debug)]
 pub(crate) struct WriteResult {
     pub(crate) purpose: WritePurpose,
-    /// The supervisor's write round when the write was started.
+    /// The database supervisor's write round when the write was started.
     pub(crate) round: u64,
     pub(crate) outcome: Result<(), Error>,
 }

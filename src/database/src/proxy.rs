@@ -395,7 +395,7 @@ async fn handle_replica(state: Arc<ProxyState>, stream: TcpStream) -> std::io::R
     permit.run_until_revoked(work).await
 }
 
-/// Forwards a seed request from this node's supervisor to the primary.
+/// Forwards a seed request from this node's database supervisor to the primary.
 async fn handle_seed_request(state: Arc<ProxyState>, stream: UnixStream) -> std::io::Result<()> {
     let Some((primary, _)) = state.primary() else {
         return Err(io_error("the cluster does not manage this database"));

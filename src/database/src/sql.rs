@@ -147,7 +147,7 @@ pub(crate) fn quoted(text: &str) -> Result<String, Error> {
     Ok(format!("'{text}'"))
 }
 
-/// Selects all the state that the supervisor observes, except the replication status.
+/// Selects all the state that the database supervisor observes, except the replication status.
 pub(crate) const SELECT_SERVER_STATE: &str = "SELECT @@read_only AS read_only, @@rpl_semi_sync_master_enabled AS semi_master, \
     @@rpl_semi_sync_slave_enabled AS semi_slave, @@gtid_binlog_pos AS binlog_pos, @@gtid_slave_pos AS slave_pos";
 /// Counts the commits that are waiting for an acknowledgement. This is expensive, because the server collects

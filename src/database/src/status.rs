@@ -25,7 +25,7 @@ pub(crate) struct StatusOptions {
     pub(crate) waiting_commits: bool,
 }
 
-/// Status details that only the supervisor needs.
+/// Status details that only the database supervisor needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StatusDetails {
     /// Whether a commit is waiting for an acknowledgement.

@@ -168,7 +168,7 @@ impl LogHandle {
     }
 }
 
-/// Expands an override into a complete filter. A bare level applies only to Elpis's own crates, because
+/// Expands an override into a complete filter. A bare log level applies only to Elpis's own crates, because
 /// libraries are very verbose at `debug`. They can still be enabled by name.
 fn expand_directives(directives: &str) -> String {
     let mut text = DEFAULT_FILTER.to_owned();

@@ -19,8 +19,9 @@ impl ReportTime {
         self.received - self.reported
     }
 
-    /// Returns whether both clocks advanced equally between two reports. The tolerance is half an interval,
-    /// but at most half the elapsed time, because buffered reports arrive in a burst.
+    /// Returns whether the agent's clock and the server's clock advanced equally between two reports. The
+    /// tolerance is half an interval, but at most half the elapsed time, because buffered reports arrive in a
+    /// burst.
     fn has_same_skew(self, other: ReportTime, interval_s: u32) -> bool {
         let elapsed_s = (self.received - other.received).abs();
         (self.skew_s() - other.skew_s()).abs() <= i64::from(interval_s / 2).min(elapsed_s / 2)

@@ -1,4 +1,5 @@
-//! Client of the node daemon: registers a service process, follows its watch stream and sends heartbeats.
+//! Client of the node daemon: registers a service process, follows its stream of lease updates and sends
+//! heartbeats.
 
 use bytes::{Buf, BytesMut};
 use http_body_util::BodyExt;
@@ -19,7 +20,7 @@ use crate::types::{
 };
 use crate::{DatabaseKind, LeaseGuard, NodeApiError, PerDatabase, Progress, Role, status};
 
-/// Maximum length of a watch stream line, in bytes.
+/// Maximum length of a line in the stream of lease updates, in bytes.
 const MAX_FRAME_BYTES: usize = 1 << 20;
 /// Time without a line after which the stream is considered dead. The daemon sends a line with every lease
 /// renewal.
@@ -268,7 +269,7 @@ async fn hello(socket: &Path, role: Role, incarnation: Option<u64>) -> Result<We
     Ok(welcome)
 }
 
-/// Keeps the watch stream open, reconnecting until this process is superseded.
+/// Keeps the stream of lease updates open, reconnecting until this process is superseded.
 async fn watch_loop(shared: Arc<Shared>, first: oneshot::Sender<()>) {
     let mut first = Some(first);
     let mut is_reconnect = false;

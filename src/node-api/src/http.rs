@@ -120,7 +120,8 @@ pub(crate) async fn request_with_timeout<A: DeserializeOwned>(
     }
 }
 
-/// Opens a streaming response, such as the watch stream. An error response is read and returned as an error.
+/// Opens a streaming response, such as the stream of lease updates. An error response is read and returned as
+/// an error.
 pub(crate) async fn open_stream(socket: &Path, path: &str) -> Result<Response<Incoming>, NodeApiError> {
     match timeout(SERVICE_TIMEOUT, send(socket, Method::GET, path, None::<&()>)).await {
         Ok(response) => response,

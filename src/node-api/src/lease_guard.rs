@@ -8,7 +8,8 @@ use crate::{Lease, boottime_ms};
 /// Permission to act, checked immediately before every probe packet and every COMMIT. Cheap to clone; all
 /// clones share one lease.
 ///
-/// The guard needs no explicit closing: when frames stop arriving, the lease expires.
+/// The guard needs no explicit closing: when the node daemon's lease updates stop arriving, the lease
+/// expires.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseGuard {
     lease: Arc<Mutex<Lease>>,
@@ -27,19 +28,19 @@ impl LeaseGuard {
         (boottime_ms() < lease.until_boot_ms).then_some(lease.session)
     }
 
-    /// Returns the lease from the latest frame, whether or not it is still valid.
+    /// Returns the lease from the node daemon's latest update, whether or not it is still valid.
     pub fn lease(&self) -> Lease {
         *self.lease.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns cluster time in Unix milliseconds, or 0 before the first frame.
+    /// Returns cluster time in Unix milliseconds, or 0 before the node daemon's first lease update.
     pub fn cluster_now_ms(&self) -> i64 {
         let lease = self.lease();
         if lease == Lease::default() { 0 } else { boottime_ms().saturating_add(lease.cluster_offset_ms) }
     }
 
-    /// Stores the lease from a frame. Sessions never go backwards, so a lease with an older session closes
-    /// the guard.
+    /// Stores the lease from an update sent by the node daemon. Sessions never go backwards, so a lease with
+    /// an older session closes the guard.
     pub fn set(&self, lease: Lease) {
         let mut current = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
         if lease.session < current.session {
@@ -49,7 +50,7 @@ impl LeaseGuard {
         }
     }
 
-    /// Closes the guard until the next frame.
+    /// Closes the guard until the node daemon's next lease update.
     pub fn close(&self) {
         self.lease.lock().unwrap_or_else(PoisonError::into_inner).until_boot_ms = 0;
     }

@@ -1,8 +1,8 @@
 //! Temporary log level overrides, passed from the node daemon to a process's logger.
 //!
-//! While an override is active, every line of the watch stream carries it. When it expires, the process
-//! reverts to its startup level, even without the daemon. A process has one logger, so the override is
-//! global: [`subscribe`] returns the same value everywhere in the process.
+//! While an override is active, every line of the stream of lease updates carries it. When it expires, the
+//! process reverts to its startup log level, even without the daemon. A process has one logger, so the
+//! override is global: [`subscribe`] returns the same value everywhere in the process.
 
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
@@ -21,7 +21,7 @@ const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 pub struct LogOverride {
     /// Directives accepted by [`validate`].
     pub directives: String,
-    /// `CLOCK_BOOTTIME` in milliseconds at which the process reverts to its startup level.
+    /// `CLOCK_BOOTTIME` in milliseconds at which the process reverts to its startup log level.
     pub until_boot_ms: i64,
 }
 
@@ -34,7 +34,7 @@ impl LogOverride {
 
 static OVERRIDE: LazyLock<watch::Sender<Option<LogOverride>>> = LazyLock::new(watch::Sender::default);
 
-/// Subscribes to this process's override; `None` means the startup level.
+/// Subscribes to this process's override; `None` means the startup log level.
 pub fn subscribe() -> watch::Receiver<Option<LogOverride>> {
     OVERRIDE.subscribe()
 }

@@ -114,7 +114,8 @@ pub struct Lease {
 /// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
 pub const COMPATIBILITY_LEVEL: u16 = 3;
 
-/// From this level on, services report metrics and data servers accept the reports of the built-in agent.
+/// From this compatibility level on, services report metrics and data servers accept the reports of the
+/// built-in agent.
 pub const SELF_MONITORING_LEVEL: u16 = 3;
 
 /// The cluster map: nodes, shard and job assignments, and database locations.

@@ -1,4 +1,4 @@
-//! A notification, and the entries in which it lists its problems. PURE.
+//! A notification, and the entries in which it lists its problems. Performs no I/O.
 
 use crate::Sparkline;
 use elpis_monitor::Status;

@@ -148,7 +148,7 @@ pub trait Command: Sync {
     /// Description for the log when the database stalls, such as `adding checks`.
     const DESCRIPTION: &'static str;
 
-    /// Validates the command's values. Pure.
+    /// Validates the command's values. Performs no I/O.
     ///
     /// # Errors
     /// If the values are invalid regardless of the database's content.

@@ -25,7 +25,7 @@ use crate::{HistorySettings, StoreError};
 /// The result of a read, and whether it may be incomplete because the history database is unreachable.
 pub(crate) type PartialResult<T> = Result<(T, bool), StoreError>;
 
-/// Converts an error from the history database into one that explains the cause and the fix. Pure.
+/// Converts an error from the history database into one that explains the cause and the fix. Performs no I/O.
 fn explain_error(history: &HistorySettings, error: &StoreError) -> StoreError {
     let explanation = match (error, error.number()) {
         (StoreError::History(text), _) => return StoreError::History(text.clone()),

@@ -2,8 +2,8 @@
 //! stores accepted files.
 //!
 //! Invariant: this crate knows nothing about XML, SQL, Raft or monitoring rules. The caller maps file names
-//! to shards, and shard ownership comes from the watch stream. All input from peers is bounded in size and
-//! time.
+//! to shards, and shard ownership comes from the node daemon's lease updates. All input from peers is bounded
+//! in size and time.
 
 #![warn(missing_docs)]
 

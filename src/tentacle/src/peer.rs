@@ -44,9 +44,9 @@ pub(crate) enum Request {
     PutAll(Vec<(Header, usize)>),
     /// Delete these entries, which have been committed.
     Delete(Vec<(u16, EntryId)>),
-    /// List the entries of `shards`, starting after the position `after`.
+    /// List the spool entries of `shards`, starting after the position `after`.
     List { shards: Vec<u16>, after: Option<(u16, EntryId)> },
-    /// Return this entry.
+    /// Return this spool entry.
     Fetch(u16, EntryId),
     /// Connect this stream to the receiving node's data server, so that a source can deliver readings to it.
     #[serde(rename = "judge")]
@@ -57,7 +57,7 @@ pub(crate) enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reply {
-    /// The replica is stored. `false` means that the entry had already been committed on this node.
+    /// The replica is stored. `false` means that the spool entry had already been committed on this node.
     #[serde(rename = "kept")]
     Stored(bool),
     /// One reply per replica of a batch, in request order.

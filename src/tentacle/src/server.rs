@@ -46,7 +46,7 @@ const PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of concurrent connections from other nodes.
 const MAX_PEER_CONNECTIONS: usize = 2_048;
 
-/// The server's view of the cluster, from the watch stream (`Link` in elpis-node-api).
+/// The server's view of the cluster, from the node daemon's lease updates (`Link` in elpis-node-api).
 #[derive(Clone)]
 pub struct Cluster {
     /// ID of this node.

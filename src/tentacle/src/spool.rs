@@ -21,7 +21,7 @@
 //!
 //! # Use by the data server
 //!
-//! When the watch stream makes the node the owner of shard `s` in epoch `e`, wait until [`Spool::readiness`]
+//! When a lease update makes the node the owner of shard `s` in epoch `e`, wait until [`Spool::readiness`]
 //! contains `(s, e)`. The local Tentacle server writes that once it has fetched the shard's entries from
 //! every live node.
 //!
@@ -62,7 +62,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Format version of an entry's header.
+/// Format version of a spool entry's header.
 pub const VERSION: u32 = 1;
 const READINESS_FILE: &str = "readiness";
 const READINESS_VERSION: &str = "1";
@@ -72,9 +72,10 @@ const READINESS_BOOT_PREFIX: &str = "boot ";
 /// Size limits of a spool.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Maximum total content size of pending entries, in bytes. Files that would exceed it are rejected.
+    /// Maximum total content size of pending spool entries, in bytes. Files that would exceed it are
+    /// rejected.
     pub max_bytes: u64,
-    /// Maximum number of pending entries.
+    /// Maximum number of pending spool entries.
     pub max_entries: u64,
     /// Maximum number of files in `bad`, not counting the reason files.
     pub max_bad_files: usize,
@@ -107,18 +108,18 @@ pub enum SpoolError {
     /// The spool has reached one of its limits, or the disk is full.
     #[error("the spool is full ({0}); it will drain when the data server resumes committing")]
     Full(&'static str),
-    /// An entry with the same name but different content is pending.
+    /// A spool entry with the same name but different content is pending.
     #[error("a different file named {0} is already pending in the spool")]
     Exists(String),
-    /// An entry is corrupt.
+    /// A spool entry is corrupt.
     #[error("spool entry {path} is corrupt: {why}; move it out of the spool and have the sender resend it")]
     Corrupt {
-        /// Path of the entry.
+        /// Path of the spool entry.
         path: PathBuf,
         /// Description of the corruption.
         why: String,
     },
-    /// The entry has already been forwarded once.
+    /// The spool entry has already been forwarded once.
     #[error("spool entry {0} has already been forwarded once and must be processed in its current shard")]
     ForwardedTwice(EntryId),
 }
@@ -133,8 +134,8 @@ impl SpoolError {
         }
     }
 
-    /// Returns whether the entry no longer exists. This is benign: another thread or process moved or deleted
-    /// it first.
+    /// Returns whether the spool entry no longer exists. This is benign: another thread or process moved or
+    /// deleted it first.
     pub fn is_not_found(&self) -> bool {
         matches!(self, SpoolError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
@@ -171,8 +172,8 @@ impl Spool {
         &self.limits
     }
 
-    /// Returns a shard's pending entries in acceptance order. Reads the whole journal; use a [`Tail`] for
-    /// incremental reads.
+    /// Returns a shard's pending spool entries in acceptance order. Reads the whole journal; use a [`Tail`]
+    /// for incremental reads.
     pub fn entries(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         let records = self.journal_entries(|entry_shard, status| entry_shard == shard && status.is_none())?;
         self.merge_with_files(shard, records)
@@ -187,7 +188,7 @@ impl Spool {
         Ok(entries)
     }
 
-    /// Returns those of a shard's pending entries that have their own file.
+    /// Returns those of a shard's pending spool entries that have their own file.
     pub fn files(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         list(&self.shard_dir("work", shard), shard)
     }
@@ -232,13 +233,13 @@ impl Spool {
         self.shards_in("work")
     }
 
-    /// Returns whether the shard has any pending entry.
+    /// Returns whether the shard has any pending spool entry.
     pub fn has_work(&self, shard: u16) -> bool {
         self.entries(shard).is_ok_and(|entries| !entries.is_empty())
     }
 
-    /// Returns a timestamp that changes when an entry is added to `work` for any shard. Directory timestamps
-    /// are coarse, so a second change shortly after the first may leave it unchanged.
+    /// Returns a timestamp that changes when a spool entry is added to `work` for any shard. Directory
+    /// timestamps are coarse, so a second change shortly after the first may leave it unchanged.
     pub fn work_modified(&self) -> Option<SystemTime> {
         modified_time(&self.root.join("work"))
     }
@@ -248,12 +249,12 @@ impl Spool {
         modified_time(&self.shard_dir("work", shard))
     }
 
-    /// Reads an entry's header and content, and verifies its checksum.
+    /// Reads a spool entry's header and content, and verifies its checksum.
     pub fn read(&self, entry: &Entry) -> Result<Stored, SpoolError> {
         entry.read()
     }
 
-    /// Marks an entry as committed, so that the Tentacle server deletes it on both nodes.
+    /// Marks a spool entry as committed, so that the Tentacle server deletes it on both nodes.
     pub fn mark_done(&self, entry: &Entry) -> Result<(), SpoolError> {
         self.mark_all_done(std::slice::from_ref(entry))
     }
@@ -289,7 +290,7 @@ impl Spool {
         entry.segment().is_some_and(|segment| segment.is_deleted()).then(|| self.entry(entry.shard, entry.id))
     }
 
-    /// Passes an entry whose agent name maps to `shard` to the Tentacle server, which sends it to that
+    /// Passes a spool entry whose agent name maps to `shard` to the Tentacle server, which sends it to that
     /// shard's owner.
     pub fn forward(&self, entry: &Entry, shard: u16) -> Result<(), SpoolError> {
         if self.read(entry)?.header.forwarded {
@@ -336,7 +337,7 @@ impl Spool {
         fs::rename(&temp, &target).map_err(|e| SpoolError::io("rename", &target, e))
     }
 
-    /// Returns the entries that the data server has committed, for the Tentacle server to delete.
+    /// Returns the spool entries that the data server has committed, for the Tentacle server to delete.
     pub fn done_entries(&self) -> Result<Vec<Entry>, SpoolError> {
         let mut done = self.journal_entries(|_, status| status == Some(EntryStatus::Done))?;
         done.extend(self.scan_done(&mut DirCache::default())?);
@@ -349,8 +350,8 @@ impl Spool {
         self.scan_entries("done", dir_cache)
     }
 
-    /// Returns the entries that the Tentacle server must forward. The `shard` of each is the destination
-    /// shard.
+    /// Returns the spool entries that the Tentacle server must forward. The `shard` of each is the
+    /// destination shard.
     pub fn forward_entries(&self) -> Result<Vec<Entry>, SpoolError> {
         self.scan_forward(&mut DirCache::default())
     }
@@ -360,19 +361,19 @@ impl Spool {
         self.scan_entries("forward", dir_cache)
     }
 
-    /// Returns whether the entry has been committed on this node and its replica has yet to be deleted.
+    /// Returns whether the spool entry has been committed on this node and its replica has yet to be deleted.
     pub fn is_done(&self, shard: u16, id: EntryId) -> bool {
         self.file("done", shard, id).path().exists()
             || self.done_entries().is_ok_and(|done| done.iter().any(|entry| entry.id == id))
     }
 
-    /// Returns whether the entry is pending on this node.
+    /// Returns whether the spool entry is pending on this node.
     pub fn is_pending(&self, shard: u16, id: EntryId) -> bool {
         self.entry(shard, id).path().exists()
             || self.entries(shard).is_ok_and(|entries| entries.iter().any(|entry| entry.id == id))
     }
 
-    /// Returns a handle to the entry's location in `work`, whether or not the file exists.
+    /// Returns a handle to the spool entry's location in `work`, whether or not the file exists.
     pub fn entry(&self, shard: u16, id: EntryId) -> Entry {
         self.file("work", shard, id)
     }
@@ -381,7 +382,7 @@ impl Spool {
         Entry { id, shard, location: Location::File(self.shard_dir(folder, shard).join(id.file_name())) }
     }
 
-    /// Durably writes an entry with the given header to its own file. Idempotent.
+    /// Durably writes a spool entry with the given header to its own file. Idempotent.
     pub fn put(&self, header: &Header, content: &[u8]) -> Result<Entry, SpoolError> {
         let entry = self.entry(header.shard, header.id());
         self.write_file(entry.path(), &entry::encode(header, content)?, true)?;
@@ -389,7 +390,7 @@ impl Spool {
         Ok(entry)
     }
 
-    /// Signals to the data server that there are new entries.
+    /// Signals to the data server that there are new spool entries.
     fn notify_data_server(&self) {
         // The timestamp is updated after the entries are written, so a scan in between is repeated. If the
         // update fails, the entries are still stored and a later scan finds them.
@@ -398,7 +399,8 @@ impl Spool {
         }
     }
 
-    /// Deletes an entry, whether it is in the journal or has its own file. A missing entry is not an error.
+    /// Deletes a spool entry, whether it is in the journal or has its own file. A missing entry is not an
+    /// error.
     pub fn delete(&self, entry: &Entry) -> Result<(), SpoolError> {
         match entry.segment() {
             Some(segment) => segment.append_status(EntryStatus::Deleted, &[(entry.shard, entry.id)]),

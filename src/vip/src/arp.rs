@@ -1,4 +1,4 @@
-//! The subset of ARP for IPv4 over Ethernet that a virtual IP needs (RFC 826, RFC 5227). Pure.
+//! The subset of ARP for IPv4 over Ethernet that a virtual IP needs (RFC 826, RFC 5227). Performs no I/O.
 
 use std::net::Ipv4Addr;
 

@@ -1,5 +1,5 @@
-//! The state machine that decides when a virtual IP is probed, assigned, announced and released. Pure. Times
-//! are in milliseconds of any one clock.
+//! The state machine that decides when a virtual IP is probed, assigned, announced and released. Performs no
+//! I/O. Times are in milliseconds of any one clock.
 
 use crate::arp::Mac;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Decides when a job runs next. Pure; times are cluster time in Unix seconds.
+//! Decides when a job runs next. Performs no I/O. Times are cluster time in Unix seconds.
 
 use elpis_store::{JobRow, JobState};
 

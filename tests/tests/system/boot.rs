@@ -122,8 +122,8 @@ fn check_notifications(guest: &Guest, api: &Api<'_>) {
     guest.wait_until("a notification is sent", TIMEOUT, || messages()[0]["state"] == "sent");
 }
 
-/// Checks the emergency shell: it needs a single-use code from the console, and all input is logged to the
-/// journal.
+/// Checks the emergency shell: it needs a single-use emergency login code from the console, and all input is
+/// logged to the journal.
 fn check_emergency_shell(guest: &Guest, api: &Api<'_>, logs: &LogServer) {
     guest.press("b1234\r", "there is no code for this machine");
     let response = api.post("/api/v1/emergency-login", &json!({}));

@@ -111,8 +111,8 @@ fn units_start_existing_commands() {
     assert!(checked >= 9, "only {checked} units start this program");
 }
 
-/// Units that run unrestricted shells: one after a single-use code is entered, and one for configured SSH
-/// keys.
+/// Units that run unrestricted shells: one after a single-use emergency login code is entered, and one for
+/// configured SSH keys.
 const SHELL_UNITS: [&str; 2] = ["elpis-login@.service", "elpis-ssh.service"];
 
 fn sandboxed_units() -> impl Iterator<Item = (String, String)> {

@@ -1,9 +1,10 @@
-//! Decides which binary logs a node may purge: none that a member of the group still has to read.
+//! Decides which binary logs a node may purge: none that a member of the database replication group still has
+//! to read.
 //!
-//! Pure. The master sends every supervisor the position that each member has applied. Each supervisor
-//! persists these positions ([`MemberPositions`]), because a new master knows nothing about a member that is
-//! offline. The applied position counts, not the received one, because a member loses transactions that it
-//! has received but not applied when its server restarts.
+//! Performs no I/O. The master sends every database supervisor the position that each member has applied.
+//! Each supervisor persists these positions ([`MemberPositions`]), because a new master knows nothing about a
+//! member that is offline. The applied position counts, not the received one, because a member loses
+//! transactions that it has received but not applied when its server restarts.
 
 use super::disk_space::BinlogUsage;
 use super::group::Group;
@@ -15,9 +16,9 @@ use std::collections::BTreeMap;
 /// The sequence number that each member has applied, or `None` if the master does not know it.
 pub type AppliedPositions = BTreeMap<NodeId, Option<u64>>;
 
-/// Returns each member's applied position, based on the supervisors' reports. The primary is given the
-/// highest position that a replica has applied: if the primary fails, transactions beyond that may be
-/// truncated, and it then resumes from the earlier position.
+/// Returns each member's applied position, based on the database supervisors' status reports. The primary is
+/// given the highest position that a replica has applied: if the primary fails, transactions beyond that may
+/// be truncated, and it then resumes from the earlier position.
 #[must_use]
 pub fn applied_positions(group: &Group, reports: &BTreeMap<NodeId, MemberReport>) -> AppliedPositions {
     let seq = |node: NodeId| {
@@ -78,7 +79,7 @@ impl Default for PurgeLimits {
     }
 }
 
-/// A supervisor's record of one member's progress.
+/// A database supervisor's record of one member's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberPosition {
@@ -89,8 +90,8 @@ pub struct MemberPosition {
     pub offline_s: u64,
 }
 
-/// A supervisor's record of all members' progress, persisted on disk. Elapsed time is accumulated instead of
-/// read from a clock, so a clock jump has no effect.
+/// A database supervisor's record of all members' progress, persisted on disk. Elapsed time is accumulated
+/// instead of read from a clock, so a clock jump has no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MemberPositions(pub BTreeMap<NodeId, MemberPosition>);

@@ -1,8 +1,9 @@
 //! Disk space levels, and management of the reserve file.
 //!
-//! Pure. A disk is low on space only if both the free percentage and the free bytes are small: 5% of a large
-//! disk is plenty, and so are a few GiB of a small one. The threshold for leaving a level is somewhat higher
-//! than the one for entering it, so that a disk hovering at a threshold is reported only once.
+//! Performs no I/O. A disk is low on space only if both the free percentage and the free bytes are small: 5%
+//! of a large disk is plenty, and so are a few GiB of a small one. The threshold for leaving a level is
+//! somewhat higher than the one for entering it, so that a disk hovering at a threshold is reported only
+//! once.
 
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,7 @@ const LOW_THRESHOLD: (u64, u64) = (20, 10 * GIB);
 const CRITICAL_THRESHOLD: (u64, u64) = (5, 2 * GIB);
 /// Free bytes below which the disk counts as full. MariaDB extends files by up to 8 MiB at a time.
 const FULL_THRESHOLD_BYTES: u64 = 16 * MIB;
-/// Free bytes needed to leave the full level: enough to make another attempt worthwhile.
+/// Free bytes needed to leave the disk level "full": enough to make another attempt worthwhile.
 const FULL_EXIT_THRESHOLD_BYTES: u64 = 4 * FULL_THRESHOLD_BYTES;
 /// The size of the reserve file: enough for a start, a rollback and the first minutes as a replica.
 const MAX_RESERVE_BYTES: u64 = 256 * MIB;
@@ -49,8 +50,8 @@ impl DiskLevel {
         }
     }
 
-    /// Returns the level that follows this one, given the free bytes and the size of the disk. A size of 0
-    /// means unknown and leaves the level unchanged.
+    /// Returns the disk level that follows this one, given the free bytes and the size of the disk. A size of
+    /// 0 means unknown and leaves the level unchanged.
     #[must_use]
     pub fn next(self, free: u64, total: u64) -> DiskLevel {
         if total == 0 {

@@ -1,4 +1,4 @@
-//! The replicated state of a database group, and the Raft entries that change it.
+//! The replicated state of a database replication group, and the Raft entries that change it.
 
 use crate::mutants;
 use elpis_node_api::NodeId;
@@ -35,12 +35,12 @@ impl ReplicationMode {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Whether the node's rows have been compared with the primary's since the node was last the primary,
-    /// which allows it to acknowledge commits again. For the primary of a new group: whether its copy has
-    /// been created.
+    /// which allows it to acknowledge commits again. For the primary of a new database replication group:
+    /// whether its copy has been created.
     pub verified: bool,
 }
 
-/// The agreed state of a database group.
+/// The agreed state of a database replication group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// Incremented by every promotion.
@@ -86,8 +86,8 @@ pub struct PrimaryChange {
     pub reason: String,
 }
 
-/// A change to the group. An entry carries the epoch in which it was planned, so that a stale entry is
-/// rejected.
+/// A change to the database replication group. A Raft log entry carries the epoch in which it was planned, so
+/// that a stale entry is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
     /// The nodes run the database themselves from now on. `primary` creates the first copy.
@@ -98,8 +98,8 @@ pub enum Entry {
     Joined { node: NodeId },
     /// The node's rows match the primary's.
     Verified { epoch: u64, node: NodeId },
-    /// Adds the node to the ack set. This entry is committed first, and only then does the node enable
-    /// acknowledgements.
+    /// Adds the node to the ack set. This Raft log entry is committed first, and only then does the node
+    /// enable acknowledgements.
     Grow { epoch: u64, node: NodeId },
     /// Removes the node from the ack set. It no longer acknowledges, and another member holds every commit
     /// that only this node had acknowledged.
@@ -122,12 +122,12 @@ pub enum Entry {
     /// Records a change of the primary in the history.
     Moved(PrimaryChange),
     /// An operator declares the nodes in `without`, which include the primary, permanently lost. The copy on
-    /// `node` takes over, without any commits that it lacks. `epoch` is the new epoch. This entry takes over
-    /// a failover that is waiting for the lost nodes.
+    /// `node` takes over, without any commits that it lacks. `epoch` is the new epoch. This Raft log entry
+    /// takes over a failover that is waiting for the lost nodes.
     Adopt { epoch: u64, node: NodeId, without: BTreeSet<NodeId> },
 }
 
-/// The reason why an entry was rejected.
+/// The reason why a Raft log entry was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum GroupError {
     #[error("the change was planned in a different database epoch; plan it again")]
@@ -141,14 +141,14 @@ pub enum GroupError {
 }
 
 impl Group {
-    /// Returns whether the primary's copy exists. A new group has to create its first copy, and the
-    /// administration account is created shortly afterwards.
+    /// Returns whether the primary's copy exists. A new database replication group has to create its first
+    /// copy, and the administration account is created shortly afterwards.
     #[must_use]
     pub fn is_initialized(&self) -> bool {
         self.members.get(&self.primary).is_some_and(|member| member.verified)
     }
 
-    /// Creates a group with a single member, whose copy has not been created yet.
+    /// Creates a database replication group with a single member, whose copy has not been created yet.
     #[must_use]
     pub fn new(primary: NodeId) -> Group {
         Group {
@@ -173,7 +173,7 @@ impl Group {
         if self.mode == ReplicationMode::Sync { self.ack_set.clone() } else { BTreeSet::new() }
     }
 
-    /// Applies an entry.
+    /// Applies a Raft log entry.
     ///
     /// # Errors
     /// If the entry is not valid for the current state, usually because it was planned against an earlier

@@ -1,5 +1,5 @@
-//! Detects when the group is waiting for nodes that may never return, and checks which copy an operator may
-//! adopt instead.
+//! Detects when the database replication group is waiting for nodes that may never return, and checks which
+//! copy an operator may adopt instead.
 
 use super::group::Group;
 use super::plan::MemberReport;
@@ -16,7 +16,8 @@ pub struct LastPosition {
     pub at_ms: i64,
 }
 
-/// The state of a group that has no primary and cannot get one automatically while certain nodes are offline.
+/// The state of a database replication group that has no primary and cannot get one automatically while
+/// certain nodes are offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BlockedFailover {
@@ -37,7 +38,7 @@ pub struct BlockedFailover {
 /// The reason why a copy cannot be adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdoptError {
-    /// The node is not a member of the group, or it is the primary.
+    /// The node is not a member of the database replication group, or it is the primary.
     NotMember(NodeId),
     /// The node is live, so it need not be declared lost.
     NodeLive(NodeId),
@@ -101,8 +102,8 @@ fn is_usable(report: &MemberReport) -> bool {
     report.local.up && !report.local.broken
 }
 
-/// Returns the nodes that the group is waiting for, or `None` if it is not blocked. `reports` holds the
-/// reports of live nodes.
+/// Returns the nodes that the database replication group is waiting for, or `None` if it is not blocked.
+/// `reports` holds the member status reports of live nodes.
 #[must_use]
 pub fn blocked_failover(
     group: &Group,

@@ -1,4 +1,4 @@
-//! Plans the next Raft entry for a database group and the command for each supervisor.
+//! Plans the next Raft entry for a database replication group and the command for each database supervisor.
 
 mod disk;
 mod handover;
@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a member of the ack set may fail to acknowledge before it is removed from the set.
 const ACK_TIMEOUT_MS: i64 = 5_000;
-/// How long a primary that has lost all acknowledging replicas waits before it continues alone. A group of
-/// two waits less, because no other replica could take over.
+/// How long a primary that has lost all acknowledging replicas waits before it continues alone. A database
+/// replication group of two waits less, because no other replica could take over.
 const SINGLE_MODE_DELAY_MS: i64 = 10_000;
 const PAIR_SINGLE_MODE_DELAY_MS: i64 = 5_000;
 /// How long a working primary stays in its epoch before it hands over because its disk is nearly full or its
@@ -49,8 +49,8 @@ const CANDIDATE_START_DELAY_MS: i64 = 120_000;
 /// that the old primary reports.
 const FREEZE_TIMEOUT_MS: i64 = 3_000;
 
-/// The state that a supervisor should bring about. Commands are repeated, and a supervisor follows the latest
-/// one it has received.
+/// The state that a database supervisor should bring about. Commands are repeated, and a supervisor follows
+/// the latest one it has received.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SupervisorCommand {
@@ -94,15 +94,17 @@ pub struct CatchUpTarget {
     pub seq: u64,
 }
 
-/// A supervisor's report to the master.
+/// A database supervisor's report to the master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberReport {
-    /// The latest round of commands that the supervisor had followed when it read the server's status.
+    /// The latest round of commands that the database supervisor had followed when it read the server's
+    /// status.
     #[serde(rename = "echo")]
     pub seen_round: u64,
     pub local: ServerStatus,
-    /// The supervisor's state for the running server instance. State from another instance is meaningless.
+    /// The database supervisor's state for the running server instance. State from another instance is
+    /// meaningless.
     pub memory: SupervisorState,
 }
 
@@ -132,8 +134,8 @@ pub struct Planner {
     sync_since: Option<u64>,
     throttle: Throttle,
     /// The members that are being removed from the ack set (`evicting`), and those whose removal has been
-    /// proposed (`shrinking`). The latter stay blocked until the entry is applied, because they could
-    /// otherwise acknowledge a commit in the meantime.
+    /// proposed (`shrinking`). The latter stay blocked until the Raft log entry is applied, because they
+    /// could otherwise acknowledge a commit in the meantime.
     evicting: BTreeSet<NodeId>,
     shrinking: BTreeSet<NodeId>,
     /// The epoch that this planner saw without a failover. Cleared when a failover commands a freeze.
@@ -165,7 +167,7 @@ impl Planner {
         self.throttle.lag_ms(report.local.applied_seq, now_ms).map(|lag| u64::try_from(lag).unwrap_or(0))
     }
 
-    /// Returns a plan that stops all servers, for a group that is no longer needed.
+    /// Returns a plan that stops all servers, for a database replication group that is no longer needed.
     pub fn stop_all(&mut self, reports: &BTreeMap<NodeId, MemberReport>) -> Plan {
         self.round += 1;
         let commands = reports.keys().map(|node| (*node, SupervisorCommand::Kill)).collect();

@@ -58,7 +58,7 @@ impl ServerStatus {
     }
 }
 
-/// The state that a supervisor keeps while it runs.
+/// The state that a database supervisor keeps while it runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SupervisorState {
@@ -88,10 +88,10 @@ pub struct SupervisorState {
     pub synced: bool,
 }
 
-/// A single action. After completing it, the supervisor polls the server again.
+/// A single action. After completing it, the database supervisor polls the server again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Create the group's first copy.
+    /// Create the database replication group's first copy.
     Install,
     /// Start the server. With `master`, it keeps transactions that no replica acknowledged.
     Start {

@@ -13,7 +13,8 @@ const HIGH_LAG_MS: i64 = 500;
 const LOW_LAG_MS: i64 = 300;
 /// The maximum delay per statement. It is capped so that a transaction with many statements can still finish.
 const MAX_DELAY_MS: f64 = 25.0;
-/// The interval between adjustments of the delay. The effect of an adjustment only shows in the next report.
+/// The interval between adjustments of the delay. The effect of an adjustment only shows in the next member
+/// status report.
 const ADJUST_INTERVAL_MS: i64 = 200;
 
 /// Recent positions of the primary, timed by one master's clock, and the current write delay.

@@ -1,7 +1,7 @@
 //! The leader's part in a change of the timing profile: it proposes the second phase and schedules the node
 //! restarts.
 //!
-//! Pure. See [`crate::profile`] for the rules and their rationale.
+//! Performs no I/O. See [`crate::profile`] for the rules and their rationale.
 
 use super::{Leader, LeaderContext};
 use crate::profile::{self, ReportedProfile};
@@ -15,14 +15,14 @@ const RESTART_INTERVAL_MS: i64 = 5_000;
 const RESTART_REPEAT_MS: i64 = 2_000;
 
 impl Leader {
-    /// Returns the profiles that the members have reported in this term.
+    /// Returns the timing profiles that the members have reported in this term.
     #[must_use]
     pub fn reported_profiles(&self, now: &LeaderContext<'_>) -> BTreeMap<NodeId, ReportedProfile> {
         let members = now.state.members().map(|(id, _)| id);
         members.filter_map(|id| Some((id, self.nodes.get(&id)?.reported_profile?))).collect()
     }
 
-    /// Returns the command for the second phase of a profile change, if it is due.
+    /// Returns the command for the second phase of a timing profile change, if it is due.
     pub(super) fn next_profile_command(&mut self, now: &LeaderContext<'_>) -> Option<Command> {
         let agreed = &now.state.profile;
         let since = match self.profile_step {
@@ -40,7 +40,7 @@ impl Leader {
         Some(Command::Profile(next))
     }
 
-    /// Returns the live members that must restart to run with the agreed profile.
+    /// Returns the live members that must restart to run with the agreed timing profile.
     fn pending_restarts(&self, now: &LeaderContext<'_>) -> BTreeSet<NodeId> {
         let pending_restarts =
             profile::nodes_needing_restart(&now.state.profile, &self.reported_profiles(now));

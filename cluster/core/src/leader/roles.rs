@@ -1,4 +1,4 @@
-//! Turns the capabilities that nodes report into input for shard placement. Pure.
+//! Turns the capabilities that nodes report into input for shard placement. Performs no I/O.
 
 use super::moves::LOAD_REPORT_WAIT_MS;
 use super::{Leader, LeaderContext, NodeRecord, UNHEALTHY_DELAY_MS};
@@ -45,9 +45,9 @@ impl Leader {
         }
     }
 
-    /// Returns whether every member's version can read [`Command::Roles`]: either an earlier entry proves it,
-    /// or all members report it now. An offline member may return with its previous version, and so may the
-    /// last node of a rollout in progress.
+    /// Returns whether every member's version can read [`Command::Roles`]: either an earlier Raft log entry
+    /// proves it, or all members report it now. An offline member may return with its previous version, and
+    /// so may the last node of a rollout in progress.
     #[must_use]
     pub fn all_support_roles(&self, now: &LeaderContext<'_>) -> bool {
         let is_updating = now.state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());

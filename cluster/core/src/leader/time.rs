@@ -1,8 +1,8 @@
 //! Cluster time: the boot clock plus an offset that follows the voters' wall clocks.
 //!
-//! Pure. Slots and receive times use cluster time, and a slot in the future locks its module out until that
-//! time. Cluster time is therefore unavailable until a majority of the clocks is known, and a clock that is
-//! far off moves it only if a majority agrees with that clock.
+//! Performs no I/O. Slots and receive times use cluster time, and a slot in the future locks its module out
+//! until that time. Cluster time is therefore unavailable until a majority of the clocks is known, and a
+//! clock that is far off moves it only if a majority agrees with that clock.
 
 use crate::mutants;
 

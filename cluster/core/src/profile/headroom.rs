@@ -1,9 +1,10 @@
 //! A machine's timing headroom: its scheduling stalls, its disk latency and its round-trip time to the
 //! master.
 //!
-//! Pure. [`LatencyRecorder`] receives each measurement with its time and reads no clock. The limits are
-//! fractions of a profile's shortest election timeout (300, 500 or 1,000 ms), because a heartbeat, its
-//! network delay, the write of a log entry and any stall must all fit into that timeout together:
+//! Performs no I/O. [`LatencyRecorder`] receives each measurement with its time and reads no clock. The
+//! limits are fractions of a timing profile's shortest election timeout (300, 500 or 1,000 ms), because a
+//! heartbeat, its network delay, the write of a log entry and any stall must all fit into that timeout
+//! together:
 //!
 //! | measurement | divisor | lan | safe | metro |
 //! |---|---|---|---|---|
@@ -156,7 +157,7 @@ pub struct LatencyStats {
     pub trip_p99_ms: Option<u32>,
 }
 
-/// A measurement that exceeds the limit of a profile.
+/// A measurement that exceeds the limit of a timing profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LimitViolation {
     pub measurement: &'static str,
@@ -184,7 +185,7 @@ impl LatencyStats {
         .collect()
     }
 
-    /// Returns the fastest profile whose limits are met, or the slowest profile if there is none.
+    /// Returns the fastest timing profile whose limits are met, or the slowest profile if there is none.
     #[must_use]
     pub fn recommended_profile(&self) -> Profile {
         Profile::ALL
@@ -193,7 +194,7 @@ impl LatencyStats {
             .unwrap_or(Profile::Metro)
     }
 
-    /// Returns the profile for a cluster that is created now, while the machine is still idle.
+    /// Returns the timing profile for a cluster that is created now, while the machine is still idle.
     #[must_use]
     pub fn initial_profile(&self) -> Profile {
         self.doubled().recommended_profile()

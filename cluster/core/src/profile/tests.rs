@@ -130,18 +130,18 @@ struct Member {
     applied: usize,
     saved: Option<SavedProfile>,
     running: Profile,
-    /// The member's last report to the current leader.
+    /// The timing profile that the member last reported to the current leader.
     reported: Option<ReportedProfile>,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Request(Profile),
-    /// The member applies one more entry.
+    /// The member applies one more Raft log entry.
     Apply(usize),
     Save(usize),
     Report(usize),
-    /// The member restarts with a state that is older by the given number of entries.
+    /// The member restarts with a state that is older by the given number of Raft log entries.
     Restart(usize, usize),
     /// The leader proposes the change that is due.
     Propose,
@@ -170,8 +170,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// For any interleaving of events, the lease validity of a leader that has applied all entries never
-    /// exceeds a member's election delay. If all nodes keep making progress, the change completes.
+    /// For any interleaving of events, the lease validity of a leader that has applied all Raft log entries
+    /// never exceeds a member's election delay. If all nodes keep making progress, the change completes.
     #[test]
     fn lease_validity_never_exceeds_any_election_delay(begin in select(Profile::ALL.to_vec()), sequence in events()) {
         let mut agreed = formed(begin);

@@ -13,7 +13,7 @@ use elpis_node_api::{Database, Job, NodeId};
 type Outcome = Result<ApplyOutcome, CommandError>;
 
 impl ClusterState {
-    /// Applies the entry at `index`. A rejected command leaves the state unchanged.
+    /// Applies the Raft log entry at `index`. A rejected command leaves the state unchanged.
     ///
     /// # Errors
     /// If the command is not valid for the current state. Every member rejects the same commands.

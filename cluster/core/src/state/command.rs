@@ -25,9 +25,9 @@ impl fmt::Debug for Secret {
 /// A change to the replicated state. Applying it is a pure function of the state and the log index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// The first entry of a cluster.
+    /// The first Raft log entry of a cluster.
     InitCluster { uuid: String, name: String },
-    /// Admits a node. Its ID is the index of this entry, so no ID is ever reused.
+    /// Admits a node. Its ID is the index of this Raft log entry, so no ID is ever reused.
     AdmitNode {
         uuid: String,
         name: String,
@@ -55,8 +55,8 @@ pub enum Command {
     /// Declares the lease of this session expired, which increments the session and marks the node as down.
     LeaseOver {
         node: NodeId,
-        /// The session that ends. The entry is stale if this differs from the node's current session, so it
-        /// is safe to propose again.
+        /// The session that ends. The Raft log entry is stale if this differs from the node's current
+        /// session, so it is safe to propose again.
         session: u64,
         /// Cluster time in Unix milliseconds, used for hold-down.
         at_ms: i64,
@@ -92,12 +92,13 @@ pub enum Command {
     Audit { at_ms: i64, who: String, what: String },
     /// Inserts or completes an entry of the failover timeline, keyed by node and time.
     FailoverSeen(Failover),
-    /// Applies all of these commands in order in one entry, or none of them. Batches cannot be nested.
+    /// Applies all of these commands in order in one Raft log entry, or none of them. Batches cannot be
+    /// nested.
     Batch(Vec<Command>),
     /// Records that the database accounts of the nodes in `made` were created for this database epoch, and
     /// that those of the nodes in `dropped` were dropped.
     AccountsMade { epoch: u64, made: Vec<NodeId>, dropped: Vec<NodeId> },
-    /// A change to the database group that the nodes run.
+    /// A change to the database replication group that the nodes run.
     Database(Entry),
     /// Makes an open join code replace a node that is not live.
     CodeReplaces { code: String, node: NodeId },

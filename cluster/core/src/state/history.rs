@@ -1,7 +1,8 @@
-//! The history database that the nodes run themselves: a second database group next to the main one.
+//! The history database that the nodes run themselves: a second database replication group next to the main
+//! one.
 //!
-//! It does not exist until an operator enables it. A member whose version predates it could not read its
-//! entries, so the first entry is written only after all members have reported a sufficient
+//! It does not exist until an operator enables it. A member whose version predates it could not read its Raft
+//! log entries, so the first entry is written only after all members have reported a sufficient
 //! [`elpis_node_api::COMPATIBILITY_LEVEL`].
 
 use super::{ApplyOutcome, ClusterState, Command, CommandError, MANAGED, NodeState};
@@ -51,7 +52,7 @@ impl fmt::Display for HistoryChange {
 }
 
 impl Command {
-    /// Returns the command that applies `entry` to the given database group.
+    /// Returns the command that applies `entry` to the given database replication group.
     #[must_use]
     pub fn group(kind: DatabaseKind, entry: Entry) -> Command {
         match kind {
@@ -62,7 +63,7 @@ impl Command {
 }
 
 impl ClusterState {
-    /// Returns the group of one of the databases that the nodes run.
+    /// Returns the replication group of one of the databases that the nodes run.
     #[must_use]
     pub fn group_of(&self, kind: DatabaseKind) -> Option<&Group> {
         match kind {

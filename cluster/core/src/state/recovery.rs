@@ -11,9 +11,9 @@ pub const RECOVERY_JUMP: u64 = 1 << 20;
 pub const RECOVERY_INDEX_JUMP: u64 = 1 << 32;
 
 impl ClusterState {
-    /// Returns the state with which node `me` continues alone, as if written by the entry at `index`: a new
-    /// generation, with all other nodes removed and no open join codes. If the nodes run the database, this
-    /// node's copy becomes authoritative.
+    /// Returns the state with which node `me` continues alone, as if written by the Raft log entry at
+    /// `index`: a new generation, with all other nodes removed and no open join codes. If the nodes run the
+    /// database, this node's copy becomes authoritative.
     ///
     /// # Errors
     /// If `me` is not a member, or if the nodes run the database and `me` has no copy.
@@ -88,9 +88,9 @@ impl ClusterState {
 }
 
 impl Group {
-    /// Returns a group that consists only of the copy on `me`. If `me` was the primary, it continues
-    /// immediately. Otherwise the group is in a failover that promotes `me`, as if an operator had adopted
-    /// its copy.
+    /// Returns a database replication group that consists only of the copy on `me`. If `me` was the primary,
+    /// it continues immediately. Otherwise the group is in a failover that promotes `me`, as if an operator
+    /// had adopted its copy.
     fn recovered_with(&self, me: NodeId) -> Result<Group, crate::database::GroupError> {
         let member = self.members.get(&me).ok_or(crate::database::GroupError::NotEligible)?;
         let mut next = Group::new(self.primary);

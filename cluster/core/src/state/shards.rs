@@ -22,7 +22,8 @@ pub struct Shard {
 
 /// All shards, indexed by number. There are always [`SHARDS`] of them.
 ///
-/// Clones are copy-on-write, because the state is cloned for every entry and few entries change a shard.
+/// Clones are copy-on-write, because the state is cloned for every Raft log entry and few entries change a
+/// shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shards(Arc<Vec<Shard>>);
 

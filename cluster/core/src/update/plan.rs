@@ -1,4 +1,4 @@
-//! Plans the master's commands during a rollout, and checks what prevents one from starting. Pure.
+//! Plans the master's commands during a rollout, and checks what prevents one from starting. Performs no I/O.
 
 use super::rollout::{Image, NodeUpdate, Rollout, RolloutEntry, UpdateStep};
 use crate::database;

@@ -1,4 +1,4 @@
-//! The agreed state of a rollout: the image, the node being updated, and its progress. Pure.
+//! The agreed state of a rollout: the image, the node being updated, and its progress. Performs no I/O.
 
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -129,7 +129,7 @@ impl fmt::Display for RolloutEntry {
     }
 }
 
-/// The reason why an entry was rejected.
+/// The reason why a Raft log entry was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RolloutError {
     #[error("an update to {0} is in progress: stop it first with `elpis update stop`")]
@@ -161,8 +161,8 @@ impl Rollout {
         self.turns.iter().map(|turn| turn.since_ms).max().unwrap_or(self.begun_ms)
     }
 
-    /// Applies an entry. Returns `Ok(false)` if the entry has no effect because it is stale or was already
-    /// applied.
+    /// Applies a Raft log entry. Returns `Ok(false)` if the entry has no effect because it is stale or was
+    /// already applied.
     ///
     /// # Errors
     /// If the entry starts a rollout without nodes or while another is in progress, or if it needs a rollout

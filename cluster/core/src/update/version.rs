@@ -1,4 +1,4 @@
-//! Version ordering. Pure.
+//! Version ordering. Performs no I/O.
 
 /// Returns whether `candidate` is a newer version than `other`. Components are compared numerically, so 0.10
 /// is newer than 0.9. A suffix after `~` marks a pre-release, which is older than the version without it.

@@ -1,4 +1,4 @@
-//! Fault injection and recovery for the database group simulator.
+//! Fault injection and recovery for the database replication group simulator.
 
 use super::{NODES, Node, Sim, id};
 use elpis_cluster::database::{DiskLevel, Entry, Planner, SupervisorState};
@@ -106,7 +106,7 @@ impl Sim {
         all_up
     }
 
-    /// Restarts a supervisor, keeping only its persisted state.
+    /// Restarts a database supervisor, keeping only its persisted state.
     fn restart_supervisor(&mut self, node: usize) {
         let Node { instance, newest, disk_level: level, ref memory, .. } = self.nodes[node];
         let memory = SupervisorState {

@@ -1,4 +1,4 @@
-//! A supervisor's observations and actions on its MariaDB model.
+//! A database supervisor's observations and actions on its MariaDB model.
 
 use super::{SUPERVISOR_ROW_BASE, Sim, id, node_index};
 use crate::mariadb::{Outcome, Role};
@@ -38,7 +38,7 @@ impl Sim {
         }
     }
 
-    /// Lets the supervisor take one action.
+    /// Lets the database supervisor take one action.
     pub(super) fn supervise(&mut self, node: usize) {
         if !self.nodes[node].up {
             return;

@@ -1,5 +1,5 @@
-//! Runs 150 seeds of the database group simulator. A failure prints its seed, and `cargo run -p elpis-sim
-//! --release --example sim -- --database --seed n --verbose` prints its trace.
+//! Runs 150 seeds of the database replication group simulator. A failure prints its seed, and
+//! `cargo run -p elpis-sim --release --example sim -- --database --seed n --verbose` prints its trace.
 
 use elpis_sim::group::{Report, run};
 

@@ -1,5 +1,5 @@
-//! The master's side of a database group: collects the supervisors' reports, responds with commands and
-//! proposes Raft entries.
+//! The master's side of a database replication group: collects the database supervisors' status reports,
+//! responds with commands and proposes Raft entries.
 
 use super::propose;
 use crate::daemon::member::Member;
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Timeout for asking a node to renew immediately.
 const POKE_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// The master's state for one database group, valid for one term.
+/// The master's state for one database replication group, valid for one term.
 #[derive(Debug, Default)]
 pub(super) struct GroupCoordinator {
     inner: Mutex<Inner>,
@@ -56,7 +56,7 @@ impl GroupCoordinator {
         *lock(&self.inner) = Inner::default();
     }
 
-    /// Returns the latest report and the replication lag of each node.
+    /// Returns the latest member status report and the replication lag of each node.
     pub(super) fn reports(&self, now_ms: i64) -> BTreeMap<NodeId, ReplicaInfo> {
         let inner = lock(&self.inner);
         let replica_info = |node: &NodeId, report: &MemberReport| ReplicaInfo {
@@ -67,7 +67,7 @@ impl GroupCoordinator {
         inner.reports.iter().map(|(node, report)| (*node, replica_info(node, report))).collect()
     }
 
-    /// Stores a node's report.
+    /// Stores a node's status report.
     pub(super) fn record_report(&self, term: u64, node: NodeId, group_report: GroupReport) {
         let mut inner = lock(&self.inner);
         inner.enter_term(term);
@@ -75,7 +75,7 @@ impl GroupCoordinator {
         inner.disks.insert(node, group_report.disks);
     }
 
-    /// Returns the missing nodes that the group is waiting for, if any.
+    /// Returns the missing nodes that the database replication group is waiting for, if any.
     pub(super) fn waiting_for(&self, state: &ClusterState) -> Option<BlockedFailover> {
         let inner = lock(&self.inner);
         let group = state.group.as_ref()?;
@@ -106,7 +106,7 @@ impl Inner {
     }
 }
 
-/// The current time on both clocks.
+/// The current time on this machine's boot clock and in cluster time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timestamps {
     pub(super) boot_ms: i64,
@@ -114,7 +114,8 @@ pub(super) struct Timestamps {
     pub(super) cluster_ms: i64,
 }
 
-/// Runs the planner on the latest reports, and immediately notifies the nodes whose command changed.
+/// Runs the planner on the latest member status reports, and immediately notifies the nodes whose command
+/// changed.
 pub(super) fn plan(
     daemon: &Arc<Daemon>,
     member: &Arc<Member>,

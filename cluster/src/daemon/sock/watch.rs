@@ -1,4 +1,5 @@
-//! The watch stream: sends a line whenever the lease or map changes, and at least once per second.
+//! The stream of lease updates to a service: sends a line whenever the lease or map changes, and at least
+//! once per second.
 
 use super::response::{Body, HttpError};
 use crate::daemon::member::Member;
@@ -37,7 +38,7 @@ impl hyper::body::Body for Lines {
     }
 }
 
-/// Opens the watch stream for a registered process.
+/// Opens the stream of lease updates for a registered process.
 pub(super) fn open(
     daemon: &Arc<Daemon>,
     member: Arc<Member>,

@@ -54,7 +54,7 @@ pub struct DatabaseStatus {
     /// Whether the primary is being replaced.
     #[serde(default)]
     pub failing_over: bool,
-    /// Set if there is no primary and the group is waiting for missing nodes.
+    /// Set if there is no primary and the database replication group is waiting for missing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<LostPrimaryStatus>,
     /// Changes of the primary, newest first.

@@ -125,7 +125,7 @@ impl FakeNodeDaemon {
                 });
             }
         });
-        // Send keepalives: a watch stream that is idle for three seconds is considered dead.
+        // Send keepalives: a stream of lease updates that is idle for three seconds is considered dead.
         let keepalive = daemon.clone();
         tokio::spawn(async move {
             loop {

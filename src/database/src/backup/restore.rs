@@ -1,6 +1,6 @@
 //! Restoring a backup as the cluster database. The backup is first restored into a staging directory. The
-//! node daemon then starts a new generation, and the supervisor swaps the restored data in before doing
-//! anything else.
+//! node daemon then starts a new generation, and the database supervisor swaps the restored data in before
+//! doing anything else.
 
 use super::age::{Recipient, SecretKey};
 use super::catalog::BackupEntry;

@@ -1,4 +1,4 @@
-//! Executes the supervisor's actions.
+//! Executes the database supervisor's actions.
 
 use super::{NodeSet, RestartBackoff, Supervisor, WriteProbe};
 use crate::Error;
@@ -243,7 +243,8 @@ impl Supervisor {
         Err(Error::Other("a blocked replica still has a dump thread".to_owned()))
     }
 
-    /// Creates any missing accounts that the group needs. Runs again when the membership changes.
+    /// Creates any missing accounts that the database replication group needs. Runs again when the membership
+    /// changes.
     pub(super) async fn provision_accounts(&mut self, context: &Arc<SupervisorContext>) {
         let Some(instance) = self.observed_instance.filter(|_| self.memory.leading.is_some()) else { return };
         let same = |provisioning: &&mut super::AccountProvisioning| {

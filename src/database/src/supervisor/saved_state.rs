@@ -54,9 +54,10 @@ fn boot_id() -> String {
     text.trim().to_owned()
 }
 
-/// The persisted part of the supervisor's memory, which describes the server rather than the supervisor: the
-/// instance, how often replication was started, and whether the server has everything it acknowledged. It is
-/// written before the corresponding action is executed, and ignored if the instance no longer exists.
+/// The persisted part of the database supervisor's memory, which describes the server rather than the
+/// supervisor: the instance, how often replication was started, and whether the server has everything it
+/// acknowledged. It is written before the corresponding action is executed, and ignored if the instance no
+/// longer exists.
 #[derive(Debug)]
 pub(super) struct SavedState {
     file: PathBuf,

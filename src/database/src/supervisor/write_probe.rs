@@ -1,5 +1,5 @@
-//! The write probe. While the server is the primary, the supervisor writes a row twice a second to check that
-//! it accepts writes.
+//! The write probe. While the server is the primary, the database supervisor writes a row twice a second to
+//! check that it accepts writes.
 
 use super::Supervisor;
 use crate::probe_writes::{WritePurpose, WriteResult};

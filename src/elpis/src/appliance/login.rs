@@ -1,4 +1,5 @@
-//! Emergency login: entering the machine's code on its status screen opens a local shell for a limited time.
+//! Emergency login: entering the machine's emergency login code on its status screen opens a local shell for
+//! a limited time.
 
 use super::STATE_DIR;
 use super::join::systemctl;

@@ -96,7 +96,7 @@ impl HistorySettings {
         !self.host.is_empty()
     }
 
-    /// Returns a copy with these values applied. Pure.
+    /// Returns a copy with these values applied. Performs no I/O.
     ///
     /// # Errors
     /// If a value is invalid.
@@ -138,7 +138,8 @@ impl HistorySettings {
         ]
     }
 
-    /// Parses the settings from `tconfig` rows. Missing or invalid values get their defaults. Pure.
+    /// Parses the settings from `tconfig` rows. Missing or invalid values get their defaults. Performs no
+    /// I/O.
     fn from_rows(rows: Vec<(String, String)>, password: String) -> HistorySettings {
         let mut history = HistorySettings { password: Secret::new(password), ..HistorySettings::default() };
         // The number of days may be stored even while event archiving is off.
@@ -238,7 +239,8 @@ pub struct HistoryRetention {
 }
 
 impl HistoryRetention {
-    /// Checks that archived data is still in the history database when it leaves the main database. Pure.
+    /// Checks that archived data is still in the history database when it leaves the main database. Performs
+    /// no I/O.
     ///
     /// # Errors
     /// If a retention period is not longer than the archiving age plus the overlap.

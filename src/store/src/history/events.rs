@@ -159,7 +159,7 @@ struct LastStatusChanges(HashMap<(u32, u32), Option<DeletableEvent>>);
 
 impl LastStatusChanges {
     /// Records an event and returns the event that can now be deleted, if any. `may_delete` states whether
-    /// this event itself is eligible. Pure.
+    /// this event itself is eligible. Performs no I/O.
     fn observe(&mut self, candidate: &OldEvent, may_delete: bool) -> Option<DeletableEvent> {
         let event = &candidate.event;
         let deletable =

@@ -1,4 +1,5 @@
-//! Archiving progress for samples and events, and the decision what to do next. Pure; times are Unix seconds.
+//! Archiving progress for samples and events, and the decision what to do next. Performs no I/O. Times are
+//! Unix seconds.
 //!
 //! A *pass* goes through all modules, or all events, once. It copies the rows that are older than its
 //! *cutoff* and not archived yet, and deletes from the main database the rows that an earlier pass copied.

@@ -45,7 +45,7 @@ fn lookup_sql(table: &str, same_n: bool) -> String {
 
 /// Handles late samples whose keys are already used by other samples in the history database. Returns the
 /// keys of those that are already archived under another ordinal, and the rest with the next free ordinals.
-/// Pure.
+/// Performs no I/O.
 fn renumber_late_samples(rows: &[&Sample], archived: &[Sample]) -> (Vec<SampleKey>, Vec<Sample>) {
     let mut seconds: HashMap<(u32, i64), (u16, Vec<&Value>)> = HashMap::new();
     for ((module, at, n), value) in archived {

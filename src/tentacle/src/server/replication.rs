@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 /// Age after which a pending journal entry may be missing on its owner and is sent again.
 const OVERDUE_AFTER: Duration = Duration::from_secs(2);
-/// Maximum number of shards per list request, and of entries per delete request.
+/// Maximum number of shards per list request, and of spool entries per delete request.
 const BATCH_SIZE: usize = 512;
 
 pub(super) struct Replicator {
@@ -58,18 +58,18 @@ struct ReconcileState {
     delivered: HashMap<u16, (Owner, HashSet<EntryId>)>,
     /// Journal entries that are known to be stored on the owner.
     delivered_from_journal: HashMap<(u16, EntryId), Owner>,
-    /// Directories that need no new scan: of committed entries, of entries to forward to another shard, and
-    /// of entries owned by other nodes.
+    /// Directories that need no new scan: of committed spool entries, of entries to forward to another shard,
+    /// and of entries owned by other nodes.
     done_dirs: DirCache,
     forward_dirs: DirCache,
     work_dirs: DirCache,
 }
 
-/// Result of sending an entry to its owner.
+/// Result of sending a spool entry to its owner.
 enum DeliveryOutcome {
-    /// The entry is pending on the owner.
+    /// The spool entry is pending on the owner.
     Pending,
-    /// The entry has already been committed.
+    /// The spool entry has already been committed.
     Committed,
     Failed,
 }
@@ -158,8 +158,8 @@ impl Replicator {
         taken_over
     }
 
-    /// Fetches the entries of newly owned shards from every live node, then marks the shards as ready for the
-    /// data server.
+    /// Fetches the spool entries of newly owned shards from every live node, then marks the shards as ready
+    /// for the data server.
     async fn take_over(&self, map: &ClusterMap, state: &mut ReconcileState) -> Result<(), SpoolError> {
         let owned: BTreeMap<u16, u64> = shards(map)
             .filter(|(_, owner)| owner.node == self.cluster.node)
@@ -226,7 +226,8 @@ impl Replicator {
         }
     }
 
-    /// Deletes the entries that the data server has committed, first on all other nodes and then locally.
+    /// Deletes the spool entries that the data server has committed, first on all other nodes and then
+    /// locally.
     async fn delete_done(&self, map: &ClusterMap, state: &mut ReconcileState) -> Result<(), SpoolError> {
         let mut dir_cache = std::mem::take(&mut state.done_dirs);
         let scan = move |intake: &Intake| Ok((intake.done_entries(&mut dir_cache)?, dir_cache));
@@ -371,7 +372,7 @@ impl Replicator {
         (node.live && owner.node != self.cluster.node).then_some((owner, node))
     }
 
-    /// Sends an entry to the owner of its shard.
+    /// Sends a spool entry to the owner of its shard.
     async fn send_to_owner(&self, map: &ClusterMap, entry: Entry) -> Result<DeliveryOutcome, SpoolError> {
         let Some((owner, node)) = self.remote_owner(map, entry.shard) else {
             return Ok(DeliveryOutcome::Failed);

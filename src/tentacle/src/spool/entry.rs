@@ -26,15 +26,15 @@ pub struct Header {
     pub sequence: u64,
     /// Report key: SHA-256(name, a zero byte, content) in hex.
     pub key: String,
-    /// Shard that the entry is filed under.
+    /// Shard that the spool entry is filed under.
     pub shard: u16,
-    /// Whether a data server has already forwarded the entry to another shard.
+    /// Whether a data server has already forwarded the spool entry to another shard.
     #[serde(default)]
     pub forwarded: bool,
 }
 
 impl Header {
-    /// Returns the entry's ID, which is its position in the acceptance order.
+    /// Returns the spool entry's ID, which is its position in the acceptance order.
     pub fn id(&self) -> EntryId {
         EntryId { receive_ms: self.receive_ms, receiver: self.receiver, sequence: self.sequence }
     }
@@ -55,12 +55,12 @@ impl EntryId {
     pub(super) const MIN: EntryId = EntryId { receive_ms: i64::MIN, receiver: 0, sequence: 0 };
     pub(super) const MAX: EntryId = EntryId { receive_ms: i64::MAX, receiver: u64::MAX, sequence: u64::MAX };
 
-    /// Returns the name of the entry's file.
+    /// Returns the name of the spool entry's file.
     pub fn file_name(self) -> String {
         format!("{self}.entry")
     }
 
-    /// Parses the ID from a file name. Returns `None` if the name is not that of an entry file.
+    /// Parses the ID from a file name. Returns `None` if the name is not that of a spool entry file.
     pub fn from_file_name(name: &str) -> Option<EntryId> {
         let mut parts = name.strip_suffix(".entry")?.split('-');
         let mut next = || {
@@ -83,7 +83,7 @@ impl fmt::Display for EntryId {
 pub struct Entry {
     /// ID, and position in the acceptance order.
     pub id: EntryId,
-    /// Shard that the entry is filed under.
+    /// Shard that the spool entry is filed under.
     pub shard: u16,
     pub(super) location: Location,
 }
@@ -96,7 +96,7 @@ pub(super) enum Location {
 }
 
 impl Entry {
-    /// Returns the path of the file that contains the entry: its own file or a journal segment.
+    /// Returns the path of the file that contains the spool entry: its own file or a journal segment.
     pub fn path(&self) -> &Path {
         match &self.location {
             Location::File(path) => path,
@@ -104,12 +104,12 @@ impl Entry {
         }
     }
 
-    /// Returns whether the entry has its own file, rather than being a journal record.
+    /// Returns whether the spool entry has its own file, rather than being a journal record.
     pub fn has_file(&self) -> bool {
         self.segment().is_none()
     }
 
-    /// Returns the journal segment that contains the entry, if any.
+    /// Returns the journal segment that contains the spool entry, if any.
     pub(super) fn segment(&self) -> Option<&Arc<Segment>> {
         match &self.location {
             Location::File(_) => None,
@@ -133,7 +133,7 @@ impl Entry {
 /// A decoded entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Stored {
-    /// The entry's metadata.
+    /// The spool entry's metadata.
     pub header: Header,
     /// File content as sent.
     pub content: Vec<u8>,
@@ -182,7 +182,7 @@ pub(super) fn encode(header: &Header, content: &[u8]) -> Result<Vec<u8>, SpoolEr
     Ok([prefix, checksum_suffix(prefix, content).as_bytes(), b"\n", content].concat())
 }
 
-/// Decodes and verifies an entry. `path` is the origin of the bytes, for error messages.
+/// Decodes and verifies a spool entry. `path` is the origin of the bytes, for error messages.
 pub(super) fn decode(mut bytes: Vec<u8>, path: &Path) -> Result<Stored, SpoolError> {
     let corrupt = |why: String| SpoolError::Corrupt { path: path.to_owned(), why };
     let end = bytes.iter().take(MAX_HEADER_BYTES).position(|&byte| byte == b'\n');

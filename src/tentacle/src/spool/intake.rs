@@ -16,10 +16,11 @@ use std::time::{Duration, Instant};
 /// numbers are skipped after a crash.
 const SEQUENCE_BLOCK: u64 = 10_000;
 
-/// Size in bytes from which an entry gets its own file and sync, because the journal would write it twice.
+/// Size in bytes from which a spool entry gets its own file and sync, because the journal would write it
+/// twice.
 pub(crate) const LARGE_FILE_BYTES: usize = 1 << 20;
 
-/// Maximum number of entries that are synced individually. Above it, the whole file system is synced.
+/// Maximum number of spool entries that are synced individually. Above it, the whole file system is synced.
 const MAX_SEPARATE_SYNCS: usize = 200;
 
 /// Interval between attempts to restore a previous process's journal when the disk was full.
@@ -28,7 +29,7 @@ const RESTORE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Result of accepting a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Accepted {
-    /// A new entry was stored.
+    /// A new spool entry was stored.
     New(Header),
     /// An identical file was already pending.
     Duplicate(Header),
@@ -72,7 +73,7 @@ pub struct Intake {
 #[derive(Debug, Default)]
 struct State {
     names: HashMap<String, NameIndexEntry>,
-    /// Content size and name of every entry, from just before it is written until it is deleted.
+    /// Content size and name of every spool entry, from just before it is written until it is deleted.
     sizes: HashMap<ShardEntryId, (u64, String)>,
     /// Entries that exist only in the journal.
     records: BTreeMap<ShardEntryId, Record>,
@@ -227,7 +228,8 @@ impl Intake {
         Ok(Accepted::New(header))
     }
 
-    /// Stores a replica from another node. Returns `false` if the entry was already stored or committed here.
+    /// Stores a replica from another node. Returns `false` if the spool entry was already stored or committed
+    /// here.
     pub fn store_replica(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
         self.store_replicas(&[(header, content)]).pop().unwrap_or(Ok(false))
     }
@@ -252,7 +254,7 @@ impl Intake {
     }
 
     /// Verifies a replica, checks the limits, and indexes it so that it can be written. Returns `false` if
-    /// the entry already exists.
+    /// the spool entry already exists.
     fn admit_replica(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
         let id = header.id();
         if report_key(&header.name, content) != header.key
@@ -297,18 +299,18 @@ impl Intake {
         put
     }
 
-    /// Returns whether the entry is still needed, that is, neither committed nor deleted.
+    /// Returns whether the spool entry is still needed, that is, neither committed nor deleted.
     pub fn is_needed(&self, shard: u16, id: EntryId) -> Result<bool, SpoolError> {
         let found = self.lock_refreshed()?.find(&self.spool, shard, id);
         Ok(matches!(found, Some((_, None | Some(EntryStatus::Forwarded)))))
     }
 
-    /// Returns whether the entry is pending here, or is committed but not yet deleted on all nodes.
+    /// Returns whether the spool entry is pending here, or is committed but not yet deleted on all nodes.
     pub fn contains(&self, shard: u16, id: EntryId) -> bool {
         self.lock_refreshed().is_ok_and(|state| state.find(&self.spool, shard, id).is_some())
     }
 
-    /// Reads a pending entry. Returns `None` if it is no longer pending here.
+    /// Reads a pending spool entry. Returns `None` if it is no longer pending here.
     pub fn read(&self, shard: u16, id: EntryId) -> Result<Option<Stored>, SpoolError> {
         let found = self.lock_refreshed()?.find(&self.spool, shard, id);
         let Some((entry, None)) = found else { return Ok(None) };
@@ -318,7 +320,7 @@ impl Intake {
         }
     }
 
-    /// Returns a shard's pending entries in acceptance order.
+    /// Returns a shard's pending spool entries in acceptance order.
     pub fn entries(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         let records = self.lock_refreshed()?.pending(shard);
         self.spool.merge_with_files(shard, records)
@@ -333,8 +335,8 @@ impl Intake {
         old.filter(|entry| includes_shard(entry.shard)).cloned().collect()
     }
 
-    /// Returns the entries that the data server has committed and that have not been deleted on all nodes
-    /// yet.
+    /// Returns the spool entries that the data server has committed and that have not been deleted on all
+    /// nodes yet.
     pub fn done_entries(&self, dir_cache: &mut DirCache) -> Result<Vec<Entry>, SpoolError> {
         let state = self.lock_refreshed()?;
         let is_done = |record: &&Record| record.status == Some(EntryStatus::Done);
@@ -438,7 +440,7 @@ impl Intake {
         segment.remove_status_log()
     }
 
-    /// Deletes an entry and releases its space.
+    /// Deletes a spool entry and releases its space.
     pub fn delete(&self, entry: &Entry) -> Result<(), SpoolError> {
         self.delete_all(std::slice::from_ref(entry))
     }
@@ -474,7 +476,7 @@ impl Intake {
         files.iter().try_for_each(|entry| remove(entry.path()))
     }
 
-    /// Returns the number and total content bytes of the entries that are pending or not yet deleted.
+    /// Returns the number and total content bytes of the spool entries that are pending or not yet deleted.
     pub fn backlog(&self) -> (u64, u64) {
         let state = self.lock();
         (state.sizes.len() as u64, state.bytes)

@@ -1,4 +1,4 @@
-//! The journal: an append-only log of accepted entries, in which concurrent appends share one sync.
+//! The journal: an append-only log of accepted spool entries, in which concurrent appends share one sync.
 //!
 //! Entries in the journal need no file of their own. The data server tails the journal, and both servers
 //! record the status of each entry in a status log. A **segment** is deleted as soon as none of its entries
@@ -18,7 +18,8 @@ use std::time::{Duration, Instant, SystemTime};
 /// Age and size at which a segment is closed.
 const MAX_SEGMENT_AGE: Duration = Duration::from_secs(10);
 const MAX_SEGMENT_BYTES: u64 = 64 << 20;
-/// How long a closed segment is kept for its pending entries. Most database outages end within this time.
+/// How long a closed segment is kept for its pending spool entries. Most database outages end within this
+/// time.
 pub(super) const CLOSED_SEGMENT_RETENTION: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
@@ -44,7 +45,8 @@ struct State {
     failed_ranges: Vec<(u64, u64)>,
 }
 
-/// A segment and its write state. Every handle to one of its entries also holds a reference to the segment.
+/// A segment and its write state. Every handle to one of its spool entries also holds a reference to the
+/// segment.
 #[derive(Debug)]
 pub(super) struct TrackedSegment {
     pub(super) segment: Arc<Segment>,

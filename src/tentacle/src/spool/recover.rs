@@ -1,5 +1,5 @@
-//! Journal recovery: moves the pending entries that a previous process left in the journal to their own files
-//! before processing starts.
+//! Journal recovery: moves the pending spool entries that a previous process left in the journal to their own
+//! files before processing starts.
 
 use super::disk::{create_dir, remove, sync_file_system};
 use super::entry::{Stored, decode};
@@ -26,16 +26,16 @@ pub(super) struct OldSegment {
     /// Whether the segment is redundant: an older version wrote it, whose entries also have their own files
     /// and whose journal only protects against power failures, and the machine has not rebooted since.
     is_redundant: bool,
-    /// Whether a sync has failed since, so that the entries must be rewritten.
+    /// Whether a sync has failed since, so that the spool entries must be rewritten.
     has_sync_error: bool,
-    /// Status of the entries, as far as it is known.
+    /// Status of the spool entries, as far as it is known.
     statuses: HashMap<ShardEntryId, EntryStatus>,
     /// Whether nothing in the segment is needed any more.
     is_restored: bool,
 }
 
 impl OldSegment {
-    /// Renames the segment after a failed sync, so that the next start rewrites its entries instead of
+    /// Renames the segment after a failed sync, so that the next start rewrites its spool entries instead of
     /// trusting a sync.
     fn mark_sync_error(&mut self) -> Result<(), SpoolError> {
         let new_path = self.path.with_file_name(format!("{SYNC_ERROR_PREFIX}-{:016x}", self.number));
@@ -90,12 +90,12 @@ fn list_old_segments(spool: &Spool) -> Result<Vec<OldSegment>, SpoolError> {
     Ok(old)
 }
 
-/// Headers and content sizes of the entries that were restored to files.
+/// Headers and content sizes of the spool entries that were restored to files.
 type RestoredEntries = Vec<(Header, u64)>;
 
-/// Writes the pending entries of these segments to files and deletes the segments. Segments that do not fit
-/// on the disk stay in the list. An entry that was committed before a power failure is restored too, and is
-/// deduplicated by its report key.
+/// Writes the pending spool entries of these segments to files and deletes the segments. Segments that do not
+/// fit on the disk stay in the list. An entry that was committed before a power failure is restored too, and
+/// is deduplicated by its report key.
 pub(super) fn restore(
     spool: &Spool,
     old: &mut Vec<OldSegment>,
@@ -185,7 +185,7 @@ fn restore_segment(
     Ok(())
 }
 
-/// A part of a segment: an entry or invalid bytes.
+/// A part of a segment: a spool entry or invalid bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SegmentPart<'a> {
     /// An encoded entry, as it would be stored in its own file. Its checksum has not been verified yet.

@@ -6,7 +6,7 @@
 //! | `journal/log<boot>-<number>` | records: `ESJ1`, the entry's length (4 bytes, little-endian), the entry |
 //! | `done/log<boot>-<number>` | status log: 32-byte updates (see [`EntryStatus`]), appended by both servers and never synced |
 //!
-//! After a power failure, the status log is ignored. A committed entry is then processed again and
+//! After a power failure, the status log is ignored. A committed spool entry is then processed again and
 //! deduplicated by its report key.
 
 use super::entry::Location;
@@ -33,15 +33,15 @@ const STATUS_UPDATE_BYTES: usize = 32;
 /// Status of a journal entry that is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryStatus {
-    /// The entry's samples are committed. Other nodes may still hold a replica.
+    /// The spool entry's samples are committed. Other nodes may still hold a replica.
     Done = 1,
-    /// The entry is no longer needed.
+    /// The spool entry is no longer needed.
     Deleted = 2,
-    /// The entry has been copied to `forward`, to be moved to another shard.
+    /// The spool entry has been copied to `forward`, to be moved to another shard.
     Forwarded = 3,
 }
 
-/// A shard and the ID of an entry in it.
+/// A shard and the ID of a spool entry in it.
 pub(super) type ShardEntryId = (u16, EntryId);
 /// One record of the status log.
 type StatusUpdate = (ShardEntryId, EntryStatus);
@@ -210,7 +210,7 @@ impl Segment {
         }
     }
 
-    /// Appends the status of entries to the status log in a single write.
+    /// Appends the status of spool entries to the status log in a single write.
     pub(super) fn append_status(
         &self,
         status: EntryStatus,
@@ -229,7 +229,7 @@ impl Segment {
         file.write_all(&updates).map_err(io("write", &self.status_log_path))
     }
 
-    /// Reads the whole status log. The last update for each entry wins.
+    /// Reads the whole status log. The last update for each spool entry wins.
     pub(super) fn statuses(&self) -> Result<HashMap<ShardEntryId, EntryStatus>, SpoolError> {
         Ok(self.read_status_log(0)?.0.into_iter().collect())
     }
@@ -269,7 +269,7 @@ fn parse_status_update(bytes: &[u8; STATUS_UPDATE_BYTES]) -> Option<StatusUpdate
     Some(((u16::try_from(head >> 32).ok()?, id), status))
 }
 
-/// Returns the entry in the first record, or `None` if the record is still incomplete.
+/// Returns the spool entry in the first record, or `None` if the record is still incomplete.
 fn first_entry(bytes: &[u8]) -> Result<Option<&[u8]>, &'static str> {
     let Some((head, rest)) = bytes.split_first_chunk::<RECORD_HEADER_BYTES>() else { return Ok(None) };
     let length = head[4..].try_into().map_or(0, u32::from_le_bytes) as usize;
@@ -280,8 +280,8 @@ fn first_entry(bytes: &[u8]) -> Result<Option<&[u8]>, &'static str> {
     }
 }
 
-/// Parses the shard and ID from an entry's header. An entry whose header cannot be parsed is skipped here; it
-/// is detected as corrupt once it has its own file.
+/// Parses the shard and ID from a spool entry's header. An entry whose header cannot be parsed is skipped
+/// here; it is detected as corrupt once it has its own file.
 fn parse_id(entry: &[u8]) -> Option<ShardEntryId> {
     #[derive(Deserialize)]
     struct Header {

@@ -28,7 +28,7 @@ impl Tail {
         Tail { spool, segments: HashMap::new() }
     }
 
-    /// Returns the entries of `followed` shards that were appended since the last poll, and all pending
+    /// Returns the spool entries of `followed` shards that were appended since the last poll, and all pending
     /// entries of `new` shards.
     pub fn poll(
         &mut self,

@@ -60,14 +60,15 @@ struct PersistedState {
     reported_at: i64,
     /// Backups found at the destination by the last run, for display in the console.
     backups: Vec<BackupInfo>,
-    /// Number of the last transaction archived at the destination. Each node's supervisor reads it and
-    /// retains the later binary logs.
+    /// Number of the last transaction archived at the destination. Each node's database supervisor reads it
+    /// and retains the later binary logs.
     #[serde(rename = "saved")]
     archived_transaction: u64,
 }
 
 impl PersistedState {
-    /// Returns the next state, and the event to raise, if any, for the observed backup state. Pure.
+    /// Returns the next state, and the event to raise, if any, for the observed backup state. Performs no
+    /// I/O.
     fn next(
         &self,
         backups: &BackupSettings,

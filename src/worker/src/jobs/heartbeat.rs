@@ -55,7 +55,7 @@ impl Job for Heartbeat {
     }
 }
 
-/// Returns why notifications cannot be sent, or `None` if they can. Pure.
+/// Returns why notifications cannot be sent, or `None` if they can. Performs no I/O.
 fn reason_to_withhold(
     now: i64,
     state: Option<&SelfMonitoringState>,

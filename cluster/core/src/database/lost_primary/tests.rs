@@ -5,7 +5,8 @@ fn set(nodes: &[NodeId]) -> BTreeSet<NodeId> {
     nodes.iter().copied().collect()
 }
 
-/// Returns a group of nodes 2 (primary), 3 and 4. In [`ReplicationMode::Sync`], nodes 3 and 4 acknowledge.
+/// Returns a database replication group of nodes 2 (primary), 3 and 4. In [`ReplicationMode::Sync`], nodes 3
+/// and 4 acknowledge.
 fn group(mode: ReplicationMode) -> Group {
     let mut group = Group::new(2);
     for node in [3, 4] {

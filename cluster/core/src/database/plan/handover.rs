@@ -1,5 +1,5 @@
 //! Planned switchover: before the replicas freeze, the successor receives the primary's remaining
-//! transactions. Pure.
+//! transactions. Performs no I/O.
 
 use super::MemberReport;
 use crate::database::group::Group;

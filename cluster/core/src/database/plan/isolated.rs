@@ -1,4 +1,4 @@
-//! Detects a working primary that no other node's database can reach. Pure.
+//! Detects a working primary that no other node's database can reach. Performs no I/O.
 
 use super::MemberReport;
 use crate::database::group::{Group, ReplicationMode};

@@ -1,4 +1,5 @@
-//! Chooses a successor for a primary whose node should no longer hold a copy of the database. Pure.
+//! Chooses a successor for a primary whose node should no longer hold a copy of the database. Performs no
+//! I/O.
 
 use super::{MemberReport, disk};
 use crate::database::disk_space::DiskLevel;

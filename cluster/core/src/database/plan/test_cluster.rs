@@ -7,7 +7,7 @@ use crate::database::supervise::{ServerStatus, SupervisorState};
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns a group with node 2 as the primary and nodes 3 and 4 in the ack set.
+/// Returns a database replication group with node 2 as the primary and nodes 3 and 4 in the ack set.
 fn synced_group() -> Group {
     let mut group = Group::new(2);
     let entries = [3, 4].map(|node| Entry::Joined { node }).into_iter();

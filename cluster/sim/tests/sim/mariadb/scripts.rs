@@ -264,8 +264,9 @@ fn role_slave_rejoins(servers: &mut dyn ServerGroup) {
     assert_eq!((error, rows(servers, 0)), (None, vec![1, 3]));
 }
 
-/// With semi-sync disabled, a replica skips transactions with its own id, so truncated rows would never
-/// return. With a new id it applies them like any others, and need not acknowledge before it is allowed to.
+/// Checks that a former primary rejoins under a new server ID. With semi-sync disabled, a replica skips
+/// transactions that carry its own server ID, so rows truncated in crash recovery would never return. With a
+/// new ID it fetches them again, without having to enable semi-sync and acknowledge commits too early.
 fn another_id_rejoins(servers: &mut dyn ServerGroup) {
     fail_over_unacknowledged(servers, |servers| servers.kill(0));
     servers.start(0, Role::Slave, 1);

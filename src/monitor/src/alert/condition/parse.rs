@@ -5,8 +5,8 @@ use crate::alert::{Aggregate, PeriodStart};
 use crate::time::{Unit, format_duration, parse_duration_in};
 use crate::{Pattern, parse_number};
 
-/// Conditions without arguments. In this table and those below, the first spelling of a value is the one that
-/// is displayed and stored.
+/// Conditions without arguments. In each of this file's keyword tables, the first spelling of a value is the
+/// one that is displayed and stored.
 const KEYWORDS: [(&str, Condition); 9] = [
     ("critical", Condition::Critical),
     ("warning", Condition::Warning),

@@ -202,7 +202,8 @@ impl<'a> Slot<'a> {
     }
 }
 
-/// Servers expect a fully qualified name, and Google's relay expects one in the sender's domain. PURE.
+/// Servers expect a fully qualified name, and Google's relay expects one in the sender's domain. Performs no
+/// I/O.
 fn ehlo_name(configured: &str, hostname: &str, sender: Option<&Mailbox>) -> String {
     let hostname = ascii_host(hostname)
         .filter(|name| !name.starts_with("localhost"))

@@ -1,4 +1,4 @@
-//! The text of an SMS. PURE.
+//! The text of an SMS. Performs no I/O.
 //!
 //! One SMS holds 160 septets of the GSM 7-bit alphabet (3GPP TS 23.038). A single character outside it switches the
 //! whole message to UCS-2, which holds 70 code units.

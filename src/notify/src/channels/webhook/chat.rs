@@ -1,4 +1,4 @@
-//! Chat services that take one text: Slack, Mattermost, Discord and Telegram. PURE.
+//! Chat services that take one text: Slack, Mattermost, Discord and Telegram. Performs no I/O.
 
 use super::Request;
 use crate::Notification;

@@ -1,4 +1,5 @@
-//! Services that open an incident for a trigger and close it for the resolve with the same key. PURE.
+//! Services that open an incident for a trigger and close it for the resolve with the same key. Performs no
+//! I/O.
 
 use super::Request;
 use crate::body::{escape_html, join, truncate};

@@ -1,4 +1,5 @@
-//! The generic webhook format, which commands also receive. Fields may be added, but never changed. PURE.
+//! The generic webhook format, which commands also receive. Fields may be added, but never changed. Performs
+//! no I/O.
 
 use crate::{Cause, Item, Notification};
 use aws_lc_rs::hmac;

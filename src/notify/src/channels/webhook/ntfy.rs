@@ -1,4 +1,4 @@
-//! ntfy: a JSON message, which allows any characters in the title. PURE.
+//! ntfy: a JSON message, which allows any characters in the title. Performs no I/O.
 
 use super::Request;
 use crate::Notification;

@@ -1,4 +1,4 @@
-//! Microsoft Teams: an Adaptive Card. PURE.
+//! Microsoft Teams: an Adaptive Card. Performs no I/O.
 
 use crate::Notification;
 use crate::body::Line;

@@ -1,4 +1,4 @@
-//! Validation of the delivery settings. Pure.
+//! Validation of the delivery settings. Performs no I/O.
 
 use super::DeliverySettings;
 use elpis_monitor::channel::{ascii_host, validate_url};

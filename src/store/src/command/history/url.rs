@@ -48,7 +48,7 @@ impl HistorySettings {
         format!("mysql://{}@{}:{}/{}{options}", self.user, self.host, self.port, self.name)
     }
 
-    /// Parses a URL into these settings. Pure.
+    /// Parses a URL into these settings. Performs no I/O.
     ///
     /// # Errors
     /// If the URL is malformed, contains a password or has an unknown option.
@@ -134,7 +134,7 @@ impl HistorySettings {
     }
 }
 
-/// Percent-encodes a path for use in a URL. Pure.
+/// Percent-encodes a path for use in a URL. Performs no I/O.
 fn percent_encode(path: &Path) -> String {
     let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte);
     let encode =

@@ -1,4 +1,4 @@
-//! Groups outbox rows into notifications. Pure.
+//! Groups outbox rows into notifications. Performs no I/O.
 
 use elpis_monitor::channel::Target;
 use elpis_store::{NotificationChannel, QueuedNotification};

@@ -1,4 +1,4 @@
-//! Per-channel limit on notifications per minute. Pure.
+//! Per-channel limit on notifications per minute. Performs no I/O.
 
 use elpis_monitor::channel::{Service, Target};
 use elpis_store::{NotificationChannel, NotificationKind, QueuedNotification};

@@ -1,5 +1,5 @@
 //! Decides what happens to a notification after an attempt: sent, retry, needs review, or the fallback
-//! channel. Pure.
+//! channel. Performs no I/O.
 
 use elpis_notify::{Outcome, Retry};
 use elpis_store::{DeliveryResult, DeliveryState, NotificationChannel, QueuedNotification};

@@ -1,4 +1,4 @@
-//! Derives cluster events from the difference between two snapshots. Pure.
+//! Derives cluster events from the difference between two snapshots. Performs no I/O.
 
 use elpis_monitor::Severity;
 use elpis_node_api::{ClusterMap, NodeId};

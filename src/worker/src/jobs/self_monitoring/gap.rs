@@ -1,4 +1,4 @@
-//! Detects an outage after the fact, from the gap between two stored reports. Pure.
+//! Detects an outage after the fact, from the gap between two stored reports. Performs no I/O.
 
 use super::status::{ClusterStatus, Node};
 use crate::jobs::events::event;

@@ -1,4 +1,4 @@
-//! The modules of each node, and the cluster's fault tolerance. Pure.
+//! The modules of each node, and the cluster's fault tolerance. Performs no I/O.
 //!
 //! Each failure makes exactly one module critical. Metrics that depend on a node or service that is down are
 //! omitted from the report, which makes their modules not applicable.
@@ -292,8 +292,8 @@ impl NodeModules<'_, '_> {
     }
 }
 
-/// Rates the spool's disk by the levels in docs/how-to/full-disk.md: space is low only if both the free percentage
-/// and the free bytes are small.
+/// Rates the spool's disk by the disk levels in docs/how-to/full-disk.md: space is low only if both the free
+/// percentage and the free bytes are small.
 fn spool_disk((free_bytes, total_bytes): (u64, u64)) -> Disk {
     let is_below =
         |percent: u64, gib: u64| free_bytes < total_bytes / 100 * percent && free_bytes < gib << 30;

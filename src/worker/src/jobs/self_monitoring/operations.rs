@@ -1,4 +1,4 @@
-//! The modules for jobs, backups, archiving, alerting and the limits on reports. Pure.
+//! The modules for jobs, backups, archiving, alerting and the limits on reports. Performs no I/O.
 
 use super::report::{Report, boolean, capped, numeric, round_to_tenths};
 use super::status::ClusterStatus;

@@ -1,4 +1,4 @@
-//! Collects the measurements of one report, and times how long conditions have lasted. Pure.
+//! Collects the measurements of one report, and times how long conditions have lasted. Performs no I/O.
 
 use elpis_monitor::self_monitoring::{Definition, Measurement, Observation};
 use elpis_monitor::{ModuleType, Status};

@@ -1,4 +1,4 @@
-//! The rows of `tserver`: each node's data server and network server. Pure.
+//! The rows of `tserver`: each node's data server and network server. Performs no I/O.
 
 use super::status::{ClusterStatus, Node};
 use elpis_node_api::Role;

@@ -1,4 +1,4 @@
-//! Detects the start and end of an outage on this node. Pure; times are boot-clock seconds.
+//! Detects the start and end of an outage on this node. Performs no I/O. Times are boot-clock seconds.
 
 use serde::{Deserialize, Serialize};
 

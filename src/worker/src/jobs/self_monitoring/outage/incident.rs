@@ -1,4 +1,5 @@
-//! Tracks the notifications for each outage, from the trigger to the resolve. Pure; times are Unix seconds.
+//! Tracks the notifications for each outage, from the trigger to the resolve. Performs no I/O. Times are Unix
+//! seconds.
 
 use super::detector::Cause;
 use super::recipients::Recipient;

@@ -1,4 +1,4 @@
-//! Determines the channels that the alert rules would notify if a node failed now. Pure.
+//! Determines the channels that the alert rules would notify if a node failed now. Performs no I/O.
 
 use crate::jobs::alerts::channel_config;
 use elpis_monitor::alert::{Rule, Sample, seconds_until_open};
