@@ -7,8 +7,8 @@
 //! | task | interval | file |
 //! |---|---|---|
 //! | socket server, with one task per connection and stream of lease updates | | `daemon/sock.rs` |
-//! | lease renewal | 200 ms, immediately after a shard release | `daemon/renew.rs` |
-//! | lease publication to the streams of lease updates | 100 ms and on change | `daemon/renew.rs` |
+//! | lease renewal | 200 ms, immediately after a shard release | `daemon/lease_renewal.rs` |
+//! | lease publication to the streams of lease updates | 100 ms and on change | `daemon/lease_renewal.rs` |
 //! | service watchdog | 100 ms | `daemon/watchdog.rs` |
 //! | master tasks, while this node is master | 50 ms | `daemon/master.rs` |
 //! | commands for the local database supervisors | on change | `daemon/database.rs` |
@@ -19,11 +19,10 @@
 //! | discovery and announcement of machines waiting to join | 5 s | `daemon/discovery.rs` |
 //! | database accounts, while this node is master | 1 s and on change | `daemon/accounts.rs` |
 
-mod accept;
 pub mod accounts;
+mod add_node;
 pub mod addresses;
 mod admin;
-mod adopt;
 mod audit;
 pub mod backup;
 mod callback;
@@ -32,15 +31,16 @@ pub mod discovery;
 mod formation;
 mod history;
 mod incarnation;
+mod lease_renewal;
 mod log_level;
+mod lost_primary;
 mod master;
 mod member;
 pub mod messages;
-pub mod process;
+pub mod pidfd;
 mod quorum_loss;
 mod recover;
 pub mod registry;
-mod renew;
 mod restore;
 mod roles;
 mod sock;
@@ -50,11 +50,11 @@ pub mod update;
 mod watchdog;
 mod worker_state;
 
-pub use accept::AdmissionStatus;
-pub use adopt::{LostPrimaryStatus, PositionStatus};
+pub use add_node::AdmissionStatus;
 use formation::JoinProgress;
 pub use formation::{CompletedStep, JoinStatus};
 pub use history::HistoryStatus;
+pub use lost_primary::{LostPrimaryStatus, PositionStatus};
 pub use quorum_loss::QuorumLossStatus;
 pub use status::{
     DatabaseStatus, DiskStatus, FailoverStatus, NodeEvent, NodeStatus, NodeUpdateStatus, PrimaryChangeStatus,
@@ -165,7 +165,7 @@ struct Daemon {
     gauge: Mutex<LatencyRecorder>,
     /// Machines that have announced that they are waiting to join.
     candidates: Mutex<DiscoveredMachines>,
-    admissions: accept::Admissions,
+    admissions: add_node::Admissions,
     last_backup: backup::LastBackup,
     /// Explanation for operators if the cluster has continued without this node, which is then no longer a
     /// member.
@@ -203,7 +203,7 @@ pub async fn run(config: DaemonConfig, stop: CancellationToken) -> Result<(), Da
         image_store: update::ImageStore::open(config.machine.clone(), &config.raft.data_dir),
         gauge: Mutex::default(),
         candidates: Mutex::default(),
-        admissions: accept::Admissions::default(),
+        admissions: add_node::Admissions::default(),
         last_backup: backup::LastBackup::default(),
         eviction_reason,
         fatal_error: Mutex::default(),
@@ -269,8 +269,8 @@ impl Daemon {
         let member = Arc::new(Member::new(node, &self.config, identity));
         master::register_rpc_handler(self, &member);
         *self.member.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&member));
-        self.tasks.spawn(renew::run(Arc::clone(self), Arc::clone(&member)));
-        self.tasks.spawn(renew::publish(Arc::clone(self), Arc::clone(&member)));
+        self.tasks.spawn(lease_renewal::run(Arc::clone(self), Arc::clone(&member)));
+        self.tasks.spawn(lease_renewal::publish(Arc::clone(self), Arc::clone(&member)));
         self.tasks.spawn(accounts::run(Arc::clone(self), Arc::clone(&member)));
         for kind in DatabaseKind::ALL {
             self.tasks.spawn(database::run(Arc::clone(self), Arc::clone(&member), kind));

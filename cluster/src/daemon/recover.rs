@@ -1,6 +1,6 @@
 //! `cluster recover`: after a permanent loss of quorum, an operator lets this node continue alone.
 
-use super::adopt::PositionStatus;
+use super::lost_primary::PositionStatus;
 use super::member::Member;
 use super::quorum_loss::{self, Reachability};
 use super::sock::HttpError;

@@ -7,7 +7,7 @@
 
 use super::incarnation::Incarnations;
 use super::messages::{MAX_LOADS, MAX_RELEASED};
-use super::process::Process;
+use super::pidfd::Process;
 use crate::capabilities::Capabilities;
 use elpis_node_api::{Heartbeat, Hello, Released, Role, RoleSpec, SHARDS, ServiceHealth, ServiceMetrics};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,8 +1,8 @@
 //! Inviting a waiting machine with the join code on its screen. Uses real TLS, real Raft, node daemons in one
 //! process, and real datagrams on loopback.
 
-use crate::agents;
-use agents::{Node, TIMEOUT};
+use crate::daemon_harness;
+use daemon_harness::{Node, TIMEOUT};
 use elpis_cluster::daemon::DaemonConfig;
 use elpis_cluster::daemon::accounts::AdminCredentials;
 use elpis_cluster::daemon::discovery::CandidateHost;
@@ -59,7 +59,7 @@ async fn start_single_node(
     let config = DaemonConfig {
         beacon_group: Some(group),
         candidate_host: newcomer,
-        ..agents::base_config(folder, name)
+        ..daemon_harness::base_config(folder, name)
     };
     let node = Node::start(config);
     node.wait_until("the node responds", |status| status.state == "no-cluster").await;

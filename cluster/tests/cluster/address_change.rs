@@ -1,7 +1,7 @@
 //! Nodes reconnect after their addresses have changed.
 
-use crate::agents;
-use agents::{Node, form_cluster, start_three_nodes};
+use crate::daemon_harness;
+use daemon_harness::{Node, form_cluster, start_three_nodes};
 use elpis_cluster::daemon::addresses::Interfaces;
 use elpis_node_api::SHARDS;
 use std::net::{IpAddr, TcpListener};

@@ -3,8 +3,8 @@
 
 mod accepting;
 mod address_change;
-mod agent;
-mod agents;
+mod daemon;
+mod daemon_harness;
 mod joining;
 mod leadership;
 mod nodes;

@@ -1,6 +1,6 @@
 //! Node roles: failing network servers, and roles that are switched while the cluster runs.
 
-use crate::agents::{Node, form_cluster};
+use crate::daemon_harness::{Node, form_cluster};
 use elpis_cluster::daemon::Status;
 use elpis_node_api::{Method, NodeClient, Role, SHARDS};
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! A rolling update of three node daemons with real sockets and files. Their machines are mocks that behave
 //! like an appliance: a reboot stops the node daemon and starts it with the other version.
 
-use crate::agents;
-use agents::{Node, TIMEOUT, form_cluster};
+use crate::daemon_harness;
 use bytes::Bytes;
+use daemon_harness::{Node, TIMEOUT, form_cluster};
 use elpis_cluster::daemon::Status;
 use elpis_cluster::daemon::accounts::Provisioner;
 use elpis_cluster::daemon::update::{Machine, MachineState};

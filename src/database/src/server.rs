@@ -3,7 +3,7 @@
 
 use crate::datadir::{DatabaseDir, find_program, run_as_root_args};
 use crate::{Config, Error};
-use elpis_cluster::daemon::process::Process;
+use elpis_cluster::daemon::pidfd::Process;
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;

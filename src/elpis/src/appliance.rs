@@ -8,13 +8,13 @@ mod image;
 mod install;
 mod join;
 mod login;
-pub(crate) mod machine;
 mod permissions;
 mod rollback;
 mod screen;
 mod ssh;
 mod unlock;
 mod update;
+pub(crate) mod update_requests;
 mod usb_config;
 mod util;
 
@@ -117,7 +117,7 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
                     }
                     Appliance::TurnSlot => rollback::roll_back(),
                     Appliance::WriteSlot => update::write_from_medium(),
-                    Appliance::Obey { orders } => machine::execute_request(orders).await,
+                    Appliance::Obey { orders } => update_requests::execute_request(orders).await,
                     Appliance::Verdict => update::boot_check().await,
                     Appliance::Address { address } => {
                         let options = parse_network_input(&address.join(" ")).map_err(anyhow::Error::msg)?;

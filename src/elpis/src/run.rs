@@ -3,7 +3,7 @@
 //! Each one sets up logging and signal handling, calls the library's `run` until SIGTERM, and returns an exit
 //! code.
 
-use crate::appliance::machine::Appliance;
+use crate::appliance::update_requests::Appliance;
 use crate::cli::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
     NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,

@@ -54,7 +54,6 @@ mod delete;
 mod delivery;
 mod downtimes;
 mod events;
-mod general;
 mod groups;
 mod history;
 mod jobs;
@@ -66,6 +65,7 @@ mod problems;
 mod restore;
 mod rotation;
 mod rules;
+mod settings;
 mod undo;
 mod users;
 
@@ -79,7 +79,6 @@ pub use delete::{DeleteAgent, DeleteModule};
 pub use delivery::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
 pub use downtimes::{AddDowntime, EndDowntime};
 pub use events::{EventStatus, UpdateEvents};
-pub use general::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral};
 pub use groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, GroupSettings, SetGroup};
 pub use history::{
     HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, HistoryRetention, HistorySettings, ReleaseRetentionHold,
@@ -93,6 +92,7 @@ pub use notifications::ReviewNotification;
 pub use problems::{Acknowledge, Unacknowledge};
 pub use restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
 pub use rules::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, SetUpAlerts};
+pub use settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral};
 pub use undo::Undo;
 pub use users::{AddUser, DeleteUser, SetPassword, SetUser};
 
@@ -120,7 +120,7 @@ pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
     delivery::STATEMENTS,
     downtimes::STATEMENTS,
     events::STATEMENTS,
-    general::STATEMENTS,
+    settings::STATEMENTS,
     groups::STATEMENTS,
     history::STATEMENTS,
     jobs::STATEMENTS,

@@ -7,7 +7,7 @@ use crate::columns::{self, Reader, agent_columns, module_columns};
 use crate::jobs::{LOAD_JOB_STATE, SAVE_JOB_STATE};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, ServerRow, Store, StoreError, Writer, server};
+use crate::{CommitError, ServerRow, Store, StoreError, Writer, server_list};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_monitor::{Agent, Event, Module};
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ impl Store {
             write::events(c, event.map_or(&[], std::slice::from_ref)).await?;
             sqlx::query(SAVE_JOB_STATE).bind(SELF_MONITORING_JOB).bind(&state).execute(&mut *c).await?;
             if !servers.is_empty() {
-                server::replace(c, servers).await?;
+                server_list::replace(c, servers).await?;
             }
             Ok(())
         })?)

@@ -14,9 +14,9 @@ pub(crate) fn all() -> Vec<(String, String)> {
 /// Returns the statements that a role executes.
 pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
     use crate::{
-        agent_info, agent_overrides, alerts, audit, batch::write, certificates, changes, command, compact,
-        create, diagnostics, downgrade, fence, history, intake, jobs, load, module_events, purge, read,
-        retention, run_history, samples, self_monitoring, server, storage, users,
+        agent_info, agent_overrides, alerts, audit, batch::write, certificates, changes, command, create,
+        diagnostics, downgrade, downsample, fence, history, intake, jobs, load, module_events, purge, read,
+        retention, run_history, samples, self_monitoring, server_list, storage, users,
     };
     // Network servers of version 0.1.0, which still run during an update, write check results. They need none
     // of the statements that only reports require.
@@ -57,9 +57,9 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                 jobs::STATEMENTS,
                 purge::STATEMENTS,
                 purge::manual::job::STATEMENTS,
-                compact::STATEMENTS,
+                downsample::STATEMENTS,
                 &[
-                    ("CHOSEN", compact::READ_SETTINGS),
+                    ("CHOSEN", downsample::READ_SETTINGS),
                     ("MONTHS", purge::MONTHS),
                     ("LIMITS", retention::READ_RETENTION),
                     ("DELIVERY", command::READ_DELIVERY),
@@ -74,14 +74,14 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                 alerts::test_sql::RULES,
                 self_monitoring::STATEMENTS,
                 &[("LIMIT_HITS", intake::LIMIT_HITS)],
-                server::STATEMENTS,
+                server_list::STATEMENTS,
             ],
             vec![
                 write::job_statements(),
                 history::test_statements(),
-                compact::sql_texts(),
+                downsample::sql_texts(),
                 alerts::test_sql::for_notifications(),
-                server::sql_texts(),
+                server_list::sql_texts(),
             ],
         ),
         DbRole::Console => (
@@ -92,8 +92,8 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                     alerts::test_sql::MESSAGES,
                     alerts::test_sql::RULES,
                     alerts::test_sql::COMPOUND,
-                    &[("CHOSEN", compact::READ_SETTINGS)],
-                    compact::SETTINGS_STATEMENTS,
+                    &[("CHOSEN", downsample::READ_SETTINGS)],
+                    downsample::SETTINGS_STATEMENTS,
                     &[
                         ("RAISE", alerts::BUMP_REVISION),
                         ("WAYS", alerts::CHANNELS),
@@ -119,8 +119,8 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                     read::PROBLEM_STATEMENTS,
                     read::STATEMENTS,
                     &[
-                        ("SERVERS", server::SERVERS),
-                        ("SERVER_STATES", server::SERVER_STATES),
+                        ("SERVERS", server_list::SERVERS),
+                        ("SERVER_STATES", server_list::SERVER_STATES),
                         ("OTHER_MODULES", self_monitoring::OTHER_MODULES),
                     ],
                     storage::STATEMENTS,

@@ -4,7 +4,7 @@
 use crate::dev::{DevCluster, all_shards_owned, node_status};
 use crate::kills::{Checks, INTERVAL_S};
 use crate::report::{Report, format_percentiles, percentile};
-use crate::tail::unix_ms;
+use crate::run_history_tail::unix_ms;
 use anyhow::Result;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;

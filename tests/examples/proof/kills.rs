@@ -3,8 +3,8 @@
 
 use crate::dev::{DevCluster, POLL_INTERVAL, all_shards_owned, is_database_healthy, is_up, node_status};
 use crate::report::{Report, format_percentiles, percentile};
+use crate::run_history_tail::{Run, Tail, unix_ms};
 use crate::stall_monitor::StallMonitor;
-use crate::tail::{Run, Tail, unix_ms};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -11,16 +11,16 @@ mod dev;
 mod drain;
 mod dump;
 mod faults;
-mod files;
 mod kills;
 #[allow(dead_code, clippy::unwrap_used)] // shared with the system tests
 #[path = "../../tests/system/support/recorder.rs"]
 mod recorder;
 mod report;
+mod report_loss;
+mod run_history_tail;
 mod sender;
 mod stall_monitor;
 mod stalls;
-mod tail;
 mod update;
 
 use anyhow::{Context, Result, ensure};
@@ -163,7 +163,7 @@ async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<(
         add_node::run(program, options.checks, report).await?;
     }
     if is_selected(Part::Files) {
-        files::run(program, options.files, options.rounds, options.seed, report).await?;
+        report_loss::run(program, options.files, options.rounds, options.seed, report).await?;
     }
     if let Some(older) = older {
         update::run(older, program, options.checks / 10, report).await?;

@@ -1,11 +1,11 @@
 //! Performs a rolling update from an older version while agents send reports and checks run.
 
 use crate::dev::{DevCluster, all_shards_owned, is_database_healthy, is_up, node_status};
-use crate::files::wait_until_processed;
 use crate::kills::{Checks, RECOVERY_TIMEOUT, check_run_history};
 use crate::report::Report;
+use crate::report_loss::wait_until_processed;
+use crate::run_history_tail::unix_ms;
 use crate::sender::{SendStats, Workload, send_all};
-use crate::tail::unix_ms;
 use anyhow::{Context, Result};
 use std::net::SocketAddr;
 use std::path::Path;

@@ -9,7 +9,7 @@ mod disk;
 mod eio;
 mod faults;
 mod hang;
-mod lost;
+mod lost_primary;
 mod quorum_loss;
 mod replace;
 mod world;

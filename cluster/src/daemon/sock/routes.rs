@@ -3,10 +3,10 @@
 use super::Peer;
 use super::response::{Body, HttpError, error_response, json, text};
 use crate::daemon::member::Member;
-use crate::daemon::process::Process;
+use crate::daemon::pidfd::Process;
 use crate::daemon::{
-    Daemon, accept, admin, adopt, audit, backup, discovery, formation, history, lock, log_level, recover,
-    restore, roles, status, timing, update, worker_state,
+    Daemon, add_node, admin, audit, backup, discovery, formation, history, lock, log_level, lost_primary,
+    recover, restore, roles, status, timing, update, worker_state,
 };
 use crate::types::boot_ms;
 use elpis_node_api::{
@@ -126,7 +126,7 @@ async fn route(
         }
         (&Method::POST, "/v1/cluster/add-node") => json(&admin::add_node(&*require_member(daemon)?).await?),
         (&Method::POST, "/v1/cluster/accept") => {
-            accept::accept(daemon, &require_member(daemon)?, &read_json(body).await?)?;
+            add_node::accept(daemon, &require_member(daemon)?, &read_json(body).await?)?;
             json(&EmptyResponse {})
         }
         (&Method::GET, "/v1/cluster/words") => json(&discovery::own_join_code(daemon)),
@@ -167,9 +167,9 @@ async fn route(
         (&Method::POST, "/v1/database/restore") => {
             json(&restore::handle_restore(daemon, &*require_member(daemon)?, read_json(body).await?).await?)
         }
-        (&Method::POST, "/v1/database/adopt") => {
-            json(&adopt::handle_adopt(daemon, &*require_member(daemon)?, read_json(body).await?).await?)
-        }
+        (&Method::POST, "/v1/database/adopt") => json(
+            &lost_primary::handle_adopt(daemon, &*require_member(daemon)?, read_json(body).await?).await?,
+        ),
         (&Method::PUT, "/v1/update/image") => json(&update::receive(daemon, body).await?),
         (&Method::POST, "/v1/update/start") => {
             json(&update::start(daemon, &*require_member(daemon)?, read_json(body).await?).await?)

@@ -1,7 +1,7 @@
 //! Database section of the status: primary, replicas and accounts.
 
 use super::super::messages::MasterInfo;
-use super::super::{LostPrimaryStatus, adopt};
+use super::super::{LostPrimaryStatus, lost_primary};
 use crate::database::PrimaryChange;
 use crate::state::{ClusterState, MANAGED};
 use elpis_node_api::{NodeId, Role};
@@ -102,7 +102,7 @@ pub(super) fn database(
         primary: group.map(|group| name(&group.primary)),
         ack_set: group.map(|group| group.ack_set.iter().map(name).collect()).unwrap_or_default(),
         failing_over: group.is_some_and(|group| group.failing_over),
-        waits: info.and_then(|info| adopt::wait_status(state, info)),
+        waits: info.and_then(|info| lost_primary::wait_status(state, info)),
         moved: group.map(|group| group.moved.iter().rev().map(change_status).collect()).unwrap_or_default(),
         ready: config.ready,
         tls: config.mode != MANAGED

@@ -27,7 +27,7 @@ mod replication;
 #[path = "../../../../tests/examples/proof/report.rs"]
 mod report;
 mod reports;
-#[path = "../../tests/data_server/snmp_agent.rs"]
+#[path = "../../tests/data_server/fake_snmp_agent.rs"]
 mod snmp;
 mod tentacle;
 mod versus_zabbix;

@@ -2,7 +2,7 @@
 
 use super::built_in;
 use super::deferred::Permit;
-use super::parts::ReportParts;
+use super::report_split::ReportParts;
 use super::sources::{Receipt, SourceReport};
 use aws_lc_rs::digest;
 use elpis_agentxml::{AgentReport, PackedReport, ReportItem, ReportModule};

@@ -3,7 +3,7 @@
 use super::convert::{ReportHeader, parse_module, parse_selected_values, updated_module};
 use super::lane::Lane;
 use super::limits;
-use super::parts::ReportParts;
+use super::report_split::ReportParts;
 use super::reports::{DAY_S, error_event};
 use crate::agent_cache::{CachedAgent, CachedModule};
 use elpis_agentxml::{PackedModule, PackedReport};

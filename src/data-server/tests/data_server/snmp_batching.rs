@@ -1,8 +1,8 @@
 //! Tests that the SNMP checks of one device share requests, and that each check still runs in its own slots.
 
 use crate::fake_node::{FakeNodeDaemon, query_number, wait_until};
+use crate::fake_snmp_agent;
 use crate::network::Servers;
-use crate::snmp_agent;
 use elpis_monitor::{Agent, Check, Module, ModuleType};
 use elpis_store::Writer;
 use elpis_store::testdb::TestDb;
@@ -22,7 +22,7 @@ async fn checks_of_one_device_share_requests_and_keep_their_slots() {
         let mut buffer = [0; 1500];
         while let Ok((size, from)) = device.recv_from(&mut buffer).await {
             counter.fetch_add(1, Ordering::SeqCst);
-            device.send_to(&snmp_agent::respond(&buffer[..size]).unwrap(), from).await.unwrap();
+            device.send_to(&fake_snmp_agent::respond(&buffer[..size]).unwrap(), from).await.unwrap();
         }
     });
 

@@ -10,7 +10,7 @@ use crate::datadir::{
 };
 use crate::sql::connect;
 use crate::{Error, disk, seed};
-use elpis_cluster::daemon::process::Process;
+use elpis_cluster::daemon::pidfd::Process;
 use elpis_cluster::database::DiskLevel;
 use flate2::read::GzDecoder;
 use nix::fcntl::Flock;

@@ -2,7 +2,7 @@
 //! its inputs. Kinds of vectors that this crate does not implement are skipped and listed with the reason.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod alerts;
+mod alert_harness;
 mod input;
 mod objects;
 mod world;

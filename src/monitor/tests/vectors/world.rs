@@ -1,6 +1,6 @@
 //! The agents and modules of a scenario, and the execution of its steps.
 
-use super::alerts::Alerts;
+use super::alert_harness::Alerts;
 use super::input::Input;
 use super::objects;
 use elpis_monitor::alert::{Cause, Subject};

@@ -7,7 +7,7 @@ mod url;
 
 pub use hold::{ReleaseRetentionHold, RetentionHold};
 
-use super::{Applied, AuditAction, AuditChange, Command, delivery, general};
+use super::{Applied, AuditAction, AuditChange, Command, delivery, settings};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::pool::run;
@@ -355,7 +355,7 @@ impl SetHistory {
             return Ok(Applied { output: (), affected: Vec::new() });
         }
         let rows: Vec<_> = history.to_rows().into_iter().map(|(t, v)| json!({ "t": t, "v": v })).collect();
-        sqlx::query(general::SET_GENERAL)
+        sqlx::query(settings::SET_GENERAL)
             .bind(serde_json::Value::from(rows).to_string())
             .execute(&mut *c)
             .await?;

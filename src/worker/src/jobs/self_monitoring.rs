@@ -6,8 +6,8 @@
 
 mod gap;
 mod ingest;
+mod job_metrics;
 mod nodes;
-mod operations;
 mod outage;
 mod report;
 mod servers;
@@ -23,8 +23,8 @@ use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store, StoreError};
 use futures_util::future::BoxFuture;
 use gap::Gap;
 use ingest::Ingest;
+use job_metrics::{BackupAge, Operations};
 use nodes::ErrorCounters;
-use operations::{BackupAge, Operations};
 use report::Report;
 use status::ClusterStatus;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ impl SelfMonitoring {
         let mut report = Report::new(now, &state.timers);
         nodes::measure(&mut report, &status, errors);
         let job_errors =
-            operations::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
+            job_metrics::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;
 

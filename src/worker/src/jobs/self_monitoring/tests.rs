@@ -1,8 +1,8 @@
 //! Tests of the module statuses that an operator sees in each state of the cluster.
 
 use super::gap::Gap;
+use super::job_metrics::{self, BackupAge, JobErrors, Operations};
 use super::nodes::{self, ErrorCounters};
-use super::operations::{self, BackupAge, JobErrors, Operations};
 use super::report::{Report, Timers};
 use super::servers;
 use super::status::ClusterStatus;
@@ -108,7 +108,7 @@ impl Cluster {
         let mut report = Report::new(self.now, &self.timers);
         nodes::measure(&mut report, &status, &mut self.counters);
         self.job_errors =
-            operations::measure(&mut report, &status, &self.operations, &SCHEDULES, &self.job_errors);
+            job_metrics::measure(&mut report, &status, &self.operations, &SCHEDULES, &self.job_errors);
         let Report { timers, measurements, .. } = report;
         self.timers = timers;
         for definition in measurements.iter().map(|measurement| &measurement.definition) {

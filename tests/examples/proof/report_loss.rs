@@ -4,8 +4,8 @@
 use crate::dev::{DevCluster, POLL_INTERVAL};
 use crate::dump::{Dump, differences, dump};
 use crate::report::Report;
+use crate::run_history_tail::unix_ms;
 use crate::sender::{SendStats, Workload, send_all};
-use crate::tail::unix_ms;
 use anyhow::{Context, Result, bail, ensure};
 use sqlx::mysql::MySqlPool;
 use std::net::SocketAddr;

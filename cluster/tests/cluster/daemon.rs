@@ -1,8 +1,8 @@
 //! Node daemons with real sockets and processes: one that creates a cluster, serves a service and kills an
 //! unresponsive one, and three of which one dies.
 
-use crate::agents;
-use agents::{Node, TIMEOUT, start_three_nodes};
+use crate::daemon_harness;
+use daemon_harness::{Node, TIMEOUT, start_three_nodes};
 use elpis_cluster::daemon::accounts::{ProvisionRequest, Provisioner};
 use elpis_cluster::daemon::{DaemonError, run};
 use elpis_node_api::{Heartbeat, Hello, Method, NodeClient, Role, SHARDS, VERSION, Welcome};
