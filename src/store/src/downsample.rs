@@ -1,5 +1,5 @@
 //! Downsamples old numeric samples in place, so that years of data fit on a small disk.
-//! [`elpis_monitor::compact`] decides which rows remain.
+//! [`elpis_monitor::downsample`] decides which rows remain.
 //!
 //! A *pass* visits every module once and processes the samples that have become old enough since the previous
 //! pass. It works in batches: one transaction reads and locks rows, replaces them, and saves the progress.
