@@ -12,9 +12,7 @@ use crate::{
     UserRow, Writer,
 };
 use elpis_monitor::graph::Window;
-use elpis_monitor::{
-    AgentId, AgentInfo, AgentOverrides, Module, ModuleId, PartialResult, RollupStatus, Status, Value,
-};
+use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, Module, ModuleId, RollupStatus, Status, Value};
 use jiff::tz::TimeZone;
 use std::collections::HashMap;
 
@@ -120,7 +118,8 @@ impl ScopedStore {
         host_name() -> Result<String>;
         jobs() -> Result<Vec<JobRow>>;
         linked_problems(token: &str) -> Result<Option<(String, Vec<LinkedProblem>)>>;
-        list_modules(filter: &ModulePattern, state: Option<Status>, limit: u32, offset: u32) -> Result<Vec<ModuleRow>>;
+        list_modules(filter: &ModulePattern, state: Option<Status>, limit: u32, offset: u32)
+            -> Result<Vec<ModuleRow>>;
         module(id: ModuleId) -> Result<Option<ModuleRow>>;
         module_alerts(row: &ModuleRow) -> Result<Vec<ModuleAlert>>;
         modules(filter: &ModuleFilter) -> Result<Vec<ModuleRow>>;
@@ -131,7 +130,8 @@ impl ScopedStore {
         operating_systems() -> Result<Vec<(u16, String)>>;
         overview(now: i64) -> Result<Overview>;
         problems(now: i64, query: ProblemQuery) -> Result<ProblemPage>;
-        ranked_agents(filter: &AgentFilter, order: AgentOrder, state: Option<RollupStatus>, now: i64) -> Result<Vec<AgentRow>>;
+        ranked_agents(filter: &AgentFilter, order: AgentOrder, state: Option<RollupStatus>, now: i64)
+            -> Result<Vec<AgentRow>>;
         resolve_agent(key: &str, now: i64) -> Result<Option<AgentRow>>;
         restore_pause() -> Result<RestorePause>;
         retention() -> Result<Retention>;
@@ -148,7 +148,9 @@ impl ScopedStore {
 
     reads! {
         SampleReader, |store| store.sample_reader();
-        module_events(module: ModuleId, (from, to): (i64, i64), max_rows: u32) -> PartialResult<Vec<ModuleEvent>>;
+        module_events(module: ModuleId, span: (i64, i64), max_rows: u32) -> Result<(Vec<ModuleEvent>, bool)>;
         module_history(module: &Module, window: Window) -> Result<ModuleHistory>;
+        newest_with_status(module: &Module, span: (i64, i64), max_rows: u32)
+            -> Result<(Vec<(i64, Value)>, bool)>;
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn show(
     };
     let window = Window::new((from, to), now, points).map_err(ApiError::bad_request)?;
     let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
-    let series = store.sample_reader().module_history(&row.module, window).await?;
+    let series = store.module_history(&row.module, window).await?;
     if is_csv {
         return Ok(csv::response(&format!("module-{}.csv", row.module.id), &to_csv(&series)));
     }

@@ -82,8 +82,7 @@ pub(crate) async fn history(
             "the time range ends ({to}) before it begins ({from}); swap from and to"
         )));
     }
-    let (rows, history_unreachable) =
-        store.sample_reader().newest_with_status(&module, (from, to), limit).await?;
+    let (rows, history_unreachable) = store.newest_with_status(&module, (from, to), limit).await?;
     let value = |(at, value): &(i64, elpis_monitor::Value)| match value {
         elpis_monitor::Value::Number(number) => json!({ "timestamp": at, "value": number }),
         elpis_monitor::Value::Text(text) => json!({ "timestamp": at, "value": text }),
