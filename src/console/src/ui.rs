@@ -9,5 +9,5 @@ pub(crate) mod layout;
 pub(crate) mod list;
 pub(crate) mod menu;
 
-pub(crate) use format::{badge, ellipsize, format_utc, labelled_badge, relative_time, url_encode};
+pub(crate) use format::{badge, count_of, ellipsize, format_utc, labelled_badge, relative_time, url_encode};
 pub(crate) use layout::{ErrorPage, View, set_theme};

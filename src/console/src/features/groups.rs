@@ -7,6 +7,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
 use elpis_monitor::Permission::{Change, Read};
@@ -35,5 +36,5 @@ operations! {
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move { Ok(Some(format!("{} groups", caller.store(app)?.groups().await?.len()))) })
+    Box::pin(async move { Ok(Some(count_of(caller.store(app)?.groups().await?.len(), "group"))) })
 }

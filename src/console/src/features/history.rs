@@ -8,6 +8,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, query, settings};
+use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
 use elpis_monitor::Permission::{Change, Read};
@@ -52,7 +53,7 @@ fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
     Box::pin(async move {
         let history = caller.store(app)?.history_settings().await?;
         Ok(Some(match history.enabled {
-            true => format!("numeric data is archived after {} days", history.days),
+            true => format!("numeric data is archived after {}", count_of(history.days, "day")),
             false => "archive old numeric data to a separate database".to_owned(),
         }))
     })

@@ -8,6 +8,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, body, op, operations, required_body};
+use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
 use elpis_monitor::Permission::{Change, Read};
@@ -47,7 +48,7 @@ operations! {
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
     Box::pin(async move {
         let retention = caller.store(app)?.retention().await?;
-        let days = |n: u32| if n == 0 { "forever".to_owned() } else { format!("{n} days") };
+        let days = |n: u32| if n == 0 { "forever".to_owned() } else { count_of(n, "day") };
         let [samples, texts, events] = [retention.samples, retention.texts, retention.events].map(days);
         Ok(Some(format!("numeric data {samples}, text data {texts}, events {events}")))
     })

@@ -29,7 +29,7 @@ operations! {
     LIST = op!("user list", GET "/api/v1/users", Read, api::list, NO_PARAMS, "List users");
     ADD = op!("user add", POST "/api/v1/users", Change, api::add, service::fields, "Add a user");
     SET = op!("user set", PATCH "/api/v1/users/{name}", Change, api::set,
-        || vec![path("name", "User name"), required_body("role", service::ROLES, "reader = read-only viewer, admin = full access")],
+        || vec![path("name", "User name"), required_body("role", service::ROLES, "viewer (or reader) = read-only access; admin = full access")],
         "Change a user's role");
     DELETE = op!("user delete", DELETE "/api/v1/users/{name}", Change, api::delete, || vec![path("name", "User name")],
         "Delete a user and end all of their sessions");

@@ -1,5 +1,6 @@
 //! Components of the pages that edit or delete one object, or change one setting for many objects.
 
+use super::count_of;
 use super::layout::{LiveUpdate, View};
 use super::{flash, form, format};
 use crate::app::App;
@@ -97,7 +98,7 @@ pub(crate) fn selected_objects<Id>(
     let ids = pairs.iter().filter(|(name, _)| name == "id").filter_map(|(_, id)| id.parse().ok());
     let ids: Vec<u32> = ids.collect();
     let hidden_fields = ids.iter().map(|id| ("id".to_owned(), id.to_string())).collect();
-    let description = format!("{} selected {noun}", ids.len());
+    let description = count_of(ids.len(), &format!("selected {noun}"));
     (!ids.is_empty()).then(|| Selection {
         ids: ids.into_iter().map(to_id).collect(),
         hidden_fields,

@@ -5,6 +5,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::ui::count_of;
 use crate::ui::edit::{
     FormPairs, Selection, apply_or_preview, bulk_edit_input, bulk_edit_page, check_confirmation, delete_form,
     selected_objects, selected_setting, settings_form, value,
@@ -29,9 +30,9 @@ async fn render_page(
     let store = view.caller.store(app)?;
     let row = service::find_by_key(&store, key, view.now).await?;
     let settings = service::load_settings(&store, &row, view.now).await?;
-    let modules = row.counts.total();
+    let modules = count_of(row.counts.total(), "module");
     let consequences = format!(
-        "This deletes {} and its {modules} modules. If the agent is still reporting, its next report \
+        "This deletes {} and its {modules}. If the agent is still reporting, its next report \
          will create it again.",
         row.agent.alias
     );
@@ -84,7 +85,7 @@ pub(crate) async fn delete(
 }
 
 async fn agent_selection(store: &ScopedStore, pairs: &FormPairs) -> Result<Selection<AgentId>, ApiError> {
-    if let Some(selected) = selected_objects(pairs, "agents", AgentId) {
+    if let Some(selected) = selected_objects(pairs, "agent", AgentId) {
         return Ok(selected);
     }
     let name = value(pairs, "name");
@@ -92,7 +93,7 @@ async fn agent_selection(store: &ScopedStore, pairs: &FormPairs) -> Result<Selec
         return Err(ApiError::bad_request("Select some agents first, or specify a name."));
     }
     let found = store.find_agents(name).await?;
-    let description = format!("{} agents named {name}", found.len());
+    let description = format!("{} named {name}", count_of(found.len(), "agent"));
     let hidden_fields = vec![("name".to_owned(), name.to_owned())];
     Ok(Selection { ids: found.into_iter().map(|(id, _)| id).collect(), hidden_fields, description })
 }

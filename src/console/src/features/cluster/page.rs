@@ -6,6 +6,7 @@ use crate::app::App;
 use crate::features::FEATURES;
 use crate::features::join;
 use crate::node_status::{Event, Failover, Node, Profile, Status};
+use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View, format_fault_tolerance};
 use crate::ui::menu::{self, Menu};
 use crate::ui::{ellipsize, format_utc, labelled_badge, relative_time};
@@ -221,7 +222,7 @@ fn failover_list(list: &[Failover], now: i64) -> Markup {
         div.what {
             strong { (failover.node) " failed" }
             span.muted { (relative_time(now, failover.at / 1000)) " ago, at " (format_utc(failover.at / 1000, "%Y-%m-%d %H:%M:%S")) }
-            span { (failover.moved) " shards moved" }
+            span { (count_of(failover.moved, "shard")) " moved" }
             @if let Some(n) = failover.missed { span { (n) " scheduled runs missed" } }
             @if let Some(n) = failover.recorded_twice { @if n > 0 { (labelled_badge("critical", &format!("{n} recorded twice"))) } @else { span { "0 recorded twice" } } }
             @if !failover.reason.is_empty() { span.muted { (failover.reason) } }

@@ -8,6 +8,7 @@ use crate::auth::sign_in::{redirect, safe_redirect_path};
 use crate::features::agents;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::ui::count_of;
 use crate::ui::edit::{
     FormPairs, Selection, apply_or_preview, bulk_edit_input, bulk_edit_page, check_confirmation, delete_form,
     selected_objects, selected_setting, settings_form, value,
@@ -94,7 +95,7 @@ pub(crate) async fn delete(
 
 /// Returns the selected modules or, if none are selected, all that match the `name` and `agent` parameters.
 async fn module_selection(store: &ScopedStore, pairs: &FormPairs) -> Result<Selection<ModuleId>, ApiError> {
-    if let Some(selected) = selected_objects(pairs, "modules", ModuleId) {
+    if let Some(selected) = selected_objects(pairs, "module", ModuleId) {
         return Ok(selected);
     }
     let (name, agent) = (value(pairs, "name"), value(pairs, "agent"));
@@ -107,7 +108,7 @@ async fn module_selection(store: &ScopedStore, pairs: &FormPairs) -> Result<Sele
     let hidden_fields =
         [("name", name), ("agent", agent)].map(|(of, value)| (of.to_owned(), value.to_owned())).to_vec();
     let of = if agent.is_empty() { String::new() } else { format!(" on {agent}") };
-    let description = format!("{} modules named {name}{of}", found.len());
+    let description = format!("{} named {name}{of}", count_of(found.len(), "module"));
     Ok(Selection { ids: found.into_iter().map(|(id, ..)| id).collect(), hidden_fields, description })
 }
 

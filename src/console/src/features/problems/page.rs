@@ -9,6 +9,7 @@ use crate::features::restore;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::Pager;
 use crate::ui::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge, relative_time, url_encode};
@@ -122,9 +123,8 @@ fn agent_summary(overview: &Overview) -> String {
     let affected: u32 = affected.map(|(_, n)| n).sum();
     match (total, affected) {
         (0, _) => "no agents".to_owned(),
-        (1, 0) => "1 agent".to_owned(),
-        (total, 0) => format!("{total} agents"),
-        (total, affected) => format!("{affected} of {total} agents affected"),
+        (total, 0) => count_of(total, "agent"),
+        (total, affected) => format!("{affected} of {} affected", count_of(total, "agent")),
     }
 }
 

@@ -5,6 +5,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
 use crate::http::time_input::TimeInput;
+use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, flash, format, labelled_badge};
 use axum::extract::State;
@@ -190,7 +191,7 @@ impl View {
         let body = html! {
             div.head { h1 { "Purge data" } a href="/settings/retention" { "Back to retention" } }
             section.panel.account {
-                header { h2 { "Data older than " (command.days) " days for " (scope) } }
+                header { h2 { "Data older than " (count_of(command.days, "day")) " for " (scope) } }
                 @if rows == 0 { div.empty { strong { "Nothing to delete" } "These modules have no data that old." } }
                 @else { form.pad method="post" action="/settings/purge" {
                     @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
@@ -203,7 +204,7 @@ impl View {
                     }
                     input type="hidden" name="rows" value=(rows);
                     label { "Type " (rows) " to confirm" input name="confirm" inputmode="numeric" autocomplete="off" required; }
-                    button.button.danger disabled[!self.writable] { "Delete " (rows) " rows" }
+                    button.button.danger disabled[!self.writable] { "Delete " (count_of(rows, "row")) }
                 } }
             }
         };

@@ -3,6 +3,7 @@
 
 use super::service::{Disk, Storage};
 use crate::app::App;
+use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, ellipsize, format_utc, labelled_badge, relative_time};
 use axum::extract::State;
@@ -87,8 +88,8 @@ fn backup_status(job: &JobRow) -> Markup {
 
 fn time_until_full(disk: &Disk, storage: &Storage, now: i64) -> Markup {
     match disk.days_left {
-        Some(days) if days < CRITICAL_DAYS_LEFT => labelled_badge("critical", &format!("{days} days")),
-        Some(days) if days < 10 * 365 => html! { (days) " days" },
+        Some(days) if days < CRITICAL_DAYS_LEFT => labelled_badge("critical", &count_of(days, "day")),
+        Some(days) if days < 10 * 365 => html! { (count_of(days, "day")) },
         _ if storage.samples.growth(now).is_none() => html! { span.muted { "not known yet" } },
         _ => labelled_badge("normal", "not expected to fill up"),
     }

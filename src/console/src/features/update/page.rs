@@ -7,6 +7,7 @@ use crate::auth::CsrfForm;
 use crate::auth::sign_in::check_csrf;
 use crate::http::error::ApiError;
 use crate::node_status::{Status, Update};
+use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, format_utc, labelled_badge};
 use axum::body::Body;
@@ -218,7 +219,7 @@ impl View {
         html! {
             form.pad method="post" action="/cluster/update/order" {
                 (self.csrf())
-                p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (plan.seconds / 60) " minutes. Each node "
+                p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (count_of(plan.seconds / 60, "minute")) ". Each node "
                     "is drained, restarted and monitored for a minute before the next one is updated." }
                 @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (text) } } } }
                 @if needs_pause { label { input type="checkbox" name="with_pause" value="1"; " Allow monitoring to pause during the update" } }

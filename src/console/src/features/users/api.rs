@@ -1,6 +1,6 @@
 //! API handlers for console users.
 
-use super::service::{AddUserRequest, add_one, delete_one, set_role};
+use super::service::{AddUserRequest, add_one, delete_one, parse_role, set_role};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::auth::password::{given_or_generated, set_password};
@@ -29,7 +29,7 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResu
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let request: AddUserRequest = parse_body(&body)?;
-    let mut response = json!({ "user": request.name, "role": request.role.as_deref().unwrap_or("reader") });
+    let mut response = json!({ "user": request.name, "role": parse_role(request.role.as_deref().unwrap_or("viewer"))?.as_str() });
     if let Some(generated) = add_one(&caller, &app, request).await? {
         response["password"] = generated.into();
     }
@@ -50,7 +50,7 @@ pub(crate) async fn set(
 ) -> ApiResult {
     let SetRoleRequest { role } = parse_body(&body)?;
     set_role(&caller, &app, &name, &role).await?;
-    Ok(Json(json!({ "user": name, "role": role })).into_response())
+    Ok(Json(json!({ "user": name, "role": parse_role(&role)?.as_str() })).into_response())
 }
 
 pub(crate) async fn delete(

@@ -32,7 +32,7 @@ async fn page(
     let row = |user: &UserRow| {
         html! { tr {
             td.name { (user.name) @if !user.full_name.is_empty() { small { (user.full_name) } } }
-            td { (role(user.is_admin).as_str()) }
+            td { @match role(user.is_admin) { Role::Viewer => { "viewer" } Role::Admin => { "admin" } } }
             td.num.muted { (relative_time(view.now, user.last_connect)) }
             @if view.may_change() { td { form.tools method="post" action="/settings/users" {
                 (view.csrf()) input type="hidden" name="name" value=(user.name);

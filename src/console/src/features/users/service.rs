@@ -11,7 +11,7 @@ use elpis_monitor::setting::FieldType;
 use elpis_store::{AddUser, DeleteUser, SetUser, User};
 use serde::Deserialize;
 
-pub(crate) const ROLES: FieldType = FieldType::Choice(&["reader", "admin"]);
+pub(crate) const ROLES: FieldType = FieldType::Choice(&["viewer", "reader", "admin"]);
 
 /// Returns the parameters of the `user add` operation.
 pub(crate) fn fields() -> Vec<Field> {
@@ -24,7 +24,12 @@ pub(crate) fn fields() -> Vec<Field> {
     };
     vec![
         field("name", FieldType::Text, true, "User name"),
-        field("role", ROLES, false, "reader = read-only viewer (default), admin = full access"),
+        field(
+            "role",
+            ROLES,
+            false,
+            "viewer (or reader) = read-only access, the default; admin = full access",
+        ),
         field("full_name", FieldType::Text, false, "Display name"),
         field(
             "password",
@@ -47,11 +52,10 @@ pub(crate) struct AddUserRequest {
     pub(crate) password: Option<String>,
 }
 
-fn parse_is_admin(name: &str) -> Result<bool, ApiError> {
-    let role = Role::from_name(name);
-    let role =
-        role.ok_or_else(|| ApiError::bad_request(format!("unknown role {name:?}; use reader or admin")))?;
-    Ok(role == Role::Admin)
+/// Parses a role name. `viewer` is a synonym of `reader`, the name that JSON responses use.
+pub(crate) fn parse_role(name: &str) -> Result<Role, ApiError> {
+    let role = if name.trim() == "viewer" { Some(Role::Viewer) } else { Role::from_name(name) };
+    role.ok_or_else(|| ApiError::bad_request(format!("unknown role {name:?}; use viewer or admin")))
 }
 
 /// Adds a user. Returns the password if it was generated; it is shown only this once.
@@ -60,7 +64,7 @@ pub(crate) async fn add_one(
     app: &App,
     request: AddUserRequest,
 ) -> Result<Option<String>, ApiError> {
-    let is_admin = parse_is_admin(request.role.as_deref().unwrap_or("reader"))?;
+    let is_admin = parse_role(request.role.as_deref().unwrap_or("viewer"))? == Role::Admin;
     let (password, origin) = given_or_generated(request.password, &request.name)?;
     let user = User {
         name: request.name,
@@ -73,7 +77,7 @@ pub(crate) async fn add_one(
 }
 
 pub(crate) async fn set_role(caller: &Caller, app: &App, name: &str, role: &str) -> Result<(), ApiError> {
-    let command = SetUser { name: name.to_owned(), is_admin: parse_is_admin(role)? };
+    let command = SetUser { name: name.to_owned(), is_admin: parse_role(role)? == Role::Admin };
     caller.execute(app, &command).await?;
     // Evict the user's cached sessions so that the new role applies immediately on this node.
     app.sessions.evict_user_except(name, None);
@@ -84,4 +88,18 @@ pub(crate) async fn delete_one(caller: &Caller, app: &App, name: &str) -> Result
     caller.execute_delete(app, &DeleteUser(name.to_owned())).await?;
     app.sessions.evict_user_except(name, None);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn viewer_is_a_synonym_of_reader() {
+        assert_eq!(
+            ["viewer", "reader", "admin"].map(|name| parse_role(name).unwrap().as_str()),
+            ["reader", "reader", "admin"]
+        );
+        assert!(parse_role("root").is_err());
+    }
 }
