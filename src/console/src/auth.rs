@@ -1,0 +1,280 @@
+//! Authentication and authorization. Handlers can reach the database only through a [`Caller`], which is
+//! created after the operation's permission check has passed.
+
+mod agents_password;
+mod audit_sync;
+mod certificates;
+mod db;
+mod guard;
+pub(crate) mod password;
+pub(crate) mod rate_limit;
+pub(crate) mod secrets;
+pub(crate) mod sessions;
+pub(crate) mod sign_in;
+
+pub(crate) use agents_password::sync_agents_password;
+pub(crate) use audit_sync::sync_cluster_audit;
+pub(crate) use certificates::sync_certificate;
+pub(crate) use db::Db;
+pub(crate) use guard::require_permission;
+pub(crate) use sessions::SessionUser;
+pub(crate) use sign_in::CsrfForm;
+
+use crate::app::App;
+use crate::http::error::ApiError;
+use crate::http::operation::Operation;
+use aws_lc_rs::rand;
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use elpis_monitor::channel::redact_target;
+use elpis_monitor::{Permission, Role};
+use elpis_node_api::{Method, NodeApiError};
+use elpis_store::{
+    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, Scope, ScopedStore,
+    Store,
+};
+use serde_json::{Value, json};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Timeout for a request to the node daemon. It is long because the daemon itself waits for a master to be
+/// elected.
+const NODE_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// An authenticated user and the authentication method.
+#[derive(Clone, Debug)]
+pub(crate) struct Principal {
+    pub(crate) name: String,
+    pub(crate) auth_method: &'static str,
+    /// The client's IP address; empty for the local socket.
+    pub(crate) address: String,
+    pub(crate) role: Role,
+}
+
+/// A principal who is authorized to perform the requested operation.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    principal: Principal,
+    operation: &'static Operation,
+}
+
+impl FromRequestParts<Arc<App>> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Caller, ApiError> {
+        let caller = parts.extensions.get::<Caller>().cloned();
+        caller.ok_or_else(|| {
+            ApiError::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
+        })
+    }
+}
+
+impl Caller {
+    /// Creates the caller for the acknowledgement link in a notification. The link authorizes acknowledging
+    /// that notification's problems and nothing else.
+    pub(crate) fn from_ack_link(
+        operation: &'static Operation,
+        name: &str,
+        address: Option<IpAddr>,
+    ) -> Caller {
+        let address = address.map_or_else(String::new, |ip| ip.to_string());
+        let principal = Principal { name: name.to_owned(), auth_method: "link", address, role: Role::Viewer };
+        Caller { principal, operation }
+    }
+
+    /// Returns whether the caller was authorized for `operation`. The handler of a form with several actions
+    /// branches on this, so that the change that it makes is the one that was authorized and is audited.
+    pub(crate) fn performs(&self, operation: &Operation) -> bool {
+        self.operation.name == operation.name
+    }
+
+    /// Returns a caller for a further operation within the same request, if the principal may perform it.
+    pub(crate) fn for_operation(&self, operation: &'static Operation) -> Result<Caller, ApiError> {
+        let caller = Caller { operation, ..self.clone() };
+        match caller.principal.role.has_permission(operation.permission) {
+            true => Ok(caller),
+            false => Err(guard::denial(&caller)),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.principal.name
+    }
+
+    /// Returns whether the caller has write permission, and therefore whether pages show controls that make
+    /// changes.
+    pub(crate) fn can_change(&self) -> bool {
+        self.principal.role.has_permission(Permission::Change)
+    }
+
+    /// Returns the store for reading on behalf of this caller.
+    pub(crate) fn store(&self, app: &App) -> Result<ScopedStore, ApiError> {
+        // After a recovery, the health status lags by its read timeout but the lease does not, so check the
+        // lease first.
+        if app.link.lease_guard().session_if_valid().is_none() {
+            app.health.check_readable()?;
+        }
+        Ok(self.scoped(app.db.store()?))
+    }
+
+    /// Limits the store to the groups that this caller may access. Roles currently apply to all groups.
+    fn scoped(&self, store: Store) -> ScopedStore {
+        ScopedStore::new(store, Scope::All)
+    }
+
+    /// Returns the notification channels. For viewers, URLs are reduced to their host, because they often
+    /// contain a secret.
+    pub(crate) async fn channels(&self, app: &App) -> Result<Vec<NotificationChannel>, ApiError> {
+        let mut channels = self.store(app)?.channels().await?;
+        if !self.can_change() {
+            channels.iter_mut().for_each(|channel| channel.target = redact_target(&channel.target));
+        }
+        Ok(channels)
+    }
+
+    /// Returns the delivery settings. For viewers, the heartbeat URL is reduced to its host.
+    pub(crate) async fn delivery(&self, app: &App) -> Result<DeliverySettings, ApiError> {
+        let mut delivery = self.store(app)?.delivery_settings().await?;
+        if !self.can_change() {
+            delivery.heartbeat = redact_target(&delivery.heartbeat);
+        }
+        Ok(delivery)
+    }
+
+    fn audit_context(&self) -> Result<AuditContext, ApiError> {
+        if self.operation.permission == Permission::Read {
+            return Err(ApiError::internal(format!(
+                "{} is a read-only operation and cannot make changes",
+                self.operation.name
+            )));
+        }
+        self.new_audit_context()
+    }
+
+    fn new_audit_context(&self) -> Result<AuditContext, ApiError> {
+        let mut key = [0; 16];
+        rand::fill(&mut key).map_err(|_| {
+            ApiError::internal("the system's random number generator failed; restart this machine")
+        })?;
+        let Principal { name, auth_method, address, .. } = self.principal.clone();
+        Ok(AuditContext {
+            user: name,
+            source: auth_method,
+            address,
+            operation: self.operation.name.to_owned(),
+            key,
+        })
+    }
+
+    /// Executes a command and writes its audit log entry.
+    pub(crate) async fn execute<C: Command>(
+        &self,
+        app: &App,
+        command: &C,
+    ) -> Result<CommandResult<C::Output>, ApiError> {
+        let (audit, now) = (&self.audit_context()?, app.now());
+        let result = app
+            .db
+            .write(
+                |store, writer| async move { self.scoped(store).execute(&writer, audit, command, now).await },
+            )
+            .await;
+        self.log_command(result.is_ok());
+        result
+    }
+
+    /// Executes a delete command. "Not found" on a retry counts as success, because the first attempt deleted
+    /// the object.
+    pub(crate) async fn execute_delete<C: Command<Output = ()>>(
+        &self,
+        app: &App,
+        command: &C,
+    ) -> Result<(), ApiError> {
+        let (audit, now) = (&self.audit_context()?, app.now());
+        let deletion = app.db.delete(|store, writer| async move {
+            self.scoped(store).execute(&writer, audit, command, now).await.map(|_| ())
+        });
+        let result = deletion.await;
+        self.log_command(result.is_ok());
+        result
+    }
+
+    /// Returns the objects that a command would change, without changing them.
+    pub(crate) async fn dry_run<C: Command>(
+        &self,
+        app: &App,
+        command: &C,
+    ) -> Result<Applied<C::Output>, ApiError> {
+        self.audit_context()?;
+        let now = app.now();
+        app.db
+            .write(|store, writer| async move { self.scoped(store).dry_run(&writer, command, now).await })
+            .await
+    }
+
+    /// Writes an audit log entry for a change that was made on this node, outside the database.
+    pub(crate) async fn audit_local_change(&self, app: &App, description: &str) -> Result<(), ApiError> {
+        let (audit, now) = (&self.audit_context()?, app.now());
+        self.log_command(true);
+        let write = app.db.write(|store, writer| async move {
+            store.record_operation(&writer, audit, description, now).await
+        });
+        // The change has already been made and logged to the journal, so do not fail the request.
+        if let Err(error) = write.await {
+            tracing::warn!(operation = self.operation.name, why = %error.message, "cannot write the change to the audit log");
+        }
+        Ok(())
+    }
+
+    /// Sends a command to the node daemon; works without the database. `description` is recorded in the
+    /// cluster's audit log.
+    pub(crate) async fn cluster_command(
+        &self,
+        app: &App,
+        path: &str,
+        body: &Value,
+        description: &str,
+    ) -> Result<Value, ApiError> {
+        self.audit_context()?;
+        let result = node_request(app, path, body).await;
+        self.log_command(result.is_ok());
+        if result.is_ok() {
+            self.audit_in_cluster(app, description).await;
+        }
+        result
+    }
+
+    async fn audit_in_cluster(&self, app: &App, what: &str) {
+        let from = if self.principal.address.is_empty() { "this machine" } else { &self.principal.address };
+        let entry = json!({ "who": format!("{} ({} from {from})", self.principal.name, self.principal.auth_method), "what": what });
+        if let Err(error) = node_request(app, "/v1/audit", &entry).await {
+            tracing::warn!(what, why = %error.message, "cannot write the command to the cluster's audit log");
+        }
+    }
+
+    fn log_command(&self, done: bool) {
+        let Principal { name, auth_method: means, address, .. } = &self.principal;
+        tracing::info!(user = %name, means, %address, operation = self.operation.name, done, "command executed");
+    }
+}
+
+/// Sends a POST request to the node daemon and returns its response.
+pub(crate) async fn node_request(app: &App, path: &str, body: &Value) -> Result<Value, ApiError> {
+    let request = elpis_node_api::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
+    let result = tokio::time::timeout(NODE_REQUEST_TIMEOUT, request).await;
+    let result = result
+        .map_err(|_| ApiError::unavailable("The node daemon did not respond. Check the Cluster page."))?;
+    result.map_err(node_error)
+}
+
+/// Converts a node daemon error, preserving its message and HTTP status.
+pub(crate) fn node_error(error: NodeApiError) -> ApiError {
+    match error {
+        NodeApiError::Refused { status, error } => {
+            ApiError::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), error)
+        }
+        other => other.into(),
+    }
+}

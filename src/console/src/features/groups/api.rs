@@ -1,0 +1,50 @@
+//! API handlers for agent groups.
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_store::{AddGroup, DeleteGroup, Group, SetGroup};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    let groups = caller.store(&app)?.groups().await?;
+    let name = |id| groups.iter().find(|group| group.id == id).map(|group| group.name.as_str());
+    let group = |group: &Group| json!({ "id": group.id.0, "name": group.name, "parent": name(group.parent) });
+    Ok(json_response(&groups.iter().map(group).collect()))
+}
+
+pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let mut values = parse_settings(&parse_body::<Value>(&body)?)?;
+    let name = values
+        .remove("name")
+        .ok_or_else(|| ApiError::bad_request("a group needs a name, such as {\"name\": \"Web\"}"))?;
+    let command = AddGroup { name, values };
+    let id = caller.execute(&app, &command).await?.output;
+    Ok((StatusCode::CREATED, Json(json!({ "id": id.0, "name": command.name.trim() }))).into_response())
+}
+
+pub(crate) async fn set(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(group): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let command = SetGroup { group, values: parse_settings(&parse_body(&body)?)? };
+    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
+}
+
+pub(crate) async fn delete(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(group): Path<String>,
+) -> ApiResult {
+    caller.execute_delete(&app, &DeleteGroup(group.clone())).await?;
+    Ok(Json(json!({ "deleted": group })).into_response())
+}

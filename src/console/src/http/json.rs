@@ -1,0 +1,67 @@
+//! Request parsing and response helpers for the JSON API.
+
+use super::error::ApiError;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use elpis_monitor::SettingValues;
+use elpis_store::{AuditChange, CommandResult};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// Maximum size of a request body, in bytes.
+pub(crate) const MAX_BODY_BYTES: usize = 4 << 20;
+/// Maximum number of events or samples in one response.
+pub(crate) const MAX_ROWS: u32 = 10_000;
+/// Maximum number of changed objects listed in the response to a command.
+const MAX_LISTED_OBJECTS: usize = 100;
+
+pub(crate) type ApiResult = Result<Response, ApiError>;
+
+/// Fallback handler for unknown API paths.
+pub(crate) async fn not_found() -> ApiError {
+    ApiError::not_found("unknown API path; the client and the server may run different versions")
+}
+
+pub(crate) fn json_response(value: &Value) -> Response {
+    ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
+}
+
+/// Parses a JSON request body, and reports failures in the API's error format.
+pub(crate) fn parse_body<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|e| ApiError::bad_request(format!("invalid request body: {e}")))
+}
+
+/// Converts a JSON object to setting values in text form. API clients may also send numbers, booleans and
+/// `null`.
+pub(crate) fn parse_settings(settings: &Value) -> Result<SettingValues, ApiError> {
+    let Some(settings) = settings.as_object() else {
+        return Err(ApiError::bad_request("settings must be an object, such as {\"interval\": 60}"));
+    };
+    let to_text = |(name, value): (&String, &Value)| {
+        let value = match value {
+            Value::String(text) => text.clone(),
+            Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
+            Value::Number(number) => number.to_string(),
+            Value::Null => String::new(),
+            _ => {
+                return Err(ApiError::bad_request(format!(
+                    "{name}: the value must not be a list or an object"
+                )));
+            }
+        };
+        Ok((name.clone(), value))
+    };
+    settings.iter().map(to_text).collect()
+}
+
+/// Returns the objects that a command changed, and the audit entry with which to undo it.
+pub(crate) fn command_json<T>(result: &CommandResult<T>) -> Value {
+    let mut response = changes_json(&result.affected);
+    response["undo"] = json!(result.undo_id());
+    response
+}
+
+pub(crate) fn changes_json(changes: &[AuditChange]) -> Value {
+    json!({ "changed": changes.len(), "objects": changes.iter().take(MAX_LISTED_OBJECTS).collect::<Vec<_>>() })
+}

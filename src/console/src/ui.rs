@@ -1,0 +1,13 @@
+//! Components that all server-rendered pages share: layout, menus, forms, lists and formatting.
+
+pub(crate) mod assets;
+pub(crate) mod edit;
+pub(crate) mod flash;
+pub(crate) mod form;
+pub(crate) mod format;
+pub(crate) mod layout;
+pub(crate) mod list;
+pub(crate) mod menu;
+
+pub(crate) use format::{badge, count_of, ellipsize, format_utc, labelled_badge, relative_time, url_encode};
+pub(crate) use layout::{ErrorPage, View, set_theme};

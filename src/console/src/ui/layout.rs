@@ -1,0 +1,328 @@
+//! The layout shared by all pages, the sign-in page, error pages and the theme switch.
+
+use super::format::with_code;
+use super::menu::{self, Menu};
+use super::{assets, flash, format_utc, labelled_badge};
+use crate::app::App;
+use crate::auth::sign_in::{cookie, redirect, safe_redirect_path};
+use crate::auth::{Caller, SessionUser};
+use crate::feature::Feature;
+use crate::http::error::ApiError;
+use crate::node_status::Status;
+use axum::extract::{Form, FromRequestParts};
+use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use elpis_store::StoreError;
+use maud::{DOCTYPE, Markup, html};
+use serde::Deserialize;
+use std::sync::Arc;
+
+const THEME_COOKIE: &str = "elpis-theme";
+
+/// The context for rendering a page: the user, the request and the state of this node.
+pub(crate) struct View {
+    pub(crate) person: SessionUser,
+    pub(crate) caller: Caller,
+    pub(crate) theme: Option<&'static str>,
+    /// The cluster status from the node daemon; `None` if the daemon does not respond.
+    pub(crate) cluster: Option<Arc<Status>>,
+    pub(crate) writable: bool,
+    /// Why the stored states may be out of date; `None` while monitoring works.
+    pub(crate) fault: Option<String>,
+    pub(crate) now: i64,
+    /// Whether the request is a live update, which needs only the page's content.
+    is_live_update: bool,
+    url: String,
+    features: &'static [&'static Feature],
+    /// The confirmation of the action that redirected to this page.
+    flash: Option<flash::Flash>,
+}
+
+impl FromRequestParts<Arc<App>> for View {
+    type Rejection = ErrorPage;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<View, ErrorPage> {
+        let person = parts.extensions.get::<SessionUser>().cloned();
+        let person = person.ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, "sign in first"))?;
+        Ok(View {
+            person,
+            caller: Caller::from_request_parts(parts, app).await?,
+            theme: theme(&parts.headers),
+            cluster: app.node.get().await.ok(),
+            writable: app.db.can_write(),
+            fault: app.health.fault(),
+            now: app.now(),
+            features: app.features,
+            is_live_update: parts.headers.contains_key("x-live"),
+            url: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |url| url.as_str().to_owned()),
+            flash: flash::Flash::from_query(parts.uri.query().unwrap_or_default()),
+        })
+    }
+}
+
+pub(crate) fn theme(headers: &HeaderMap) -> Option<&'static str> {
+    match cookie(headers, THEME_COOKIE) {
+        Some("dark") => Some("dark"),
+        Some("light") => Some("light"),
+        _ => None,
+    }
+}
+
+pub(crate) fn html_response(markup: Markup) -> Response {
+    ([(CONTENT_TYPE, "text/html; charset=utf-8")], markup.into_string()).into_response()
+}
+
+pub(crate) fn html_document(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" data-theme=[theme] {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1, viewport-fit=cover";
+                title { (title) " · Elpis" }
+                link rel="icon" type="image/svg+xml" href=(assets::icon());
+                link rel="stylesheet" href=(assets::style());
+                script src=(assets::script()) defer {}
+            }
+            (body)
+        }
+    }
+}
+
+/// How a page is kept up to date.
+pub(crate) enum LiveUpdate {
+    /// Reloads the content at this interval, in seconds. 0 disables reloading, for pages with forms.
+    Refresh(u32),
+    /// Receives updates as server-sent events from this path.
+    Stream(&'static str),
+}
+
+impl View {
+    /// Renders the whole page, or only its content for a live update. `nav_entry` is the label of the active
+    /// navigation entry.
+    pub(crate) fn render(&self, title: &str, nav_entry: &str, live: &LiveUpdate, body: &Markup) -> Response {
+        let (refresh, stream) = match live {
+            LiveUpdate::Refresh(seconds) => (Some(*seconds), None),
+            LiveUpdate::Stream(path) => (None, Some(*path)),
+        };
+        let content = html! {
+            div #live data-refresh=[refresh] data-stream=[stream] {
+                (cluster_badge_template(self.cluster.as_deref())) (self.banners())
+                @if let Some(flash) = &self.flash { (flash.render(self)) }
+                (body)
+            }
+        };
+        if self.is_live_update {
+            return html_response(content);
+        }
+        let document_body = html! {
+            body {
+                a.skip href="#main" { "Skip to content" }
+                (self.nav_bar(nav_entry))
+                main #main { (content) }
+                footer.foot {
+                    span { "Times are in UTC. " (format_utc(self.now, "%a %-d %b, %H:%M:%S")) }
+                    span #live-state role="status" {}
+                    span.end { a href="/keys" data-dialog { kbd { "?" } " Keyboard shortcuts" } }
+                }
+            }
+        };
+        html_response(html_document(title, self.theme, &document_body))
+    }
+
+    fn nav_bar(&self, nav_entry: &str) -> Markup {
+        let name = self.cluster.as_ref().map_or("", |status| status.cluster.as_str());
+        html! {
+            header.bar { div {
+                a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" @if !name.is_empty() { " " small { (name) } } }
+                @if !self.person.must_change {
+                    nav aria-label="Main" { @for entry in menu::entries(self.features, Menu::Main, self.person.role) {
+                        a href=(entry.path) aria-current=[(nav_entry == entry.label).then_some("page")] {
+                            @if entry.label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref())) } } @else { (entry.label) }
+                        }
+                    } }
+                }
+                div.side {
+                    @if !self.person.must_change {
+                        form.find role="search" action="/search" {
+                            input type="search" name="q" aria-label="Search" placeholder="Search" maxlength="200"; kbd aria-hidden="true" { "/" }
+                        }
+                    }
+                    (self.account_menu())
+                }
+            } }
+        }
+    }
+
+    fn account_menu(&self) -> Markup {
+        html! {
+            details.menu {
+                summary.button.quiet.plain { span.vh { "Account: " } (self.person.name) }
+                div {
+                    p #appearance { "Appearance" }
+                    form.spans method="post" action="/theme" role="group" aria-labelledby="appearance" {
+                        input type="hidden" name="back" value=(self.url);
+                        @for (to, label) in [("", "System"), ("light", "Light"), ("dark", "Dark")] {
+                            button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or("") == to { "true" } else { "false" }) { (label) }
+                        }
+                    }
+                    hr;
+                    a href="/account" { "Account and password" }
+                    a href="/keys" data-dialog { "Keyboard shortcuts" }
+                    form method="post" action="/sign-out" { (self.csrf()) button { "Sign out" } }
+                }
+            }
+        }
+    }
+
+    fn banners(&self) -> Markup {
+        html! {
+            @if self.person.must_change {
+                p.note { strong { "Change your password. " } "Your current password was generated automatically, and an appliance shows it on its \
+                 screen. The other pages become available once you change it." }
+            }
+            @if let Some(fault) = &self.fault {
+                p.note.bad role="alert" { strong { "States may be out of date: " } (with_code(fault)) "." }
+            }
+            @if !self.writable {
+                p.note { strong { "Read-only. " } "This node currently has no lease or no database connection. Pages show the data that \
+                 is available. Use another node to make changes." }
+            }
+        }
+    }
+
+    /// Renders the hidden CSRF token field that every form must include.
+    pub(crate) fn csrf(&self) -> Markup {
+        html! { input type="hidden" name="csrf" value=(self.person.token.csrf_token()); }
+    }
+
+    /// Returns this page's URL without the flash message parameter.
+    pub(crate) fn return_url(&self) -> String {
+        let (path, query) = self.url.split_once('?').unwrap_or((&self.url, ""));
+        let rest: Vec<&str> =
+            query.split('&').filter(|part| !part.is_empty() && !part.starts_with("done=")).collect();
+        if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
+    }
+
+    /// Returns whether the user has permission to make changes, and so whether the page shows controls for
+    /// them.
+    pub(crate) fn may_change(&self) -> bool {
+        self.caller.can_change()
+    }
+}
+
+/// Renders the Cluster navigation entry, with the cluster's status as shape and colour, and as text for
+/// screen readers.
+fn cluster_badge(cluster: Option<&Status>) -> Markup {
+    let (state, description) = match cluster {
+        None => ("unknown", "node daemon not responding".to_owned()),
+        Some(status) if status.master.is_none() => ("critical", "no master".to_owned()),
+        Some(status) if status.shards.owned < status.shards.total => {
+            ("critical", "unassigned shards".to_owned())
+        }
+        Some(status) => (status.tolerance_state(), format_fault_tolerance(status.can_lose)),
+    };
+    html! { (labelled_badge(state, "Cluster")) span.vh { ": " (description) } }
+}
+
+/// Renders the cluster badge as a template within the live content. The script copies it into the navigation
+/// bar, which is not reloaded.
+pub(crate) fn cluster_badge_template(cluster: Option<&Status>) -> Markup {
+    html! { template #pill-now { (cluster_badge(cluster)) } }
+}
+
+/// Formats the fault tolerance, such as `tolerates 1 node failure`.
+pub(crate) fn format_fault_tolerance(n: u64) -> String {
+    format!("tolerates {n} node failure{}", if n == 1 { "" } else { "s" })
+}
+
+/// Renders the sign-in page. `error` is the reason why signing in failed, or empty.
+pub(crate) fn sign_in(headers: &HeaderMap, next: &str, name: &str, error: &str) -> Response {
+    let body = html! {
+        body.door {
+            main.card {
+                h1.mark { img src=(assets::icon()) alt=""; span { "Elpis" small { "Sign in to this cluster" } } }
+                @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
+                form method="post" action="/sign-in" {
+                    input type="hidden" name="next" value=(next);
+                    div.field { label for="name" { "Username" } input #name type="text" name="name" value=(name) autocomplete="username" required autofocus[name.is_empty()]; }
+                    div.field { label for="password" { "Password" } input #password type="password" name="password" autocomplete="current-password" required autofocus[!name.is_empty()]; }
+                    button.button.main { "Sign in" }
+                }
+            }
+        }
+    };
+    html_response(html_document("Sign in", theme(headers), &body))
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ThemeForm {
+    #[serde(default)]
+    to: String,
+    back: Option<String>,
+}
+
+pub(crate) async fn set_theme(Form(form): Form<ThemeForm>) -> Response {
+    let (to, max_age_s) = match form.to.as_str() {
+        "light" => ("light", 31_536_000),
+        "dark" => ("dark", 31_536_000),
+        // Follow the system theme: delete the cookie.
+        _ => ("", 0),
+    };
+    let mut response = redirect(safe_redirect_path(form.back.as_deref()));
+    if let Ok(value) =
+        format!("{THEME_COOKIE}={to}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={max_age_s}").parse()
+    {
+        response.headers_mut().insert(SET_COOKIE, value);
+    }
+    debug_assert!(response.headers().contains_key(LOCATION));
+    response
+}
+
+/// An error that is rendered as an HTML page.
+#[derive(Debug)]
+pub(crate) struct ErrorPage(pub(crate) ApiError);
+
+impl From<ApiError> for ErrorPage {
+    fn from(error: ApiError) -> ErrorPage {
+        ErrorPage(error)
+    }
+}
+
+impl From<StoreError> for ErrorPage {
+    fn from(error: StoreError) -> ErrorPage {
+        ErrorPage(error.into())
+    }
+}
+
+impl IntoResponse for ErrorPage {
+    fn into_response(self) -> Response {
+        let title = match self.0.status {
+            StatusCode::NOT_FOUND => "Not found",
+            StatusCode::SERVICE_UNAVAILABLE => "Service unavailable",
+            StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Access denied",
+            _ => "Request failed",
+        };
+        let body = html! {
+            body.door {
+                main.card {
+                    h1.mark { img src=(assets::icon()) alt=""; span { (title) small { (self.0.status.as_u16()) } } }
+                    p { (self.0.message) }
+                    p { br; a href="/" { "Problems" } " · " a href="/cluster" { "Cluster" } }
+                }
+            }
+        };
+        self.0
+            .mark_transient((self.0.status, html_response(html_document(title, None, &body))).into_response())
+    }
+}
+
+pub(crate) fn breadcrumbs() -> Markup {
+    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } } }
+}
+
+pub(crate) fn error_banner(error: &str) -> Markup {
+    html! { @if !error.is_empty() { p.note.bad role="alert" { strong { "The change failed. " } (error) } } }
+}
