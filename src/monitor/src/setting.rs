@@ -76,7 +76,8 @@ pub fn apply_changes<T>(
     requested: &SettingValues,
 ) -> Result<Vec<SettingChange>, String> {
     if let Some(name) = requested.keys().find(|name| settings.iter().all(|one| one.name != **name)) {
-        let known: Vec<&str> = settings.iter().map(|one| one.name).collect();
+        let known: Vec<&str> = settings.iter().map(|one| compat::current_name(one.name)).collect();
+        let name = compat::current_name(name);
         return Err(format!("unknown setting {name:?}; valid settings are {}", known.join(", ")));
     }
     let mut changed = Vec::new();

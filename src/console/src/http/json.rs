@@ -5,6 +5,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use elpis_monitor::SettingValues;
+use elpis_monitor::setting::compat::released_key;
 use elpis_store::{AuditChange, CommandResult};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -33,7 +34,7 @@ pub(crate) fn parse_body<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiErro
 }
 
 /// Converts a JSON object to setting values in text form. API clients may also send numbers, booleans and
-/// `null`.
+/// `null`. A renamed setting may be given by either name.
 pub(crate) fn parse_settings(settings: &Value) -> Result<SettingValues, ApiError> {
     let Some(settings) = settings.as_object() else {
         return Err(ApiError::bad_request("settings must be an object, such as {\"interval\": 60}"));
@@ -50,7 +51,13 @@ pub(crate) fn parse_settings(settings: &Value) -> Result<SettingValues, ApiError
                 )));
             }
         };
-        Ok((name.clone(), value))
+        let key = released_key(name);
+        if key != name && settings.contains_key(key) {
+            return Err(ApiError::bad_request(format!(
+                "{name} and {key} are the same setting; send only {name}"
+            )));
+        }
+        Ok((key.to_owned(), value))
     };
     settings.iter().map(to_text).collect()
 }

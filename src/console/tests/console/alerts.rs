@@ -142,7 +142,10 @@ async fn resends_or_dismisses_notifications_that_failed_or_need_review() {
     assert!(before[1].starts_with("2|held|") && before[2].starts_with("3|failed|"), "{before:?}");
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/messages?state=held").await.text;
-    assert!(page.contains("action=\"/messages/2/resend\"") && !page.contains("/messages/3/"), "{page}");
+    assert!(
+        page.contains("action=\"/notifications/2/resend\"") && !page.contains("/notifications/3/"),
+        "{page}"
+    );
     assert!(!sign_in_viewer(&world).await.get("/messages").await.text.contains("/resend"));
 
     let csrf = get_json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();

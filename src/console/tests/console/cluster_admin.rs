@@ -18,7 +18,7 @@ async fn forwards_actions_to_the_node_daemon_and_shows_the_result() {
         "{}",
         page.text
     );
-    assert!(web.get("/cluster").await.text.contains("/cluster/orders"));
+    assert!(web.get("/cluster").await.text.contains("/cluster/actions"));
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
     for (action, node, status, part) in [

@@ -1,6 +1,6 @@
-//! Compatibility test: every route of an earlier release must still exist.
+//! Compatibility tests: the routes and setting names of earlier releases must still work.
 
-use crate::support::node::World;
+use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
 use std::collections::BTreeSet;
 
@@ -20,8 +20,7 @@ async fn released_routes_still_exist() {
         // headers. A 405 status shows that the path exists.
         let local = path == "/api/v1/users/{name}/password";
         let allowed = if local {
-            let (status, _) =
-                crate::support::node::socket_request(&world.api_socket(), "OPTIONS", &probe_path, "").await;
+            let (status, _) = socket_request(&world.api_socket(), "OPTIONS", &probe_path, "").await;
             if status == 405 { method.to_owned() } else { String::new() }
         } else {
             web.send("OPTIONS", &probe_path, "", &[("origin", "https://localhost")])
@@ -36,4 +35,23 @@ async fn released_routes_still_exist() {
     }
     assert!(checked.len() > 50, "only {} routes were checked", checked.len());
     assert!(missing.is_empty(), "released routes are missing:\n{}", missing.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_and_current_names_address_the_same_objects() {
+    let world = World::start().await;
+    let call = async |method: &str, path: &str, body: &str| {
+        let (status, response) =
+            socket_request(&world.api_socket(), method, &format!("/api/v1/alerts/{path}"), body).await;
+        (status, response.to_string())
+    };
+    assert_eq!(call("PUT", "ways/A", r#"{"to": "a@example.org"}"#).await.0, 200);
+    assert_eq!(call("PUT", "channels/B", r#"{"to": "b@example.org", "fallback": "A"}"#).await.0, 200);
+    assert_eq!(call("PUT", "ways/C", r#"{"to": "c@example.org", "otherwise": "A"}"#).await.0, 200);
+    let (_, channels) = call("GET", "channels", "").await;
+    assert_eq!(channels.matches(r#""otherwise":"A""#).count(), 2, "{channels}");
+    assert_eq!(call("GET", "ways", "").await.1, channels);
+
+    let (status, error) = call("PUT", "rules/R", r#"{"notify": "A", "tell": "B"}"#).await;
+    assert!(status == 400 && error.contains("notify and tell are the same setting"), "{error}");
 }

@@ -231,8 +231,11 @@ pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, comman
     match command {
         Audit::List { user, limit } => {
             let user = user.map_or_else(String::new, |user| format!("&user={}", percent_encode(&user)));
-            let rows =
+            let mut rows =
                 cluster.call_api(Method::GET, &format!("/api/v1/audit?limit={limit}{user}"), None).await?;
+            for row in rows.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
+                row["operation"] = elpis_console::command_name(&cell(row, "operation")).into();
+            }
             print_list(
                 scope,
                 &rows,
@@ -253,8 +256,12 @@ pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, comman
             let field = |name: &str| cell(&row[0], name);
             let time = time::format_utc(row[0]["timestamp"].as_i64().unwrap_or(0));
             let rejected = if row[0]["refused"] == true { ", rejected" } else { "" };
-            let text =
-                format!("{time} {} ({}): {}{rejected}", field("user"), field("means"), field("operation"));
+            let text = format!(
+                "{time} {} ({}): {}{rejected}",
+                field("user"),
+                field("means"),
+                elpis_console::command_name(&field("operation"))
+            );
             output::print_line(&output::sanitize(&text));
             match objects.as_array().is_some_and(Vec::is_empty) {
                 true => output::print_line(&output::sanitize(&format!("  {}", field("summary")))),
