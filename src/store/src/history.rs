@@ -13,7 +13,7 @@ pub use archiver::ArchiveStats;
 pub(crate) use archiver::test_statements;
 pub use plan::{ArchiveState, Progress};
 #[cfg(feature = "testdb")]
-pub(crate) use read::STATEMENTS as OF_READERS;
+pub(crate) use read::STATEMENTS as READ_STATEMENTS;
 pub(crate) use read::{ArchiveBoundary, HistoryClient, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
 pub use setup::{
     HistoryInspection, claim_history, create_history_schema, inspect_history, set_history_retention,
@@ -25,7 +25,7 @@ use crate::{HistorySettings, StoreError};
 /// The result of a read, and whether it may be incomplete because the history database is unreachable.
 pub(crate) type PartialResult<T> = Result<(T, bool), StoreError>;
 
-/// Converts an error from the history database into one that explains the cause and the fix. Pure.
+/// Converts an error from the history database into one that explains the cause and the fix. Performs no I/O.
 fn explain_error(history: &HistorySettings, error: &StoreError) -> StoreError {
     let explanation = match (error, error.number()) {
         (StoreError::History(text), _) => return StoreError::History(text.clone()),

@@ -1,7 +1,7 @@
 //! Database section of the status: primary, replicas and accounts.
 
 use super::super::messages::MasterInfo;
-use super::super::{LostPrimaryStatus, adopt};
+use super::super::{LostPrimaryStatus, lost_primary};
 use crate::database::PrimaryChange;
 use crate::state::{ClusterState, MANAGED};
 use elpis_node_api::{NodeId, Role};
@@ -54,7 +54,7 @@ pub struct DatabaseStatus {
     /// Whether the primary is being replaced.
     #[serde(default)]
     pub failing_over: bool,
-    /// Set if there is no primary and the group is waiting for missing nodes.
+    /// Set if there is no primary and the database replication group is waiting for missing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<LostPrimaryStatus>,
     /// Changes of the primary, newest first.
@@ -102,7 +102,7 @@ pub(super) fn database(
         primary: group.map(|group| name(&group.primary)),
         ack_set: group.map(|group| group.ack_set.iter().map(name).collect()).unwrap_or_default(),
         failing_over: group.is_some_and(|group| group.failing_over),
-        waits: info.and_then(|info| adopt::wait_status(state, info)),
+        waits: info.and_then(|info| lost_primary::wait_status(state, info)),
         moved: group.map(|group| group.moved.iter().rev().map(change_status).collect()).unwrap_or_default(),
         ready: config.ready,
         tls: config.mode != MANAGED

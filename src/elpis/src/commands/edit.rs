@@ -240,7 +240,10 @@ pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, comman
     match command {
         Audit::List { user, limit } => {
             let path = with_query("/api/v1/audit", &AuditQuery { user, before: None, limit: Some(limit) });
-            let rows = cluster.call_api(Method::GET, &path, None).await?;
+            let mut rows = cluster.call_api(Method::GET, &path, None).await?;
+            for row in rows.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
+                row["operation"] = elpis_console::command_name(&parse::<AuditEntry>(row)?.operation).into();
+            }
             print_list(
                 scope,
                 &rows,
@@ -261,7 +264,8 @@ pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, comman
             let entry = entries.first().with_context(|| format!("audit entry {id} not found"))?;
             let time = time::format_utc(entry.timestamp);
             let rejected = if entry.refused { ", rejected" } else { "" };
-            let text = format!("{time} {} ({}): {}{rejected}", entry.user, entry.source, entry.operation);
+            let operation = elpis_console::command_name(&entry.operation);
+            let text = format!("{time} {} ({}): {operation}{rejected}", entry.user, entry.source);
             output::print_line(&output::sanitize(&text));
             match objects.is_empty() {
                 true => output::print_line(&output::sanitize(&format!("  {}", entry.summary))),

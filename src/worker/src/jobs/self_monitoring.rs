@@ -1,4 +1,4 @@
-//! Monitors the cluster itself (docs/self-monitoring.md).
+//! Monitors the cluster itself (docs/how-to/self-monitoring.md).
 //!
 //! Every five seconds the job turns the cluster status into a report of the built-in agent, has a data server store it,
 //! and then records the time in its state row. That time proves that results are being stored: consoles, the heartbeat and
@@ -6,8 +6,8 @@
 
 mod gap;
 mod ingest;
+mod job_metrics;
 mod nodes;
-mod operations;
 mod outage;
 mod report;
 mod servers;
@@ -23,8 +23,8 @@ use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store, StoreError};
 use futures_util::future::BoxFuture;
 use gap::Gap;
 use ingest::Ingest;
+use job_metrics::{BackupAge, Operations};
 use nodes::ErrorCounters;
-use operations::{BackupAge, Operations};
 use report::Report;
 use status::ClusterStatus;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ impl SelfMonitoring {
         let mut report = Report::new(now, &state.timers);
         nodes::measure(&mut report, &status, errors);
         let job_errors =
-            operations::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
+            job_metrics::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;
 

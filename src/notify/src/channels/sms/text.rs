@@ -1,4 +1,4 @@
-//! The text of an SMS. PURE.
+//! The text of an SMS. Performs no I/O.
 //!
 //! One SMS holds 160 septets of the GSM 7-bit alphabet (3GPP TS 23.038). A single character outside it switches the
 //! whole message to UCS-2, which holds 70 code units.
@@ -78,20 +78,20 @@ mod tests {
 
     fn text(module: &str) -> String {
         let mut one = item(Cause::Fired, "db-2", module, Status::Critical);
-        (one.news.value, one.news.began) = ("94.3\u{a0}%".into(), 1_795_000_000);
+        (one.alert.value, one.alert.began) = ("94.3\u{a0}%".into(), 1_795_000_000);
         render(&notification(vec![one]))
     }
 
     #[test]
     fn a_message_is_one_sms_in_either_alphabet() {
-        assert_eq!(text("disk /"), "critical: disk / on db-2, 94.3 %, critical from 90 % 11:06");
+        assert_eq!(text("disk /"), "critical: disk / on db-2, 94.3 %, critical at >= 90 % 11:06");
         for (character, count) in [("ä", 133), ("[", 66), ("ł", 43), ("🔥", 21)] {
             let expected = format!("critical: {}... on db-2 11:06", character.repeat(count));
             assert_eq!(text(&character.repeat(300)), expected);
         }
         assert_eq!(
             text("Свободное место на томе"),
-            "critical: Свободное место на томе on db-2, 94.3 %, critical f... 11:06"
+            "critical: Свободное место на томе on db-2, 94.3 %, critical a... 11:06"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! The generic webhook format, which commands also receive. Fields may be added, but never changed. PURE.
+//! The generic webhook format, which commands also receive. Fields may be added, but never changed. Performs
+//! no I/O.
 
 use crate::{Cause, Item, Notification};
 use aws_lc_rs::hmac;
@@ -7,14 +8,14 @@ use serde_json::{Value, json};
 /// Builds the body. `take` and `is_over` are the former names of `ack_url` and `resolved`.
 pub(crate) fn payload(notification: &Notification) -> Value {
     let problem = |item: &Item| {
-        let news = &item.news;
+        let alert = &item.alert;
         let is_resolved = item.cause == Cause::Recovered;
         json!({
-            "problem": item.problem, "resolved": is_resolved, "is_over": is_resolved, "state": news.status.as_str(),
-            "agent": news.agent, "module": news.module, "id": item.module,
-            "value": news.data, "shown": news.value, "limit": news.threshold, "since": news.since, "rule": news.rule,
-            "began": item.began(), "reason": news.reason, "condition": news.condition, "priority": news.priority,
-            "description": news.description, "resolution": news.resolution, "forced": news.forced,
+            "problem": item.problem, "resolved": is_resolved, "is_over": is_resolved, "state": alert.status.as_str(),
+            "agent": alert.agent, "module": alert.module, "id": item.module,
+            "value": alert.data, "shown": alert.value, "limit": alert.threshold, "since": alert.since, "rule": alert.rule,
+            "began": item.began(), "reason": alert.reason, "condition": alert.condition, "priority": alert.priority,
+            "description": alert.description, "resolution": alert.resolution, "forced": alert.forced,
         })
     };
     json!({

@@ -1,5 +1,5 @@
 //! Downsamples old numeric samples in place, so that years of data fit on a small disk.
-//! [`elpis_monitor::compact`] decides which rows remain.
+//! [`elpis_monitor::downsample`] decides which rows remain.
 //!
 //! A *pass* visits every module once and processes the samples that have become old enough since the previous
 //! pass. It works in batches: one transaction reads and locks rows, replaces them, and saves the progress.
@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 #[cfg(feature = "testdb")]
-pub(crate) use settings::{READ_SETTINGS, STATEMENTS as OF_SETTINGS};
+pub(crate) use settings::{READ_SETTINGS, STATEMENTS as SETTINGS_STATEMENTS};
 
 const DAY: i64 = 86_400;
 /// Number of modules fetched per query.
