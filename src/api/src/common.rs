@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 /// The result of a command that changes objects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -72,4 +73,14 @@ pub struct ChangedObject {
 pub struct Deleted {
     /// Name of the deleted object.
     pub deleted: String,
+}
+
+/// An OpenAPI 3.1 document.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct OpenApiDocument {
+    /// Version of the OpenAPI specification.
+    pub openapi: String,
+    /// The other sections, as the specification defines them.
+    #[serde(flatten)]
+    pub sections: Map<String, Value>,
 }

@@ -24,9 +24,9 @@ pub struct User {
 pub struct AddUserRequest {
     /// User name.
     pub name: String,
-    /// reader = read-only viewer (default), admin = full access.
+    /// viewer (or reader) = read-only access, the default; admin = full access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "String", extend("enum" = ["reader", "admin"]))]
+    #[schemars(with = "String", extend("enum" = ["viewer", "reader", "admin"]))]
     pub role: Option<String>,
     /// Display name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -53,8 +53,8 @@ pub struct AddedUser {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetRoleRequest {
-    /// reader = read-only viewer, admin = full access.
-    #[schemars(extend("enum" = ["reader", "admin"]))]
+    /// viewer (or reader) = read-only access; admin = full access.
+    #[schemars(extend("enum" = ["viewer", "reader", "admin"]))]
     pub role: String,
 }
 
@@ -64,7 +64,7 @@ pub struct SetRoleRequest {
 pub struct UserRole {
     /// User name.
     pub user: String,
-    /// The new role.
+    /// The new role: `reader` or `admin`.
     pub role: String,
 }
 

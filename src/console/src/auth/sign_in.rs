@@ -4,19 +4,21 @@ use super::sessions::{LIFETIME_S, SessionToken, SessionUser, constant_time_eq};
 use super::{Principal, password, secrets, sessions};
 use crate::app::App;
 use crate::http::error::ApiError;
+use crate::http::json::json_response;
 use crate::http::query::Query;
 use crate::http::serve::Peer;
 use crate::ui::{ErrorPage, layout, url_encode};
 use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, AssociatedData, Params, ParamsBuilder, PasswordHasher, PasswordVerifier};
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Form, FromRequest, Request, State};
 use axum::http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION, ORIGIN, SET_COOKIE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use bytes::Bytes;
+use elpis_api::SecretString;
 use elpis_store::{Secret, Session, User};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -400,11 +402,13 @@ pub(crate) async fn sign_out(
         .into_response())
 }
 
-pub(crate) async fn session(Extension(user): Extension<SessionUser>) -> Json<serde_json::Value> {
-    Json(serde_json::json!({
-        "user": user.name, "role": user.role.as_str(), "csrf": user.token.csrf_token(),
-        "must_change_password": user.must_change,
-    }))
+pub(crate) async fn session(Extension(user): Extension<SessionUser>) -> Response {
+    json_response(&elpis_api::users::Session {
+        role: user.role.as_str().to_owned(),
+        csrf: SecretString(user.token.csrf_token()),
+        must_change_password: user.must_change,
+        user: user.name,
+    })
 }
 
 /// Creates the initial administrator if there are no users, with the password in `file`, which is generated

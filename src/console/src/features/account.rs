@@ -7,11 +7,11 @@ pub(crate) mod service;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
-use crate::http::operation::{Operation, op, operations, required_body};
+use crate::http::operation::{NO_PARAMS, Operation, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_api::users::{ChangePasswordRequest, ChangedPassword};
 use elpis_monitor::Permission::{ChangeOwn, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -22,9 +22,9 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    CHANGE_PASSWORD = op!("password", POST "/api/v1/password", ChangeOwn, api::change_password,
-        || vec![required_body("current", FieldType::Secret, "Current password"), required_body("new", FieldType::Secret, "New password")],
-        "Change your own password");
+    CHANGE_PASSWORD = op!("password", POST "/api/v1/password", ChangeOwn, api::change_password, NO_PARAMS,
+        "Change your own password")
+        .body::<ChangePasswordRequest>().response::<ChangedPassword>();
 }
 
 static SHOW: Operation = Operation::without_api("account", Read);

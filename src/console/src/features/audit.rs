@@ -4,11 +4,12 @@ pub(crate) mod api;
 pub(crate) mod page;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{op, operations, path, query};
+use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
+use elpis_api::common::ChangedObject;
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -20,12 +21,13 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("audit list", GET "/api/v1/audit", Read, api::list,
-        || vec![query("user", FieldType::Text, "Filter by user"), query("before", FieldType::Number, "Only entries older than the one with this ID"),
-            query("limit", FieldType::Number, "Maximum number of entries")],
-        "List audit log entries, newest first");
+    LIST = op!("audit list", GET "/api/v1/audit", Read, api::list, NO_PARAMS,
+        "List audit log entries, newest first")
+        .query::<AuditQuery>().response::<Vec<AuditEntry>>();
     SHOW = op!("audit show", GET "/api/v1/audit/{id}", Read, api::show, || vec![path("id", "Audit entry ID")],
-        "Show an audit log entry with its old and new values");
+        "Show an audit log entry with its old and new values")
+        .response::<Vec<ChangedObject>>();
     UNDO = op!("undo", POST "/api/v1/audit/{id}/undo", Change, api::undo, || vec![path("id", "Audit entry ID")],
-        "Undo a settings change, unless the settings have been changed again since");
+        "Undo a settings change, unless the settings have been changed again since")
+        .response::<Undone>();
 }

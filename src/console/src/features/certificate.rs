@@ -5,12 +5,12 @@ pub(crate) mod page;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, body, op, operations};
+use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_api::certificates::{Certificate, CertificateSummary, SetCertificateRequest};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -35,12 +35,15 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("certificate show", GET "/api/v1/certificate", Read, api::show, NO_PARAMS, "Show this node's certificate");
-    SET = op!("certificate set", POST "/api/v1/certificate", Change, api::set,
-        || vec![body("pem", FieldType::Secret, "Certificate chain and private key, in PEM format"), body("kept", FieldType::Text, "Instead of pem: the node whose stored certificate to use")],
-        "Install a custom certificate on this node");
+    SHOW = op!("certificate show", GET "/api/v1/certificate", Read, api::show, NO_PARAMS, "Show this node's certificate")
+        .response::<Certificate>();
+    SET = op!("certificate set", POST "/api/v1/certificate", Change, api::set, NO_PARAMS,
+        "Install a custom certificate on this node")
+        .body::<SetCertificateRequest>().response::<Certificate>();
     LIST_STORED = op!("certificate kept", GET "/api/v1/certificates", Read, api::list, NO_PARAMS,
-        "List the other custom certificates that are stored in the database and its backups");
+        "List the other custom certificates that are stored in the database and its backups")
+        .response::<Vec<CertificateSummary>>();
     REMOVE = op!("certificate remove", DELETE "/api/v1/certificate", Change, api::reset, NO_PARAMS,
-        "Revert to the node's self-signed certificate");
+        "Revert to the node's self-signed certificate")
+        .response::<Certificate>();
 }

@@ -6,10 +6,10 @@ pub mod parse;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, op, operations, required_body};
+use crate::http::operation::{NO_PARAMS, op, operations};
 use axum::routing::{get, post};
+use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, Check};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -19,8 +19,12 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("check list", GET "/api/v1/checks", Read, api::list, NO_PARAMS, "List network checks with their targets and intervals");
-    ADD = op!("check add", POST "/api/v1/checks", Change, api::add, service::fields, "Add a network check");
-    ADD_MANY = op!("check add many", POST "/api/v1/checks/bulk", Change, api::add_many,
-        || vec![required_body("checks", FieldType::Text, "List of checks, each with the same fields as a single check")], "Add several network checks at once");
+    LIST = op!("check list", GET "/api/v1/checks", Read, api::list, NO_PARAMS, "List network checks with their targets and intervals")
+        .response::<Vec<Check>>();
+    ADD = op!("check add", POST "/api/v1/checks", Change, api::add, NO_PARAMS,
+        "Add a network check")
+        .body::<AddCheckRequest>().response::<AddedCheck>();
+    ADD_MANY = op!("check add many", POST "/api/v1/checks/bulk", Change, api::add_many, NO_PARAMS,
+        "Add several network checks at once")
+        .body::<BulkAddRequest>().response::<AddedChecks>();
 }

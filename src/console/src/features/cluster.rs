@@ -10,6 +10,7 @@ use crate::http::json::not_found;
 use crate::http::operation::{NO_PARAMS, Operation, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::get;
+use elpis_api::cluster::NodeDocument;
 use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -29,7 +30,8 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    STATUS = op!("cluster status", GET "/api/v1/cluster", Read, api::status, NO_PARAMS, "Show nodes, leases, shards and failovers");
+    STATUS = op!("cluster status", GET "/api/v1/cluster", Read, api::status, NO_PARAMS, "Show nodes, leases, shards and failovers")
+        .response::<NodeDocument>();
 }
 
 static NODE_COMMAND: Operation = Operation::without_api("node order", Change);

@@ -5,11 +5,11 @@ pub(crate) mod page;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{body, op, operations, path};
+use crate::http::operation::{op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_api::cluster::{ActionRequest, NodeDocument};
 use elpis_monitor::Permission::Change;
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -26,9 +26,7 @@ pub(super) static FEATURE: Feature = Feature {
 operations! {
     PERFORM = op!("cluster order", POST "/api/v1/cluster/{order}", Change, api::perform,
         || vec![path("order", "Action: add-node, drain, undrain, switchover, replace, remove, add-address, remove-address or \
-         roles"),
-            body("node", FieldType::Text, "Node name, or the virtual IP for add-address and remove-address"),
-            body("roles", FieldType::Text, "For the roles action: any of data-server, network-server and console, or all, or none. \
-             Add no-database for a node without a database replica")],
-        "Perform an administrative action on the cluster");
+         roles")],
+        "Perform an administrative action on the cluster")
+        .body::<ActionRequest>().response::<NodeDocument>();
 }

@@ -10,6 +10,7 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_api::emergency::EmergencyLogin;
 use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -23,10 +24,13 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     SHOW = op!("emergency-login show", GET "/api/v1/emergency-login", Read, api::show, NO_PARAMS,
-        "Show whether an emergency login code exists for this machine's screen");
-    CREATE = op!("emergency-login make", POST "/api/v1/emergency-login", Change, api::create, NO_PARAMS, "Create a single-use emergency login code");
+        "Show whether an emergency login code exists for this machine's screen")
+        .response::<EmergencyLogin>();
+    CREATE = op!("emergency-login make", POST "/api/v1/emergency-login", Change, api::create, NO_PARAMS, "Create a single-use emergency login code")
+        .response::<EmergencyLogin>();
     REVOKE = op!("emergency-login remove", DELETE "/api/v1/emergency-login", Change, api::revoke, NO_PARAMS,
-        "Revoke the emergency login code");
+        "Revoke the emergency login code")
+        .response::<EmergencyLogin>();
 }
 
 fn summary<'a>(_: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

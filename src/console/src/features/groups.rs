@@ -10,6 +10,8 @@ use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, pa
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_api::common::{Changes, Deleted};
+use elpis_api::groups::{AddedGroup, Group};
 use elpis_monitor::Permission::{Change, Read};
 use elpis_store::GROUP_SETTINGS;
 
@@ -25,14 +27,18 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("group list", GET "/api/v1/groups", Read, api::list, NO_PARAMS, "List agent groups");
+    LIST = op!("group list", GET "/api/v1/groups", Read, api::list, NO_PARAMS, "List agent groups")
+        .response::<Vec<Group>>();
     ADD = op!("group add", POST "/api/v1/groups", Change, api::add,
-        || settings(ParamLocation::Body, GROUP_SETTINGS).map(|field| Field { required: field.name == "name", ..field }).collect(), "Add a group");
+        || settings(ParamLocation::Body, GROUP_SETTINGS).map(|field| Field { required: field.name == "name", ..field }).collect(), "Add a group")
+        .response::<AddedGroup>();
     SET = op!("group set", PATCH "/api/v1/groups/{group}", Change, api::set,
         || std::iter::once(path("group", "Group name")).chain(settings(ParamLocation::Body, GROUP_SETTINGS)).collect(),
-        "Rename a group or change its settings");
-    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", Change, api::delete, || vec![path("group", "Group name")],
-        "Delete an empty group");
+        "Rename a group or change its settings")
+        .response::<Changes>();
+    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", Change, api::delete,
+        || vec![path("group", "Group name")], "Delete an empty group")
+        .response::<Deleted>();
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

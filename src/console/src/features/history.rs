@@ -7,12 +7,13 @@ pub(crate) mod service;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, query, settings};
+use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_api::common::ChangesWithNotice;
+use elpis_api::history::{HistoryFlags, HistoryOffQuery, HistoryStatus, HistoryTest};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -31,22 +32,23 @@ pub(super) static FEATURE: Feature = Feature {
 operations! {
     STATUS = op!("history status", GET "/api/v1/history", Read, api::status, NO_PARAMS,
         "Show whether the history database is reachable, and the progress of archiving samples and \
-         events");
+         events")
+        .response::<HistoryStatus>();
     SET = op!("history set", PATCH "/api/v1/history", Change, api::set,
-        || settings(ParamLocation::Body, HISTORY_SETTINGS).chain(settings(ParamLocation::Body, HISTORY_RETENTION_SETTINGS)).chain([
-            query("same_host", FieldType::Boolean, "Allow the history database to run on the same host as the main database"),
-            query("anew", FieldType::Boolean, "Start fresh: samples in the previous history database are no longer shown"),
-            query("take_over", FieldType::Boolean, "Take over another cluster's history database; that cluster stops writing to it")]).collect(),
-        "Archive old samples and events to a history database, or change the archiving settings");
+        || settings(ParamLocation::Body, HISTORY_SETTINGS).chain(settings(ParamLocation::Body, HISTORY_RETENTION_SETTINGS)).collect(),
+        "Archive old samples and events to a history database, or change the archiving settings")
+        .query::<HistoryFlags>().response::<ChangesWithNotice>();
     TEST = op!("history test", POST "/api/v1/history/test", Change, api::test,
         || settings(ParamLocation::Body, HISTORY_SETTINGS).collect(),
         "Test whether a history database is usable and list any missing privileges, without changing \
-         anything");
-    OFF = op!("history off", DELETE "/api/v1/history", Change, api::off,
-        || vec![query("forget", FieldType::Boolean, "Also remove its URL from the settings; archived samples are no longer shown")],
-        "Stop archiving; samples that are already archived remain visible");
+         anything")
+        .response::<HistoryTest>();
+    OFF = op!("history off", DELETE "/api/v1/history", Change, api::off, NO_PARAMS,
+        "Stop archiving; samples that are already archived remain visible")
+        .query::<HistoryOffQuery>().response::<ChangesWithNotice>();
     RELEASE_HOLD = op!("history release-hold", DELETE "/api/v1/history/hold", Change, api::release_hold, NO_PARAMS,
-        "Let retention delete data that was waiting to be archived when archiving stopped");
+        "Let retention delete data that was waiting to be archived when archiving stopped")
+        .response::<ChangesWithNotice>();
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

@@ -5,11 +5,11 @@ pub(crate) mod page;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, body, op, operations, path};
+use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::{get, post};
+use elpis_api::jobs::{HousekeepingRequest, HousekeepingRun, Job, JobRun};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -21,11 +21,12 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     LIST = op!("job list", GET "/api/v1/jobs", Read, api::list, NO_PARAMS,
-        "List the cluster-wide jobs with their last and next runs");
+        "List the cluster-wide jobs with their last and next runs")
+        .response::<Vec<Job>>();
     RUN = op!("job run", POST "/api/v1/jobs/{name}/run", Change, api::run, || vec![path("name", "Job name")],
-        "Run a job now, on its assigned node");
-    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/housekeeping", Change, api::run_housekeeping,
-        || vec![body("force", FieldType::Boolean, "If housekeeping is already running, run it again afterwards"),
-            body("no_compaction", FieldType::Boolean, "Skip downsampling")],
-        "Run the hourly housekeeping now; the job list shows the result");
+        "Run a job now, on its assigned node")
+        .response::<JobRun>();
+    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/housekeeping", Change, api::run_housekeeping, NO_PARAMS,
+        "Run the hourly housekeeping now; the job list shows the result")
+        .body::<HousekeepingRequest>().response::<HousekeepingRun>();
 }

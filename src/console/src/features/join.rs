@@ -5,11 +5,11 @@ pub(crate) mod page;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, op, operations, required_body};
+use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::{get, post};
+use elpis_api::cluster::{JoinRequest, JoinStatus, NodeDocument};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -21,8 +21,9 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     PROGRESS = op!("cluster accepted", GET "/api/v1/cluster/accept", Read, api::progress, NO_PARAMS,
-        "List the machines that are waiting to join, and the progress of the latest join");
-    ACCEPT = op!("cluster accept", POST "/api/v1/cluster/accept", Change, api::start,
-        || vec![required_body("address", FieldType::Text, "IP address of the machine"), required_body("words", FieldType::Secret, "The six-word join code on the machine's screen")],
-        "Add a waiting appliance to the cluster");
+        "List the machines that are waiting to join, and the progress of the latest join")
+        .response::<JoinStatus>();
+    ACCEPT = op!("cluster accept", POST "/api/v1/cluster/accept", Change, api::start, NO_PARAMS,
+        "Add a waiting appliance to the cluster")
+        .body::<JoinRequest>().response::<NodeDocument>();
 }

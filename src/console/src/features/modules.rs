@@ -7,13 +7,17 @@ pub(crate) mod page;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{
-    AGENT_FILTER, DRY_RUN, FROM, MODULE_ID, ParamLocation, TO, body, op, operations, query, settings,
-};
+use crate::http::operation::{MODULE_ID, NO_PARAMS, ParamLocation, op, operations, query, settings};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+
+use elpis_api::common::{BulkChanges, Changes};
+use elpis_api::modules::{
+    AgentQuery, BulkSetRequest, DeletedModule, HistoryQuery, Module, ModuleDetail, ModuleRun, Sample,
+    ThresholdPreview,
+};
 use elpis_monitor::Permission::{Change, Read};
 use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
 
@@ -41,27 +45,31 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("module list", GET "/api/v1/modules", Read, api::list, || vec![AGENT_FILTER], "List modules and their states");
+    LIST = op!("module list", GET "/api/v1/modules", Read, api::list, NO_PARAMS,
+        "List modules and their states")
+        .query::<AgentQuery>().response::<Vec<Module>>();
     SHOW = op!("module show", GET "/api/v1/modules/{id}", Read, api::show, || vec![MODULE_ID],
-        "Show a module and its settings");
-    HISTORY = op!("module history", GET "/api/v1/modules/{id}/history", Read, api::history,
-        || vec![MODULE_ID, FROM, TO,
-            query("limit", FieldType::Number, "Maximum number of samples")],
-        "List a module's stored samples, newest first");
+        "Show a module and its settings")
+        .response::<ModuleDetail>()
+        .response_settings(|| settings(ParamLocation::Settings, MODULE_SETTINGS).collect());
+    HISTORY = op!("module history", GET "/api/v1/modules/{id}/history", Read, api::history, || vec![MODULE_ID],
+        "List a module's stored samples, newest first")
+        .query::<HistoryQuery>().response::<Vec<Sample>>();
     PREVIEW = op!("module try", GET "/api/v1/modules/{id}/try", Read, api::preview,
         || vec![MODULE_ID, query("warning", FieldType::Range, "Warning threshold to preview"), query("critical", FieldType::Range, "Critical threshold to preview")],
         "Preview thresholds: show how often a module would have been warning or critical in the last \
-         day");
+         day")
+        .response::<ThresholdPreview>();
     SET = op!("module set", PATCH "/api/v1/modules/{id}", Change, api::set,
         || std::iter::once(MODULE_ID).chain(settings(ParamLocation::Body, MODULE_SETTINGS)).collect(),
-        "Change the settings and thresholds of a module or check");
+        "Change the settings and thresholds of a module or check")
+        .response::<Changes>();
     SET_MANY = op!("module set many", POST "/api/v1/modules/set", Change, api::set_many,
-        || [body("name", FieldType::Text, "Module name pattern; * is a wildcard"),
-            body("agent", FieldType::Text, "Agent name pattern; * is a wildcard"),
-            body("checks", FieldType::Boolean, "Select only network checks"),
-            body("ids", FieldType::Text, "Module IDs, instead of name patterns"), DRY_RUN]
-            .into_iter().chain(settings(ParamLocation::Settings, MODULE_SETTINGS)).collect(),
-        "Change the settings of several modules at once");
-    RUN = op!("module run", POST "/api/v1/modules/{id}/run", Change, api::run, || vec![MODULE_ID], "Run a network check now");
-    DELETE = op!("module delete", DELETE "/api/v1/modules/{id}", Change, api::delete, || vec![MODULE_ID], "Delete a module");
+        || settings(ParamLocation::Settings, MODULE_SETTINGS).collect(),
+        "Change the settings of several modules at once")
+        .body::<BulkSetRequest>().response::<BulkChanges>();
+    RUN = op!("module run", POST "/api/v1/modules/{id}/run", Change, api::run, || vec![MODULE_ID], "Run a network check now")
+        .response::<ModuleRun>();
+    DELETE = op!("module delete", DELETE "/api/v1/modules/{id}", Change, api::delete, || vec![MODULE_ID], "Delete a module")
+        .response::<DeletedModule>();
 }

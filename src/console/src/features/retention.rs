@@ -7,12 +7,12 @@ pub(crate) mod service;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, body, op, operations, required_body};
+use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_api::database::{PurgeRequest, PurgeSummary, Retention, RetentionRequest};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -31,18 +31,14 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("database keep show", GET "/api/v1/retention", Read, api::show, NO_PARAMS, "Show the data retention periods, in days");
-    SET = op!("database keep", POST "/api/v1/retention", Change, api::set,
-        || vec![body("samples", FieldType::Duration, "Retention of numeric samples; 0 = forever"), body("texts", FieldType::Duration, "Retention of text samples; 0 = forever"),
-            body("events", FieldType::Duration, "Retention of events; 0 = forever"),
-            body("compact_after", FieldType::Duration, "Age after which numeric samples are downsampled; 0 = never"),
-            body("compact_step", FieldType::Duration, "Downsampling interval, in hours; each interval keeps its minimum, maximum and average")],
-        "Set the data retention periods, in days");
-    PURGE = op!("database purge", POST "/api/v1/database/purge", Change, api::purge,
-        || vec![body("agent", FieldType::Text, "Select by agent: its name, or an ID such as id:12"), body("group", FieldType::Text, "Select the agents in this group"),
-            body("type", FieldType::Text, "Select modules of this type, such as remote_icmp"),
-            required_body("older_than", FieldType::Duration, "Minimum age of the data to delete, in days or as a duration such as 2 weeks"), body("dry_run", FieldType::Boolean, "Count the data that would be deleted without deleting it")],
-        "Delete old samples and events of the selected modules, in small batches");
+    SHOW = op!("database keep show", GET "/api/v1/retention", Read, api::show, NO_PARAMS, "Show the data retention periods, in days")
+        .response::<Retention>();
+    SET = op!("database keep", POST "/api/v1/retention", Change, api::set, NO_PARAMS,
+        "Set the data retention periods, in days")
+        .body::<RetentionRequest>().response::<Retention>();
+    PURGE = op!("database purge", POST "/api/v1/database/purge", Change, api::purge, NO_PARAMS,
+        "Delete old samples and events of the selected modules, in small batches")
+        .body::<PurgeRequest>().response::<PurgeSummary>();
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

@@ -8,6 +8,7 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::get;
+use elpis_api::cluster::{Health, Server};
 use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -19,7 +20,9 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     HEALTH = op!("cluster health", GET "/api/v1/health", Read, api::show, NO_PARAMS,
-        "Show whether this node can confirm that monitoring works, and if not, why");
+        "Show whether this node can confirm that monitoring works, and if not, why")
+        .response::<Health>();
     SERVERS = op!("cluster servers", GET "/api/v1/servers", Read, api::servers, NO_PARAMS,
-        "List the data server and network server of each node, with status, queue and lag");
+        "List the data server and network server of each node, with status, queue and lag")
+        .response::<Vec<Server>>();
 }

@@ -8,6 +8,7 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::get;
+use elpis_api::database::DatabaseInfo;
 use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -19,5 +20,6 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     SHOW = op!("database show", GET "/api/v1/database", Read, api::show, NO_PARAMS,
-        "Show the database's version and size, and the time until the disks are full");
+        "Show the database's version and size, and the time until the disks are full")
+        .response::<DatabaseInfo>();
 }

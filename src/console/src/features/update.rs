@@ -6,12 +6,12 @@ pub(crate) mod page;
 pub(crate) mod service;
 
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, body, op, operations, path};
+use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_api::cluster::{DownloadRequest, NodeDocument};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -34,13 +34,17 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    PLAN = op!("update plan", GET "/api/v1/update", Read, api::plan, NO_PARAMS, "Show what an update would do");
+    PLAN = op!("update plan", GET "/api/v1/update", Read, api::plan, NO_PARAMS, "Show what an update would do")
+        .response::<NodeDocument>();
     IMAGE = op!("update image", PUT "/api/v1/update/image", Change, api::upload, NO_PARAMS, "Upload an update image", false,
-        |route| route.layer(DefaultBodyLimit::disable()));
-    FETCH = op!("update fetch", POST "/api/v1/update/fetch", Change, api::download,
-        || vec![body("url", FieldType::Text, "URL of the image")], "Download an update image to this node");
-    CONTROL = op!("update order", POST "/api/v1/update/{order}", Change, api::action, || vec![path("order", "Action: start or stop")],
-        "Start or stop an update");
+        |route| route.layer(DefaultBodyLimit::disable()))
+        .response::<NodeDocument>();
+    FETCH = op!("update fetch", POST "/api/v1/update/fetch", Change, api::download, NO_PARAMS,
+        "Download an update image to this node")
+        .body::<DownloadRequest>().response::<NodeDocument>();
+    CONTROL = op!("update order", POST "/api/v1/update/{order}", Change, api::action,
+        || vec![path("order", "Action: start or stop")], "Start or stop an update")
+        .response::<NodeDocument>();
 }
 
 /// Maximum size of the form with an update image's URL, in bytes.

@@ -7,11 +7,14 @@ pub(crate) mod service;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
-use crate::http::operation::{NO_PARAMS, body, op, operations, path, required_body};
+use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_api::common::Deleted;
+use elpis_api::users::{
+    AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetRoleRequest, User, UserRole,
+};
 use elpis_monitor::Permission::{Change, Read};
-use elpis_monitor::setting::FieldType;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -26,16 +29,22 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("user list", GET "/api/v1/users", Read, api::list, NO_PARAMS, "List users");
-    ADD = op!("user add", POST "/api/v1/users", Change, api::add, service::fields, "Add a user");
+    LIST = op!("user list", GET "/api/v1/users", Read, api::list, NO_PARAMS, "List users")
+        .response::<Vec<User>>();
+    ADD = op!("user add", POST "/api/v1/users", Change, api::add, NO_PARAMS,
+        "Add a user")
+        .body::<AddUserRequest>().response::<AddedUser>();
     SET = op!("user set", PATCH "/api/v1/users/{name}", Change, api::set,
-        || vec![path("name", "User name"), required_body("role", service::ROLES, "viewer (or reader) = read-only access; admin = full access")],
-        "Change a user's role");
+        || vec![path("name", "User name")],
+        "Change a user's role")
+        .body::<SetRoleRequest>().response::<UserRole>();
     DELETE = op!("user delete", DELETE "/api/v1/users/{name}", Change, api::delete, || vec![path("name", "User name")],
-        "Delete a user and end all of their sessions");
+        "Delete a user and end all of their sessions")
+        .response::<Deleted>();
     RESET_PASSWORD = op!("user reset-password", POST "/api/v1/users/{name}/password", Change, api::reset_password,
-        || vec![path("name", "User name"), body("password", FieldType::Secret, "New password. If omitted, one is generated")],
-        "Reset a lost password", true, |route| route);
+        || vec![path("name", "User name")],
+        "Reset a lost password", true, |route| route)
+        .body::<ResetPasswordRequest>().response::<ResetPassword>();
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

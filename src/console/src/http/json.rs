@@ -4,9 +4,11 @@ use super::error::ApiError;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use elpis_api::common::{ChangedObject, Changes};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::compat::released_key;
-use elpis_store::{AuditChange, CommandResult};
+use elpis_store::{AuditAction, AuditChange, CommandResult};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -24,8 +26,9 @@ pub(crate) async fn not_found() -> ApiError {
     ApiError::not_found("unknown API path; the client and the server may run different versions")
 }
 
-pub(crate) fn json_response(value: &Value) -> Response {
-    ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
+/// Builds a JSON response with sorted keys.
+pub(crate) fn json_response(body: &impl Serialize) -> Response {
+    ([(CONTENT_TYPE, "application/json")], json!(body).to_string()).into_response()
 }
 
 /// Parses a JSON request body, and reports failures in the API's error format.
@@ -63,12 +66,32 @@ pub(crate) fn parse_settings(settings: &Value) -> Result<SettingValues, ApiError
 }
 
 /// Returns the objects that a command changed, and the audit entry with which to undo it.
-pub(crate) fn command_json<T>(result: &CommandResult<T>) -> Value {
-    let mut response = changes_json(&result.affected);
-    response["undo"] = json!(result.undo_id());
-    response
+pub(crate) fn command_changes<T>(result: &CommandResult<T>) -> Changes {
+    Changes { undo: Some(result.undo_id()), ..list_changes(&result.affected) }
 }
 
-pub(crate) fn changes_json(changes: &[AuditChange]) -> Value {
-    json!({ "changed": changes.len(), "objects": changes.iter().take(MAX_LISTED_OBJECTS).collect::<Vec<_>>() })
+/// Returns changed objects without an audit entry to undo, such as those of a dry run.
+pub(crate) fn list_changes(changes: &[AuditChange]) -> Changes {
+    let objects = changes.iter().take(MAX_LISTED_OBJECTS).cloned().map(changed_object).collect();
+    Changes { changed: changes.len(), objects, undo: None }
+}
+
+pub(crate) fn changed_object(change: AuditChange) -> ChangedObject {
+    let AuditChange { kind, id, name, agent_name, action, changes, overrides, summary } = change;
+    let action = match action {
+        AuditAction::Added => "added",
+        AuditAction::Changed => "changed",
+        AuditAction::Deleted => "deleted",
+        AuditAction::Run => "run",
+    };
+    ChangedObject {
+        kind,
+        id,
+        name,
+        agent: agent_name,
+        action: action.to_owned(),
+        changes,
+        overrides,
+        summary,
+    }
 }

@@ -1,8 +1,9 @@
 //! Generates the OpenAPI document from the features' operations.
 
-use super::operation::{Field, ParamLocation};
+use super::operation::{Field, Operation, ParamLocation};
 use crate::compat;
 use crate::feature::Feature;
+use elpis_api::schema::{REFERENCE_PREFIX, ResponseSchemas};
 use elpis_monitor::Permission;
 use elpis_monitor::setting::FieldType;
 use serde_json::{Map, Value, json};
@@ -20,20 +21,44 @@ fn schema(field: &Field) -> Value {
     schema
 }
 
-fn object(fields: &[&Field]) -> Value {
-    let properties: Map<String, Value> =
-        fields.iter().map(|field| (field.name.to_owned(), schema(field))).collect();
-    let required: Vec<&str> = fields.iter().filter(|field| field.required).map(|field| field.name).collect();
-    let mut object = json!({ "type": "object", "properties": properties });
-    if !required.is_empty() {
-        object["required"] = json!(required);
+/// Adds the fields that are in a body, or in its `settings` object, to the body's schema.
+fn add_properties(body: &mut Value, fields: &[Field]) {
+    for field in fields {
+        let object = match field.location {
+            ParamLocation::Body => &mut *body,
+            ParamLocation::Settings => &mut body["properties"]["settings"],
+            ParamLocation::Path | ParamLocation::Query => continue,
+        };
+        object["type"] = "object".into();
+        object["properties"][field.name] = schema(field);
+        if field.required {
+            let others = object["required"].as_array().into_iter().flatten().cloned();
+            object["required"] = others.chain([field.name.into()]).collect();
+        }
     }
-    object
+}
+
+/// Returns the schema of an operation's request body, if it has one.
+fn request_body(op: &Operation) -> Option<Value> {
+    let mut body = op.types.body.map_or(Value::Null, |describe| describe().schema);
+    add_properties(&mut body, &(op.fields)());
+    (!body.is_null()).then_some(body)
+}
+
+/// Returns a setting as responses send it: always as text, and not at all if it is a secret.
+fn response_setting(field: Field) -> Option<Field> {
+    (field.field_type != FieldType::Secret).then_some(Field { field_type: FieldType::Text, ..field })
+}
+
+/// Returns the name of the component that a response is, or is a list of.
+fn component_name(response: &Value) -> Option<&str> {
+    response.get("items").unwrap_or(response)["$ref"].as_str()?.strip_prefix(REFERENCE_PREFIX)
 }
 
 /// Returns the OpenAPI document.
 pub(crate) fn document(features: &[&Feature]) -> Value {
     let mut paths: Map<String, Value> = Map::new();
+    let (mut responses, mut settings_by_component) = (ResponseSchemas::default(), Vec::new());
     for op in features.iter().flat_map(|feature| feature.operations).filter(|op| !op.local) {
         let fields = op.fields();
         let fields_in = |location: ParamLocation| {
@@ -45,20 +70,21 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
             .map(|field| parameter("path", field))
             .chain(fields_in(ParamLocation::Query).into_iter().map(|field| parameter("query", field)))
             .collect();
+        let response = op.types.response.map_or_else(|| json!({}), |add| add(&mut responses));
+        if let Some(name) = component_name(&response) {
+            let settings: Vec<Field> =
+                (op.types.response_settings)().into_iter().filter_map(response_setting).collect();
+            settings_by_component.push((name.to_owned(), settings));
+        }
         let mut operation = json!({
             "summary": op.help,
             "parameters": parameters,
             "responses": {
-                "2XX": { "description": "Success", "content": { "application/json": { "schema": {} } } },
+                "2XX": { "description": "Success", "content": { "application/json": { "schema": response } } },
                 "default": { "$ref": "#/components/responses/Refused" },
             },
         });
-        let (body, settings) = (fields_in(ParamLocation::Body), fields_in(ParamLocation::Settings));
-        if !body.is_empty() || !settings.is_empty() {
-            let mut schema = object(&body);
-            if !settings.is_empty() {
-                schema["properties"]["settings"] = object(&settings);
-            }
+        if let Some(schema) = request_body(op) {
             operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
         }
         if op.permission != Permission::Read {
@@ -80,6 +106,12 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
             }
         }
     }
+    let mut schemas = responses.into_components();
+    for (name, settings) in settings_by_component {
+        if let Some(component) = schemas.get_mut(&name) {
+            add_properties(component, &settings);
+        }
+    }
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -92,6 +124,7 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
         "paths": paths,
         "security": [{ "session": [] }],
         "components": {
+            "schemas": schemas,
             "securitySchemes": {
                 "session": { "type": "apiKey", "in": "cookie", "name": "__Host-elpis" },
                 "csrf": { "type": "apiKey", "in": "header", "name": "X-CSRF-Token" },

@@ -3,9 +3,13 @@
 
 use crate::app::App;
 use axum::routing::MethodRouter;
+use elpis_api::schema::{JsonSchema, RequestSchema, ResponseSchemas};
 use elpis_monitor::Permission;
 use elpis_monitor::setting::{FieldType, Setting};
-use std::sync::Arc;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The location of a parameter in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,14 +54,64 @@ pub struct Operation {
     pub permission: Permission,
     /// Whether the operation is available only on the local socket.
     pub local: bool,
+    /// The parameters that no request type describes: those in the path, and settings.
     pub(crate) fields: fn() -> Vec<Field>,
+    pub(crate) types: Types,
     pub(crate) handler: fn() -> MethodRouter<Arc<App>>,
+}
+
+/// The request and response types of an operation.
+#[derive(Debug)]
+pub(crate) struct Types {
+    query: Option<fn() -> RequestSchema>,
+    pub(crate) body: Option<fn() -> RequestSchema>,
+    pub(crate) response: Option<fn(&mut ResponseSchemas) -> Value>,
+    /// The settings that the response type holds as a map.
+    pub(crate) response_settings: fn() -> Vec<Field>,
+}
+
+impl Types {
+    pub(crate) const NONE: Types =
+        Types { query: None, body: None, response: None, response_settings: NO_PARAMS };
 }
 
 impl Operation {
     /// Returns the operation's parameters.
     pub fn fields(&self) -> Vec<Field> {
-        (self.fields)()
+        /// The fields of each operation's request types, which are derived once because their texts are leaked.
+        static DERIVED: Mutex<BTreeMap<&str, Vec<Field>>> = Mutex::new(BTreeMap::new());
+        let mut fields = (self.fields)();
+        let mut derived = DERIVED.lock().unwrap_or_else(PoisonError::into_inner);
+        fields.extend_from_slice(derived.entry(self.name).or_insert_with(|| {
+            let query = self.types.query.map(|schema| request_fields(ParamLocation::Query, &schema()));
+            let body = self.types.body.map(|schema| request_fields(ParamLocation::Body, &schema()));
+            query.into_iter().chain(body).flatten().collect()
+        }));
+        fields
+    }
+
+    /// Sets the type of the query string.
+    pub(crate) const fn query<T: JsonSchema + DeserializeOwned>(mut self) -> Operation {
+        self.types.query = Some(RequestSchema::of::<T>);
+        self
+    }
+
+    /// Sets the type of the request body.
+    pub(crate) const fn body<T: JsonSchema + DeserializeOwned>(mut self) -> Operation {
+        self.types.body = Some(RequestSchema::of::<T>);
+        self
+    }
+
+    /// Sets the type of the response.
+    pub(crate) const fn response<T: JsonSchema>(mut self) -> Operation {
+        self.types.response = Some(ResponseSchemas::add::<T>);
+        self
+    }
+
+    /// Describes the settings that the response type holds as a map.
+    pub(crate) const fn response_settings(mut self, fields: fn() -> Vec<Field>) -> Operation {
+        self.types.response_settings = fields;
+        self
     }
 
     /// Creates an operation that has no API route, and therefore no method, path or parameters.
@@ -70,9 +124,43 @@ impl Operation {
             permission,
             local: false,
             fields: NO_PARAMS,
+            types: Types::NONE,
             handler: MethodRouter::new,
         }
     }
+}
+
+/// Returns the fields of a request type, except its `settings` map, which a settings table describes.
+fn request_fields(location: ParamLocation, request: &RequestSchema) -> Vec<Field> {
+    let required = request.schema["required"].as_array();
+    let field = |name: &'static str| {
+        let property = &request.schema["properties"][name];
+        let is_required = required.is_some_and(|names| names.iter().any(|one| one == name));
+        arg(location, name, field_type(property), is_required, leak_text(&property["description"]))
+    };
+    request.field_names.iter().copied().filter(|name| *name != "settings").map(field).collect()
+}
+
+/// Returns the closest field type for a property's schema. Lists count as text.
+fn field_type(property: &Value) -> FieldType {
+    let types = &property["type"];
+    let has_type =
+        |name: &str| types == name || types.as_array().is_some_and(|all| all.iter().any(|one| one == name));
+    if let Some(choices) = property["enum"].as_array() {
+        return FieldType::Choice(choices.iter().map(leak_text).collect::<Vec<_>>().leak());
+    }
+    match (has_type("integer"), has_type("string")) {
+        (true, true) if property["x-duration"] == true => FieldType::Duration,
+        (true, true) => FieldType::Time,
+        (true, false) => FieldType::Number,
+        _ if has_type("boolean") => FieldType::Boolean,
+        _ if property["format"] == "password" => FieldType::Secret,
+        _ => FieldType::Text,
+    }
+}
+
+fn leak_text(text: &Value) -> &'static str {
+    text.as_str().unwrap_or_default().to_owned().leak()
 }
 
 const fn arg(
@@ -93,9 +181,6 @@ pub(crate) const fn query(name: &'static str, field_type: FieldType, help: &'sta
 pub(crate) const fn body(name: &'static str, field_type: FieldType, help: &'static str) -> Field {
     arg(ParamLocation::Body, name, field_type, false, help)
 }
-pub(crate) const fn required_body(name: &'static str, field_type: FieldType, help: &'static str) -> Field {
-    arg(ParamLocation::Body, name, field_type, true, help)
-}
 
 pub(crate) fn settings<T>(
     location: ParamLocation,
@@ -106,16 +191,6 @@ pub(crate) fn settings<T>(
 
 pub(crate) const AGENT_NAME: Field = path("agent", "Agent name, alias, or ID such as id:12");
 pub(crate) const MODULE_ID: Field = path("id", "Module ID");
-pub(crate) const AGENT_FILTER: Field =
-    query("agent", FieldType::Text, "Filter by agent: its name, or an ID such as id:12");
-pub(crate) const FROM: Field = query(
-    "from",
-    FieldType::Time,
-    "Start time, as Unix seconds or a time such as 2026-12-26 22:00 or 2h ago",
-);
-pub(crate) const TO: Field = query("to", FieldType::Time, "End time, in the same format as the start time");
-pub(crate) const DRY_RUN: Field =
-    body("dry_run", FieldType::Boolean, "Show what would change without changing anything");
 pub(crate) const NO_PARAMS: fn() -> Vec<Field> = Vec::new;
 
 /// Declares each of a feature's API operations as a static, and `OPERATIONS` as the list of them.
@@ -128,6 +203,9 @@ macro_rules! operations {
 
 /// Creates an [`Operation`] from its name, route, permission, handler, parameters and summary. The long form
 /// adds whether it is restricted to the local socket, and a function that adds layers to its route.
+///
+/// List only path parameters and settings. Name the types of the rest with [`Operation::query`],
+/// [`Operation::body`] and [`Operation::response`].
 macro_rules! op {
     ($name:literal, $method:ident $path:literal, $needs:expr, $handler:path, $takes:expr, $help:literal) => {
         $crate::http::operation::op!($name, $method $path, $needs, $handler, $takes, $help, false, |route| route)
@@ -142,6 +220,7 @@ macro_rules! op {
             permission: $needs,
             local: $local,
             fields: $takes,
+            types: $crate::http::operation::Types::NONE,
             handler: || {
                 let $route = $crate::http::operation::method!($method, $handler);
                 $more

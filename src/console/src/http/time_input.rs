@@ -1,46 +1,23 @@
 //! Durations and times in requests. JSON may send either as a number or as text.
 
 use super::error::ApiError;
+use elpis_api::time::TimeInput;
 use elpis_monitor::time::{
     Direction, Unit, format_time, format_time_range, parse_duration_in, parse_time, parse_time_of_day,
     zone_name,
 };
 use elpis_store::ScopedStore;
 use jiff::tz::TimeZone;
-use serde::Deserialize;
-use serde_json::Value;
 use std::ops::RangeInclusive;
 
-/// An unparsed duration or time; empty if it was omitted.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(try_from = "Value")]
-pub(crate) struct TimeInput(pub(crate) String);
-
-impl TryFrom<Value> for TimeInput {
-    type Error = &'static str;
-
-    fn try_from(value: Value) -> Result<TimeInput, Self::Error> {
-        match value {
-            Value::Null => Ok(TimeInput::default()),
-            Value::Number(number) => Ok(TimeInput(number.to_string())),
-            Value::String(text) => Ok(TimeInput(text)),
-            _ => Err("a duration or a time must be a number or a string"),
-        }
-    }
+/// Parses a [`TimeInput`] as a duration.
+pub(crate) trait ParseDuration {
+    /// Returns `None` if the input is blank. Error messages start with the name of the `field`.
+    fn duration(&self, field: &str, unit: Unit, range: RangeInclusive<u32>) -> Result<Option<u32>, ApiError>;
 }
 
-impl TimeInput {
-    pub(crate) fn non_empty(&self) -> Option<&str> {
-        Some(self.0.trim()).filter(|text| !text.is_empty())
-    }
-
-    /// Parses the input as a duration. Error messages start with the name of the `field`.
-    pub(crate) fn duration(
-        &self,
-        field: &str,
-        unit: Unit,
-        range: RangeInclusive<u32>,
-    ) -> Result<Option<u32>, ApiError> {
+impl ParseDuration for TimeInput {
+    fn duration(&self, field: &str, unit: Unit, range: RangeInclusive<u32>) -> Result<Option<u32>, ApiError> {
         let parsed = self.non_empty().map(|text| parse_duration_in(text, unit, range)).transpose();
         parsed.map_err(|why| ApiError::bad_request(format!("{field}: {why}")))
     }

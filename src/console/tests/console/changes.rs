@@ -377,13 +377,19 @@ async fn openapi_document_describes_every_public_operation() {
         for field in operation.fields().iter().filter(|field| field.location == ParamLocation::Body) {
             let schema =
                 &described["requestBody"]["content"]["application/json"]["schema"]["properties"][field.name];
+            assert_eq!(schema["description"], field.help, "{} {}", operation.name, field.name);
             let kind = match field.field_type {
                 FieldType::Number => json!("integer"),
                 FieldType::Duration | FieldType::Time => json!(["integer", "string"]),
                 FieldType::Boolean => json!("boolean"),
+                // Lists, and the version of a configuration document, have no field type of their own.
+                _ if schema["items"].is_object() || field.name == "version" || field.name == "omitted" => {
+                    continue;
+                }
                 _ => json!("string"),
             };
-            assert_eq!(schema["type"], kind, "{} {}", operation.name, field.name);
+            let is_match = schema["type"] == kind || schema["type"] == json!([kind, "null"]);
+            assert!(is_match, "{} {}: {schema}", operation.name, field.name);
         }
     }
     assert!(

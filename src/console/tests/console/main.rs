@@ -14,4 +14,5 @@ mod jobs;
 mod module_graph;
 mod pages;
 mod retention;
+mod schemas;
 mod support;

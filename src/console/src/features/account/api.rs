@@ -3,21 +3,12 @@
 use super::service;
 use crate::app::App;
 use crate::auth::{Caller, SessionUser};
-use crate::http::json::{ApiResult, parse_body};
+use crate::http::json::{ApiResult, json_response, parse_body};
+use axum::Extension;
 use axum::extract::State;
-use axum::response::IntoResponse;
-use axum::{Extension, Json};
 use bytes::Bytes;
-use serde::Deserialize;
-use serde_json::json;
+use elpis_api::users::{ChangePasswordRequest, ChangedPassword};
 use std::sync::Arc;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ChangePasswordRequest {
-    current: String,
-    new: String,
-}
 
 /// `POST /api/v1/password`: changes the password of the signed-in API client.
 pub(crate) async fn change_password(
@@ -27,6 +18,6 @@ pub(crate) async fn change_password(
     body: Bytes,
 ) -> ApiResult {
     let request: ChangePasswordRequest = parse_body(&body)?;
-    service::change_password(&app, &caller, &user, request.current, request.new).await?;
-    Ok(Json(json!({ "changed": user.name })).into_response())
+    service::change_password(&app, &caller, &user, request.current.0, request.new.0).await?;
+    Ok(json_response(&ChangedPassword { user: user.name }))
 }

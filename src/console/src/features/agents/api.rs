@@ -4,32 +4,41 @@ use super::service::{changes, find_by_key, load_settings};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, changes_json, command_json, json_response, parse_body, parse_settings};
-use axum::Json;
+use crate::http::json::{
+    ApiResult, command_changes, json_response, list_changes, parse_body, parse_settings,
+};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::agents::{
+    AddAgentRequest, AddedAgent, Agent, AgentDetail, BulkSetRequest, CopiedChecks, CopyChecksRequest,
+    ReportIssue,
+};
+use elpis_api::common::{BulkChanges, Deleted};
 use elpis_monitor::AgentId;
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_store::{
     AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, ScopedStore, SetAgents, SettingsUpdate,
 };
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let rows = caller.store(&app)?.agents(&AgentFilter::default(), app.now()).await?;
-    Ok(json_response(&rows.iter().map(agent_json).collect()))
+    Ok(json_response(&rows.iter().map(to_agent).collect::<Vec<_>>()))
 }
 
-fn agent_json(row: &AgentRow) -> Value {
+fn to_agent(row: &AgentRow) -> Agent {
     let agent = &row.agent;
-    json!({
-        "id": agent.id.0, "name": agent.name, "alias": agent.alias, "group": row.group, "status": row.status.as_str(),
-        "last_contact": agent.last_contact, "modules": row.counts.total(),
-    })
+    Agent {
+        id: agent.id.0,
+        name: agent.name.clone(),
+        alias: agent.alias.clone(),
+        group: row.group.clone(),
+        status: row.status.as_str().to_owned(),
+        last_contact: agent.last_contact,
+        modules: row.counts.total(),
+    }
 }
 
 /// Returns one agent, with the information from its reports and the parts of them that could not be
@@ -40,27 +49,16 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(key):
     let info = store.agent_info(row.agent.id).await?;
     let settings = load_settings(&store, &row, app.now()).await?;
     let own_fields = settings.overrides.fields.iter().cloned();
-    let fields: Value =
-        info.fields.into_iter().chain(own_fields).map(|(name, value)| (name, Value::from(value))).collect();
-    let remark = |one: &elpis_monitor::Remark| json!({ "module": one.module, "text": one.text });
-    let mut response = agent_json(&row);
-    response["address"] = json!(row.agent.address);
-    response["other_addresses"] =
-        info.addresses.iter().chain(&settings.overrides.addresses).cloned().collect();
-    response["custom_fields"] = fields;
-    response["clock_behind_s"] = json!(info.clock_behind_s);
-    response["not_understood"] = info.remarks.iter().map(remark).collect();
-    response["settings"] =
-        AGENT_SETTINGS.iter().map(|one| (one.name.to_owned(), Value::from((one.get)(&settings)))).collect();
-    Ok(json_response(&response))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AddAgentRequest {
-    name: String,
-    #[serde(default)]
-    settings: Option<Value>,
+    let issue = |one: elpis_monitor::Remark| ReportIssue { module: one.module, text: one.text };
+    Ok(json_response(&AgentDetail {
+        agent: to_agent(&row),
+        address: row.agent.address.clone(),
+        other_addresses: info.addresses.iter().chain(&settings.overrides.addresses).cloned().collect(),
+        custom_fields: info.fields.into_iter().chain(own_fields).collect(),
+        clock_behind_s: info.clock_behind_s,
+        report_issues: info.remarks.into_iter().map(issue).collect(),
+        settings: AGENT_SETTINGS.iter().map(|one| (one.name.to_owned(), (one.get)(&settings))).collect(),
+    }))
 }
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
@@ -69,7 +67,7 @@ pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
     let command = AddAgent { name, values: settings };
     let (id, new) = caller.execute(&app, &command).await?.output;
     let status = if new { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, Json(json!({ "id": id.0, "name": command.name, "new": new }))).into_response())
+    Ok((status, json_response(&AddedAgent { id: id.0, name: command.name, new })).into_response())
 }
 
 /// Changes the settings of one agent.
@@ -81,17 +79,7 @@ pub(crate) async fn set(
 ) -> ApiResult {
     let row = find_for_change(&caller.store(&app)?, &key, app.now(), "changed").await?;
     let change = SettingsUpdate::new(row.agent.id, parse_settings(&parse_body(&body)?)?);
-    Ok(Json(command_json(&caller.execute(&app, &SetAgents(vec![change])).await?)).into_response())
-}
-
-/// A request to change all agents that match a name pattern.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BulkSetRequest {
-    name: String,
-    settings: Value,
-    #[serde(default)]
-    dry_run: bool,
+    Ok(json_response(&command_changes(&caller.execute(&app, &SetAgents(vec![change])).await?)))
 }
 
 pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
@@ -110,18 +98,11 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         )));
     }
     let command = SetAgents(changes(found.iter().copied(), &settings));
-    let mut response = match request.dry_run {
-        true => changes_json(&caller.dry_run(&app, &command).await?.affected),
-        false => command_json(&caller.execute(&app, &command).await?),
+    let result = match request.dry_run {
+        true => list_changes(&caller.dry_run(&app, &command).await?.affected),
+        false => command_changes(&caller.execute(&app, &command).await?),
     };
-    response["matched"] = found.len().into();
-    Ok(Json(response).into_response())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct CopyChecksRequest {
-    from: String,
+    Ok(json_response(&BulkChanges { changes: result, matched: found.len() }))
 }
 
 /// `POST /api/v1/agents/web-2/copy-checks {"from": "web-1"}`.
@@ -133,7 +114,7 @@ pub(crate) async fn copy_checks(
 ) -> ApiResult {
     let CopyChecksRequest { from } = parse_body(&body)?;
     let result = caller.execute(&app, &CopyChecks { from, to }).await?;
-    Ok(Json(json!({ "new": result.output })).into_response())
+    Ok(json_response(&CopiedChecks { new: result.output }))
 }
 
 /// Looks up the agent to change or delete. A bare ID is rejected, because the change may be irreversible.
@@ -172,5 +153,5 @@ pub(crate) async fn delete(
         )));
     }
     caller.execute_delete(&app, &DeleteAgent(row.agent.id)).await?;
-    Ok(Json(json!({ "deleted": row.agent.name })).into_response())
+    Ok(json_response(&Deleted { deleted: row.agent.name }))
 }

@@ -1,7 +1,7 @@
 //! The alert settings: rules, compound alerts, notification channels and delivery settings.
 
 use super::service;
-use super::service::{AlertCommand, setup_command};
+use super::service::setup_command;
 use super::{DELETE_CHANNEL, DELETE_COMPOUND, DELETE_RULE, TEST};
 use crate::app::App;
 use crate::auth::CsrfForm;
@@ -11,6 +11,7 @@ use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::{ErrorPage, ellipsize, flash, form, format_utc, labelled_badge, url_encode};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use elpis_api::alerts::AlertCommand;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::{Condition, format_rule_channels};
 use elpis_monitor::channel::redact_target;
@@ -96,7 +97,7 @@ fn command_row(command: &AlertCommand) -> Markup {
     };
     html! { tr {
         td.name { (command.name) @if !command.error.is_empty() { small { (command.error) } } }
-        td { (labelled_badge(mark, command.status)) }
+        td { (labelled_badge(mark, &command.status)) }
         td {
             @if command.channels.is_empty() { span.muted { "no channel" } }
             @for (index, name) in command.channels.iter().enumerate() {

@@ -4,13 +4,13 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
+use elpis_api::alerts::AlertCommand;
 use elpis_command_runner::InstalledCommand;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::Condition;
 use elpis_monitor::channel::Target;
 use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{CommandResult, NotificationChannel, PutRule, SetUpAlerts};
-use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// Saves a rule, unless a node runs a release that cannot parse its condition: that node could then read no rule at all.
@@ -40,30 +40,16 @@ pub(crate) fn setup_command(mut values: SettingValues) -> SetUpAlerts {
     SetUpAlerts { email: mail, webhook_url: web, delivery: values }
 }
 
-/// A command that is installed or that a channel refers to.
-#[derive(Debug, Serialize)]
-pub(crate) struct AlertCommand {
-    pub(crate) name: String,
-    /// The node whose command directory was read.
-    pub(crate) node: String,
-    /// `ready`, `unusable` or `missing`.
-    pub(crate) status: &'static str,
-    /// The reason why the command cannot be run; empty if it can.
-    pub(crate) error: String,
-    /// The names of the channels that run the command.
-    pub(crate) channels: Vec<String>,
-}
-
 /// Lists the commands by name. `channels` must have their complete targets.
 pub(crate) async fn list(app: &App, channels: &[NotificationChannel]) -> Result<Vec<AlertCommand>, ApiError> {
     let (dir, node) = (app.commands_dir.clone(), &app.link.welcome().name);
     let installed = tokio::task::spawn_blocking(move || elpis_command_runner::installed(&dir)).await;
     let installed = installed.map_err(|error| error.to_string()).flatten();
     let installed = installed.map_err(|why| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
-    let command = |name: &str, status, error| AlertCommand {
+    let command = |name: &str, status: &str, error| AlertCommand {
         name: name.to_owned(),
         node: node.clone(),
-        status,
+        status: status.to_owned(),
         error,
         channels: Vec::new(),
     };

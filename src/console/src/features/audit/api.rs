@@ -3,22 +3,13 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, command_json, json_response};
+use crate::http::json::{ApiResult, changed_object, command_changes, json_response};
 use crate::http::query::Query;
-use axum::Json;
 use axum::extract::{Path, State};
-use axum::response::IntoResponse;
+use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
+use elpis_store::AuditRow;
 use elpis_store::{AuditFilter, Undo};
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
-
-#[derive(Deserialize)]
-pub(crate) struct AuditQuery {
-    user: Option<String>,
-    before: Option<u64>,
-    limit: Option<u32>,
-}
 
 pub(crate) async fn list(
     caller: Caller,
@@ -32,7 +23,11 @@ pub(crate) async fn list(
         ..AuditFilter::default()
     };
     let rows = caller.store(&app)?.audit(&filter).await?;
-    Ok(json_response(&json!(rows)))
+    let entry =
+        |AuditRow { id, timestamp, user, source, address, node, operation, refused, objects, summary }| {
+            AuditEntry { id, timestamp, user, source, address, node, operation, refused, objects, summary }
+        };
+    Ok(json_response(&rows.into_iter().map(entry).collect::<Vec<_>>()))
 }
 
 fn parse_entry_id(text: &str) -> Result<u64, ApiError> {
@@ -44,12 +39,11 @@ fn parse_entry_id(text: &str) -> Result<u64, ApiError> {
 }
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
-    Ok(json_response(&json!(caller.store(&app)?.audit_detail(parse_entry_id(&id)?).await?)))
+    let changes = caller.store(&app)?.audit_detail(parse_entry_id(&id)?).await?;
+    Ok(json_response(&changes.into_iter().map(changed_object).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn undo(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let result = caller.execute(&app, &Undo(parse_entry_id(&id)?)).await?;
-    let mut response = command_json(&result);
-    response["secrets_stay"] = (!result.output).into();
-    Ok(Json(response).into_response())
+    Ok(json_response(&Undone { changes: command_changes(&result), secrets_unchanged: !result.output }))
 }

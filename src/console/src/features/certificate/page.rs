@@ -1,9 +1,7 @@
 //! The Certificate page: shows the certificate that this node presents to browsers and agents, and installs a
 //! custom one.
 
-use super::service::{
-    ActiveCertificate, SetCertificateRequest, StoredCertificate, install, reset, stored_certificates,
-};
+use super::service::{ActiveCertificate, StoredCertificate, install, reset, stored_certificates};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
@@ -13,6 +11,7 @@ use crate::ui::{format_utc, labelled_badge};
 use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Redirect, Response};
+use elpis_api::certificates::SetCertificateRequest;
 use maud::{Markup, html};
 use std::sync::Arc;
 

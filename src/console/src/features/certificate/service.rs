@@ -4,10 +4,10 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
+use elpis_api::certificates::SetCertificateRequest;
 use elpis_store::Secret;
 use elpis_tls::custom_cert;
 use elpis_tls::custom_cert::{CertInfo, MAX_PEM_BYTES};
-use serde::Deserialize;
 use std::sync::Arc;
 
 /// Maximum size of the certificate form, in bytes. Form encoding can make the PEM text several times larger.
@@ -61,16 +61,6 @@ pub(crate) async fn stored_certificates(
     Ok(all.filter(|stored| stored.info.sha256 != active_sha256).collect())
 }
 
-#[derive(Deserialize)]
-pub(crate) struct SetCertificateRequest {
-    #[serde(default)]
-    pub(crate) pem: String,
-    /// Alternative to `pem`: the node whose stored certificate to use.
-    #[serde(default)]
-    #[serde(rename = "kept")]
-    stored_node: String,
-}
-
 /// Saves a custom certificate for this node's console and Tentacle server, and starts using it.
 pub(crate) async fn install(
     caller: &Caller,
@@ -78,7 +68,7 @@ pub(crate) async fn install(
     request: SetCertificateRequest,
 ) -> Result<(), ApiError> {
     let pem = match request.stored_node.as_str() {
-        "" => request.pem,
+        "" => request.pem.0,
         node => {
             let found =
                 stored_certificates(caller, app).await?.into_iter().find(|stored| stored.node == node);

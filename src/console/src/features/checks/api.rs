@@ -1,6 +1,6 @@
 //! API handlers that list and add network checks.
 
-use super::service::{AddCheckRequest, add_one, insert_checks, parse_requests, target};
+use super::service::{add_one, insert_checks, parse_requests, target};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
@@ -10,10 +10,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::checks::{AddedChecks, BulkAddRequest, Check};
 use elpis_monitor::effective_interval;
 use elpis_store::{AgentFilter, ModuleFilter, ModuleRow, ServerKind};
-use serde::Deserialize;
-use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -30,18 +29,17 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResu
         let interval = agents
             .get(&row.module.agent)
             .map_or(row.module.interval_s, |agent| effective_interval(agent, &row.module));
-        json!({
-            "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
-            "target": target(row), "interval": interval, "status": row.state.status.as_str(),
-        })
+        Check {
+            id: row.module.id.0,
+            agent: row.agent.clone(),
+            name: row.module.name.clone(),
+            module_type: row.module.module_type.name().to_owned(),
+            target: target(row),
+            interval,
+            status: row.state.status.as_str().to_owned(),
+        }
     };
-    Ok(json_response(&rows.iter().map(check).collect()))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BulkAddRequest {
-    checks: Vec<AddCheckRequest>,
+    Ok(json_response(&rows.iter().map(check).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
@@ -58,5 +56,5 @@ pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: 
     let checks = parse_requests(&caller.store(&app)?, request.checks).await?;
     let stored = insert_checks(&caller, &app, &checks).await?;
     let new = stored.iter().filter(|(_, new)| *new).count();
-    Ok(Json(json!({ "added": stored.len(), "new": new })).into_response())
+    Ok(json_response(&AddedChecks { added: stored.len(), new }))
 }

@@ -1,14 +1,15 @@
 //! The form for adding a network check.
 
-use super::service::{AddCheckRequest, add_one};
+use super::service::add_one;
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::query::Query;
-use crate::http::time_input::TimeInput;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, labelled_badge, url_encode};
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
+use elpis_api::checks::AddCheckRequest;
+use elpis_api::time::TimeInput;
 use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;

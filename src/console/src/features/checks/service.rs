@@ -4,43 +4,12 @@ use super::parse;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::operation::{Field, ParamLocation};
-use crate::http::time_input::TimeInput;
-use elpis_monitor::setting::FieldType;
+use crate::http::time_input::ParseDuration;
+use elpis_api::checks::{AddCheckRequest, AddedCheck};
 use elpis_monitor::time::Unit;
 use elpis_monitor::{AgentId, Module};
 use elpis_store::{AddChecks, ModuleRow, NewCheck, ScopedStore};
-use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
-
-/// Returns the parameters of the `check add` operation.
-pub(crate) fn fields() -> Vec<Field> {
-    let field = |name, field_type, required, help| Field {
-        name,
-        help,
-        location: ParamLocation::Body,
-        field_type,
-        required,
-    };
-    vec![
-        field("check", FieldType::Text, true, "Check definition, such as ping 10.0.0.1 or tcp mail:25"),
-        field(
-            "agent",
-            FieldType::Text,
-            false,
-            "Agent to add the check to, created if necessary. Defaults to an agent named after the \
-             target",
-        ),
-        field("name", FieldType::Text, false, "Name of the check. Defaults to the check definition"),
-        field(
-            "interval_s",
-            FieldType::Duration,
-            false,
-            "Interval between runs, in seconds or as a duration such as 5m. Defaults to the agent's \
-             interval",
-        ),
-    ]
-}
 
 /// Returns the check's target as `host`, or `host:port` if it has a port.
 pub(crate) fn target(row: &ModuleRow) -> String {
@@ -50,28 +19,6 @@ pub(crate) fn target(row: &ModuleRow) -> String {
         Some(check) => format!("{}:{}", check.target, check.port),
         None => String::new(),
     }
-}
-
-/// A request to add a check, in the syntax of [`parse_check`].
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AddCheckRequest {
-    pub(crate) check: String,
-    pub(crate) agent: Option<String>,
-    pub(crate) name: Option<String>,
-    #[serde(default)]
-    pub(crate) interval_s: TimeInput,
-}
-
-/// A check that was added or already existed.
-#[derive(Serialize)]
-pub(crate) struct AddedCheck {
-    pub(crate) id: u32,
-    /// The name of the check's agent.
-    pub(crate) agent: String,
-    pub(crate) name: String,
-    /// `false` if the check already existed and nothing was changed.
-    pub(crate) new: bool,
 }
 
 /// An index of agents by ID, name and alias, so that a bulk request needs only one query.

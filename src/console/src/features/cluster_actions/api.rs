@@ -9,15 +9,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use serde::Deserialize;
+use elpis_api::cluster::ActionRequest;
 use std::sync::Arc;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ActionRequest {
-    node: Option<String>,
-    roles: Option<String>,
-}
 
 /// `POST /api/v1/cluster/ACTION`.
 pub(crate) async fn perform(

@@ -6,14 +6,13 @@ use crate::auth::Caller;
 use crate::features::checks;
 use crate::http::error::ApiError;
 use crate::http::json::{
-    ApiResult, MAX_BODY_BYTES, changes_json, command_json, json_response, parse_body, parse_settings,
+    ApiResult, MAX_BODY_BYTES, command_changes, json_response, list_changes, parse_body, parse_settings,
 };
 use crate::http::query::Query;
-use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::IntoResponse;
+use elpis_api::config::{ConfigExport, Document, ExportQuery, ExportedAgent, ExportedGroup, ExportedModule};
 use elpis_monitor::self_monitoring::{AGENT_ALIAS, is_built_in};
 use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, MODULE_SETTINGS, Setting};
 use elpis_monitor::{
@@ -23,7 +22,6 @@ use elpis_store::{
     AgentFilter, ApplyConfig, AuditChange, Command, Config, ConfigAgent, ConfigGroup, ConfigModule,
     ModuleFilter,
 };
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -75,12 +73,6 @@ fn default_module(module: &Module) -> Module {
     Module { check: module.check.as_ref().map(|_| Check::default()), ..defaults }
 }
 
-#[derive(Deserialize)]
-pub(crate) struct ExportQuery {
-    #[serde(rename = "agent")]
-    agent_pattern: Option<String>,
-}
-
 pub(crate) async fn export(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -105,16 +97,13 @@ pub(crate) async fn export(
         return Err(too_large());
     }
     let group_name = |id: GroupId| groups.iter().find(|group| group.id == id).map(|group| group.name.clone());
-    let group_list: Vec<Value> = groups
+    let group_list = groups
         .iter()
-        .map(|group| match group_name(group.parent) {
-            Some(parent) => json!({ "name": group.name, "parent": parent }),
-            None => json!({ "name": group.name }),
-        })
+        .map(|group| ExportedGroup { name: group.name.clone(), parent: group_name(group.parent) })
         .collect();
     let names: HashMap<AgentId, String> =
         agents.iter().map(|row| (row.agent.id, row.agent.name.clone())).collect();
-    let mut by_agent: HashMap<AgentId, Vec<Value>> = HashMap::new();
+    let mut by_agent: HashMap<AgentId, Vec<ExportedModule>> = HashMap::new();
     let is_selected = |agent: &AgentId| selected.as_ref().is_none_or(|selected| selected.contains(agent));
     let (mut omitted, mut seen) = (Vec::new(), HashSet::new());
     for row in modules.iter().filter(|row| is_selected(&row.module.agent)) {
@@ -124,15 +113,12 @@ pub(crate) async fn export(
             omit("another module of the agent has the same name".to_owned());
             continue;
         }
-        let mut entry = json!({ "name": row.module.name, "type": row.module.module_type.name() });
-        if row.module.is_check() {
-            entry["check"] = true.into();
-        }
-        for (name, value) in
-            non_default_settings(MODULE_SETTINGS, &row.module, &default_module(&row.module), omit)
-        {
-            entry[name] = value;
-        }
+        let entry = ExportedModule {
+            name: row.module.name.clone(),
+            module_type: row.module.module_type.name().to_owned(),
+            check: row.module.is_check(),
+            settings: non_default_settings(MODULE_SETTINGS, &row.module, &default_module(&row.module), omit),
+        };
         let agent_overrides = overrides.get(&row.module.agent);
         let is_overridden = agent_overrides.is_some_and(|agent_overrides| {
             agent_overrides.pinned.iter().any(|(module, _)| *module == row.module.id)
@@ -172,57 +158,39 @@ pub(crate) async fn export(
             },
             ..AgentSettings::default()
         };
-        let mut entry = json!({ "name": agent.name });
-        for (name, value) in non_default_settings(AGENT_SETTINGS, &settings, &defaults, |why| {
-            omitted.push(format!("agent {}: {why}", agent.name))
-        }) {
-            entry[name] = value;
-        }
+        let mut settings = non_default_settings(AGENT_SETTINGS, &settings, &defaults, |why| {
+            omitted.push(format!("agent {}: {why}", agent.name));
+        });
         // The address comes from the agent's reports. Exporting it would turn it into a fixed address when
         // the document is applied.
         if !agent.fixed_ip && agent.last_remote_contact > 0 {
-            entry.as_object_mut().and_then(|entry| entry.remove("address"));
+            settings.remove("address");
         }
-        if let Some(modules) = by_agent.remove(&agent.id) {
-            entry["modules"] = modules.into();
+        ExportedAgent {
+            name: agent.name.clone(),
+            settings,
+            modules: by_agent.remove(&agent.id).unwrap_or_default(),
         }
-        entry
     };
     agents.sort_by(|a, b| a.agent.name.cmp(&b.agent.name));
-    let agents: Vec<Value> = agents.iter().map(agent).collect();
-    let mut document = json!({ "version": DOCUMENT_VERSION, "groups": group_list, "agents": agents });
-    if !omitted.is_empty() {
-        document["omitted"] = omitted.into();
-    }
-    if document.to_string().len() > MAX_BODY_BYTES {
+    let agents = agents.iter().map(agent).collect();
+    let document = ConfigExport { version: DOCUMENT_VERSION, groups: group_list, agents, omitted };
+    if json!(document).to_string().len() > MAX_BODY_BYTES {
         return Err(too_large());
     }
     Ok(json_response(&document))
 }
 
 /// Returns whether a module of the built-in agent has only the settings that self-monitoring creates it with.
-fn has_only_reported_settings(module: &Value) -> bool {
+fn has_only_reported_settings(module: &ExportedModule) -> bool {
     let reported = ["name", "type", "description", "unit", "warning", "critical"];
-    module.as_object().is_some_and(|settings| settings.keys().all(|name| reported.contains(&name.as_str())))
+    !module.check && module.settings.keys().all(|name| reported.contains(&name.as_str()))
 }
 
 fn too_large() -> ApiError {
     let text = "the configuration is too large for one file; export a subset of the agents, such as `elpis config \
      export --agent 'web*'`";
     ApiError::bad_request(text)
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Document {
-    version: Value,
-    groups: Option<Vec<Map<String, Value>>>,
-    agents: Option<Vec<Map<String, Value>>>,
-    /// The export's list of omitted items; accepted and ignored.
-    #[serde(rename = "omitted")]
-    _omitted: Option<serde::de::IgnoredAny>,
-    #[serde(default)]
-    dry_run: bool,
 }
 
 /// Splits an object into its name and its remaining settings.
@@ -318,10 +286,10 @@ pub(crate) async fn apply(caller: Caller, State(app): State<Arc<App>>, body: Bod
     // Duplicates must be found before the batches separate them.
     ApplyConfig(&config).check()?;
     let response = match &config.batches()[..] {
-        [whole] if !document.dry_run => command_json(&caller.execute(&app, &ApplyConfig(whole)).await?),
-        batches => changes_json(&apply_batches(&caller, &app, batches, document.dry_run).await?),
+        [whole] if !document.dry_run => command_changes(&caller.execute(&app, &ApplyConfig(whole)).await?),
+        batches => list_changes(&apply_batches(&caller, &app, batches, document.dry_run).await?),
     };
-    Ok(Json(response).into_response())
+    Ok(json_response(&response))
 }
 
 /// Applies or dry-runs each batch in its own transaction, and returns the changed objects.

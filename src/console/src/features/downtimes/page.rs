@@ -1,15 +1,16 @@
 //! The Downtimes page: lists, schedules and ends downtimes.
 
-use super::service::{DowntimeRequest, group_name, schedule};
+use super::service::{group_name, schedule};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::http::query::Query;
-use crate::http::time_input::TimeInput;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, ellipsize, flash, labelled_badge};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
+use elpis_api::downtimes::DowntimeRequest;
+use elpis_api::time::TimeInput;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::zone_name;

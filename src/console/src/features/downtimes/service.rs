@@ -3,11 +3,11 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::http::time_input::{ClusterClock, ParseDuration};
+use elpis_api::downtimes::DowntimeRequest;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::{Direction, Unit, parse_recurrence};
 use elpis_store::{AddDowntime, CommandResult, Group};
-use serde::Deserialize;
 
 /// Valid range of a downtime's duration, in seconds.
 const DURATION_RANGE_S: std::ops::RangeInclusive<u32> = 60..=366 * 86_400;
@@ -16,20 +16,6 @@ const DURATION_RANGE_S: std::ops::RangeInclusive<u32> = 60..=366 * 86_400;
 pub(crate) fn group_name<'a>(downtime: &Downtime, groups: &'a [Group]) -> &'a str {
     let first = downtime.scope.groups.first();
     groups.iter().find(|group| Some(&group.id) == first).map_or("", |group| &group.name)
-}
-
-/// A request to schedule a downtime, with unparsed values. `for` is the duration.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct DowntimeRequest {
-    pub(crate) agent: String,
-    pub(crate) module: String,
-    pub(crate) group: String,
-    #[serde(rename = "for")]
-    pub(crate) length: TimeInput,
-    pub(crate) from: TimeInput,
-    pub(crate) every: String,
-    pub(crate) reason: String,
 }
 
 pub(crate) async fn schedule(

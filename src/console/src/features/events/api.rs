@@ -9,26 +9,12 @@ use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, MAX_ROWS, json_response, parse_body};
 use crate::http::query::Query;
 use crate::ui::format_utc;
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
-use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::events::{Event, EventNote, EventQuery, MarkRequest, MarkedEvents};
 use elpis_store::{EventFilter, EventList, EventRow, EventStatus, UpdateEvents};
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
-
-#[derive(Deserialize)]
-pub(crate) struct EventQuery {
-    agent: Option<String>,
-    limit: Option<u32>,
-    kind: Option<String>,
-    severity: Option<String>,
-    search: Option<String>,
-    before: Option<u64>,
-    format: Option<String>,
-}
 
 pub(crate) async fn list(
     caller: Caller,
@@ -49,16 +35,7 @@ pub(crate) async fn list(
     };
     let EventList { rows, history_unavailable: history_unreachable, .. } = store.event_list(&filter).await?;
     let mut response = match query.format.as_deref() {
-        None | Some("" | "json") => {
-            let event = |row: &EventRow| {
-                json!({
-                    "id": row.id, "timestamp": row.utimestamp, "type": row.event_type, "criticity": row.severity,
-                    "agent": row.agent_alias, "module": row.module_name, "status": row.status, "event": row.text,
-                    "notes": row.notes, "moved": row.archived,
-                })
-            };
-            json_response(&rows.iter().map(event).collect())
-        }
+        None | Some("" | "json") => json_response(&rows.into_iter().map(to_event).collect::<Vec<_>>()),
         Some("csv") => csv::response("events.csv", &to_csv(&rows, history_unreachable)),
         Some(other) => {
             return Err(ApiError::bad_request(format!("unknown format {other:?}; use json or csv")));
@@ -70,11 +47,21 @@ pub(crate) async fn list(
     Ok(response)
 }
 
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-struct MarkRequest {
-    state: String,
-    note: String,
+fn to_event(row: EventRow) -> Event {
+    let notes = row.notes.into_iter().map(|note| EventNote { user: note.user, at: note.at, note: note.note });
+    Event {
+        id: row.id,
+        timestamp: row.utimestamp,
+        event_type: row.event_type,
+        severity: row.severity,
+        criticity: row.severity,
+        agent: row.agent_alias,
+        module: row.module_name,
+        status: row.status,
+        text: row.text,
+        notes: notes.collect(),
+        archived: row.archived,
+    }
 }
 
 pub(crate) async fn mark(
@@ -93,7 +80,7 @@ pub(crate) async fn mark(
     let state = state.map(EventStatus::parse).transpose().map_err(ApiError::bad_request)?;
     let user = caller.name().to_owned();
     caller.execute(&app, &UpdateEvents { ids: ids.clone(), state, user, note }).await?;
-    Ok(Json(json!({ "ids": ids })).into_response())
+    Ok(json_response(&MarkedEvents { ids }))
 }
 
 fn to_csv(rows: &[EventRow], history_unreachable: bool) -> String {

@@ -9,26 +9,16 @@ use crate::http::csv;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
 use crate::http::query::Query;
-use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::http::time_input::ClusterClock;
 use crate::ui::format_utc;
 use axum::extract::{Path, State};
+use elpis_api::modules::{Series, SeriesQuery};
 use elpis_monitor::graph::{Point, Window};
 use elpis_store::ModuleHistory;
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 
 /// Length of the time range when no start is given, in seconds.
 const DEFAULT_RANGE_S: i64 = 86_400;
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct SeriesQuery {
-    from: TimeInput,
-    to: TimeInput,
-    points: Option<u32>,
-    format: Option<String>,
-}
 
 pub(crate) async fn show(
     caller: Caller,
@@ -58,12 +48,24 @@ pub(crate) async fn show(
     if is_csv {
         return Ok(csv::response(&format!("module-{}.csv", row.module.id), &to_csv(&series)));
     }
-    Ok(json_response(&json!({
-        "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
-        "unit": row.module.unit, "from": from, "to": to, "points": series.graph.points(),
-        "stored": series.graph.samples.is_some(), "unknown": series.unknown, "p95": series.graph.p95,
-        "last": series.graph.last, "cut": series.truncated, "history_away": series.history_unavailable,
-    })))
+    let point =
+        |&Point { from, to, min, mean, max }: &Point| elpis_api::modules::Point { from, to, min, mean, max };
+    Ok(json_response(&Series {
+        id: row.module.id.0,
+        agent: row.agent,
+        module_type: row.module.module_type.name().to_owned(),
+        name: row.module.name,
+        unit: row.module.unit,
+        from,
+        to,
+        points: series.graph.points().iter().map(point).collect(),
+        stored: series.graph.samples.is_some(),
+        unknown: series.unknown,
+        p95: series.graph.p95,
+        last: series.graph.last,
+        truncated: series.truncated,
+        history_unreachable: series.history_unavailable,
+    }))
 }
 
 /// Returns the number of seconds within a point's interval during which the module was unknown.

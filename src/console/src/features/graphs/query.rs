@@ -1,7 +1,8 @@
 //! PURE: The options of a module's graph. All of them are encoded in the URL, so that a view can be shared.
 
 use crate::http::error::ApiError;
-use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::http::time_input::ClusterClock;
+use elpis_api::time::TimeInput;
 use elpis_monitor::graph::MAX_WINDOW_S;
 use elpis_monitor::time::{Unit, parse_duration_in};
 use jiff::tz::TimeZone;

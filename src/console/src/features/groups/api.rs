@@ -3,21 +3,26 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
-use axum::Json;
+use crate::http::json::{ApiResult, command_changes, json_response, parse_body, parse_settings};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::common::Deleted;
+use elpis_api::groups::AddedGroup;
 use elpis_store::{AddGroup, DeleteGroup, Group, SetGroup};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::sync::Arc;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let groups = caller.store(&app)?.groups().await?;
-    let name = |id| groups.iter().find(|group| group.id == id).map(|group| group.name.as_str());
-    let group = |group: &Group| json!({ "id": group.id.0, "name": group.name, "parent": name(group.parent) });
-    Ok(json_response(&groups.iter().map(group).collect()))
+    let name = |id| groups.iter().find(|group| group.id == id).map(|group| group.name.clone());
+    let group = |group: &Group| elpis_api::groups::Group {
+        id: group.id.0,
+        name: group.name.clone(),
+        parent: name(group.parent),
+    };
+    Ok(json_response(&groups.iter().map(group).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
@@ -27,7 +32,8 @@ pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
         .ok_or_else(|| ApiError::bad_request("a group needs a name, such as {\"name\": \"Web\"}"))?;
     let command = AddGroup { name, values };
     let id = caller.execute(&app, &command).await?.output;
-    Ok((StatusCode::CREATED, Json(json!({ "id": id.0, "name": command.name.trim() }))).into_response())
+    Ok((StatusCode::CREATED, json_response(&AddedGroup { id: id.0, name: command.name.trim().to_owned() }))
+        .into_response())
 }
 
 pub(crate) async fn set(
@@ -37,7 +43,7 @@ pub(crate) async fn set(
     body: Bytes,
 ) -> ApiResult {
     let command = SetGroup { group, values: parse_settings(&parse_body(&body)?)? };
-    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
+    Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
 }
 
 pub(crate) async fn delete(
@@ -46,5 +52,5 @@ pub(crate) async fn delete(
     Path(group): Path<String>,
 ) -> ApiResult {
     caller.execute_delete(&app, &DeleteGroup(group.clone())).await?;
-    Ok(Json(json!({ "deleted": group })).into_response())
+    Ok(json_response(&Deleted { deleted: group }))
 }

@@ -1,32 +1,23 @@
 //! API handlers for the history database, to which old samples and events are archived.
 
+use super::service::to_retention;
 use super::service::{COMMAND_INSPECT_TIMEOUT, Confirmations, configure, load_status, stop_archiving};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
+use crate::http::json::{ApiResult, command_changes, json_response, parse_body, parse_settings};
 use crate::http::query::Query;
-use axum::Json;
 use axum::extract::State;
-use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::common::ChangesWithNotice;
+use elpis_api::history::{HistoryFlags, HistoryOffQuery, HistoryTest};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::parse_bool;
 use elpis_store::{CommandResult, ReleaseRetentionHold, inspect_history};
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 
 pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     Ok(json_response(&load_status(&caller, &app).await?.2))
-}
-
-#[derive(Default, Deserialize)]
-pub(crate) struct HistoryFlags {
-    same_host: Option<String>,
-    anew: Option<String>,
-    take_over: Option<String>,
-    forget: Option<String>,
 }
 
 fn parse_flag(input: Option<&String>) -> Result<bool, ApiError> {
@@ -51,9 +42,8 @@ pub(crate) async fn set(
 /// Builds the response to a change: the changed objects, and a notice about any data still under the
 /// retention hold.
 async fn change_response(caller: &Caller, app: &App, result: &CommandResult<()>) -> ApiResult {
-    let mut response = command_json(result);
-    response["notice"] = caller.store(app)?.history_settings().await?.hold_notice().into();
-    Ok(Json(response).into_response())
+    let notice = caller.store(app)?.history_settings().await?.hold_notice();
+    Ok(json_response(&ChangesWithNotice { changes: command_changes(result), notice }))
 }
 
 pub(crate) async fn release_hold(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
@@ -75,16 +65,24 @@ pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Byte
         ));
     }
     let inspection = inspect_history(&history, COMMAND_INSPECT_TIMEOUT).await;
-    let mut json = json!(inspection);
-    json["url"] = history.url().into();
-    json["same_host"] = (inspection.reachable && inspection.host == store.host_name().await?).into();
-    Ok(json_response(&json))
+    Ok(json_response(&HistoryTest {
+        url: history.url(),
+        same_host: inspection.reachable && inspection.host == store.host_name().await?,
+        reachable: inspection.reachable,
+        server: inspection.server,
+        host: inspection.host,
+        prepared: inspection.prepared,
+        retention: to_retention(inspection.retention),
+        missing_privileges: inspection.missing_privileges,
+        statements: inspection.statements,
+        problem: inspection.problem,
+    }))
 }
 
 pub(crate) async fn off(
     caller: Caller,
     State(app): State<Arc<App>>,
-    Query(flags): Query<HistoryFlags>,
+    Query(flags): Query<HistoryOffQuery>,
 ) -> ApiResult {
     let result = stop_archiving(&caller, &app, parse_flag(flags.forget.as_ref())?).await?;
     change_response(&caller, &app, &result).await

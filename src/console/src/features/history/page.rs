@@ -8,10 +8,10 @@ use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::{ErrorPage, flash, form, format, format_utc};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use elpis_api::history::HistoryStatus;
 use elpis_monitor::SettingValues;
 use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, ReleaseRetentionHold};
 use maud::{Markup, html};
-use serde_json::Value;
 use std::sync::Arc;
 
 /// Name of the "same host" checkbox. Browsers submit a checkbox only if it is checked.
@@ -67,29 +67,24 @@ async fn render_page(
     Ok(view.render("History database", "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
-fn progress_panel(state: &Value) -> Markup {
-    let time = |at: &Value| match at.as_i64().unwrap_or(0) {
+fn progress_panel(state: &HistoryStatus) -> Markup {
+    let time = |at: i64| match at {
         0 => "none yet".to_owned(),
         at => format_utc(at, "before %Y-%m-%d %H:%M UTC"),
     };
-    let events = &state["events"];
-    let archives_events = state["event_days"] != 0 || events["rows"] != 0;
-    let problem = state["problem"].as_str().unwrap_or_default();
+    let (numbers, events, problem) = (&state.numbers, &state.events, &state.problem);
+    let archives_events = state.event_days != 0 || events.rows != 0;
     html! {
         (server_error_banner(problem))
         section.panel { header { h2 { "Progress" } } dl.facts.pad {
             dt { "Server" } dd { @if problem.is_empty() { "available" } @else { "unavailable" } }
-            @if let Some(nodes) = state["nodes"].as_array().filter(|nodes| !nodes.is_empty()) {
-                dt { "Nodes" } dd { @for (index, node) in nodes.iter().filter_map(Value::as_str).enumerate() {
-                    @if index > 0 { ", " } (node)
-                } }
-            }
-            dt { "Numeric samples copied" } dd { (state["rows"]) }
-            dt { "Data copied" } dd { (time(&state["copied_until"])) }
-            dt { "Data only in the history database" } dd { (time(&state["watermark"])) }
+            @if !state.nodes.is_empty() { dt { "Nodes" } dd { (state.nodes.join(", ")) } }
+            dt { "Numeric samples copied" } dd { (numbers.rows) }
+            dt { "Data copied" } dd { (time(numbers.copied_until)) }
+            dt { "Data only in the history database" } dd { (time(numbers.watermark)) }
             @if archives_events {
-                dt { "Events copied" } dd { (events["rows"]) ", " (time(&events["copied_until"])) }
-                dt { "Events only in the history database" } dd { (time(&events["watermark"])) }
+                dt { "Events copied" } dd { (events.rows) ", " (time(events.copied_until)) }
+                dt { "Events only in the history database" } dd { (time(events.watermark)) }
             }
         } }
     }

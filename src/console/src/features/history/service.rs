@@ -4,13 +4,14 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
+use elpis_api::history::{ArchiveProgress, HistoryStatus};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::apply_changes;
 use elpis_store::{
     CommandResult, HISTORY_RETENTION_SETTINGS, HistoryInspection, HistoryRetention, HistorySettings, Secret,
     SetHistory, claim_history, create_history_schema, inspect_history, set_history_retention,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -27,12 +28,12 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The lowest compatibility level at which nodes leave old samples for archiving instead of deleting them.
 const ARCHIVING_LEVEL: u16 = 2;
 
-/// Returns the history settings, the retention periods, and the status as JSON for the page and the API.
+/// Returns the history settings, the retention periods, and the status for the page and the API.
 /// Times are Unix seconds; 0 means never.
 pub(crate) async fn load_status(
     caller: &Caller,
     app: &App,
-) -> Result<(HistorySettings, HistoryRetention, Value), ApiError> {
+) -> Result<(HistorySettings, HistoryRetention, HistoryStatus), ApiError> {
     let store = caller.store(app)?;
     let history = store.history_settings().await?;
     let progress = store.history_progress(&history).await?;
@@ -40,7 +41,7 @@ pub(crate) async fn load_status(
         true => inspect_history(&history, READ_INSPECT_TIMEOUT).await,
         false => HistoryInspection::default(),
     };
-    let (numbers, texts, events) = (&progress.numbers, &progress.texts, &progress.events);
+
     let managed = match history.runs_on_nodes() {
         true => app.node.get().await.ok().and_then(|status| status.history.clone()),
         false => None,
@@ -57,19 +58,42 @@ pub(crate) async fn load_status(
         }
         _ => inspection.problem,
     };
-    let json = json!({
-        "here": history.runs_on_nodes(), "nodes": managed.map(|managed| managed.nodes()).unwrap_or_default(),
-        "configured": history.is_configured(), "moves": history.enabled, "url": history.url(), "days": history.days,
-        "step": history.batch_size, "delay": history.delay_s, "overlap": history.overlap_h,
-        "reachable": is_reachable, "problem": problem, "server": inspection.server,
-        "watermark": numbers.moved, "copied_until": numbers.copied, "rows": numbers.rows,
-        "deleted": numbers.deleted, "last_pass": numbers.ended, "text_days": history.text_days,
-        "texts": { "watermark": texts.moved, "copied_until": texts.copied, "rows": texts.rows, "deleted": texts.deleted },
-        "event_days": history.event_days, "paused": history.hold.paused, "notice": history.hold_notice(),
-        "events": { "watermark": events.moved, "copied_until": events.copied, "rows": events.rows, "deleted": events.deleted },
-        "keep": inspection.retention.numeric_days, "text_keep": inspection.retention.text_days, "event_keep": inspection.retention.event_days,
-    });
-    Ok((history, inspection.retention, json))
+    let [numbers, texts, events] =
+        [&progress.numbers, &progress.texts, &progress.events].map(|state| ArchiveProgress {
+            watermark: state.moved,
+            copied_until: state.copied,
+            rows: state.rows,
+            deleted: state.deleted,
+        });
+    let status = HistoryStatus {
+        configured: history.is_configured(),
+        managed: history.runs_on_nodes(),
+        nodes: managed.map(|managed| managed.nodes()).unwrap_or_default(),
+        archiving: history.enabled,
+        paused: history.hold.paused,
+        notice: history.hold_notice(),
+        url: history.url(),
+        reachable: is_reachable,
+        problem,
+        server: inspection.server,
+        days: history.days,
+        text_days: history.text_days,
+        event_days: history.event_days,
+        batch_size: history.batch_size,
+        delay_s: history.delay_s,
+        overlap_h: history.overlap_h,
+        last_pass: progress.numbers.ended,
+        numbers,
+        texts,
+        events,
+        retention: to_retention(inspection.retention),
+    };
+    Ok((history, inspection.retention, status))
+}
+
+pub(super) fn to_retention(retention: HistoryRetention) -> elpis_api::history::HistoryRetention {
+    let HistoryRetention { numeric_days, text_days, event_days } = retention;
+    elpis_api::history::HistoryRetention { numeric_days, text_days, event_days }
 }
 
 /// Explicit confirmations for configurations that would otherwise be rejected as likely mistakes.

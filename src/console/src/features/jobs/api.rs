@@ -4,36 +4,30 @@ use super::service::load_jobs;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::json::{ApiResult, json_response, parse_body};
-use axum::Json;
 use axum::extract::{Path, State};
-use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::jobs::{HousekeepingRequest, HousekeepingRun, Job, JobRun};
 use elpis_store::{JobRow, RunHousekeeping, RunJob};
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let job = |job: &JobRow| {
-        json!({
-            "name": job.name, "description": job.description, "node": job.node, "state": job.state.as_str(),
-            "started": job.started, "took_ms": job.duration_ms, "result": job.result, "next_run": job.next_run,
-            "asked": job.requested_at,
-        })
+    let job = |job: &JobRow| Job {
+        name: job.name.clone(),
+        description: job.description.clone(),
+        node: job.node.clone(),
+        state: job.state.as_str().to_owned(),
+        started: job.started,
+        duration_ms: job.duration_ms,
+        result: job.result.clone(),
+        next_run: job.next_run,
+        requested_at: job.requested_at,
     };
-    Ok(json_response(&load_jobs(&caller, &app).await?.iter().map(job).collect()))
+    Ok(json_response(&load_jobs(&caller, &app).await?.iter().map(job).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn run(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> ApiResult {
     caller.execute(&app, &RunJob(name.clone())).await?;
-    Ok(Json(json!({ "run": name })).into_response())
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct HousekeepingRequest {
-    force: bool,
-    no_compaction: bool,
+    Ok(json_response(&JobRun { run: name }))
 }
 
 /// `POST /api/v1/housekeeping`: starts housekeeping and returns the names of the started jobs. The job list
@@ -41,5 +35,5 @@ struct HousekeepingRequest {
 pub(crate) async fn run_housekeeping(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let HousekeepingRequest { force, no_compaction } = parse_body(&body)?;
     let result = caller.execute(&app, &RunHousekeeping { compaction: !no_compaction, force }).await?;
-    Ok(Json(json!({ "jobs": result.output })).into_response())
+    Ok(json_response(&HousekeepingRun { jobs: result.output.into_iter().map(str::to_owned).collect() }))
 }

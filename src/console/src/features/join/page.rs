@@ -1,6 +1,6 @@
 //! The "Add a node" page: lists the machines that are waiting to join, and accepts one by its join code.
 
-use super::service::{JoinRequest, start_join};
+use super::service::start_join;
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::query::Query;
@@ -9,6 +9,8 @@ use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, labelled_badge};
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
+use elpis_api::SecretString;
+use elpis_api::cluster::JoinRequest;
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -34,7 +36,7 @@ pub(crate) async fn submit(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<JoinForm>,
 ) -> Result<Response, ErrorPage> {
-    let request = JoinRequest { address: form.address, words: form.words };
+    let request = JoinRequest { address: form.address, join_code: SecretString(form.words) };
     Ok(match start_join(&view.caller, &app, &request).await {
         // The cluster page updates live and shows the progress of the join.
         Ok(_) => Redirect::to("/cluster").into_response(),

@@ -4,18 +4,11 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use serde::Deserialize;
+use elpis_api::cluster::JoinRequest;
 use serde_json::{Value, json};
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct JoinRequest {
-    pub(crate) address: String,
-    pub(crate) words: String,
-}
-
 pub(crate) async fn start_join(caller: &Caller, app: &App, request: &JoinRequest) -> Result<Value, ApiError> {
-    let body = json!({ "address": request.address, "words": request.words });
+    let body = json!({ "address": request.address, "words": request.join_code });
     // Audit only the first word of the address: mistyped input may contain anything, including the join code.
     let address: String =
         request.address.split_whitespace().next().unwrap_or_default().chars().take(64).collect();

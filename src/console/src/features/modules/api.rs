@@ -6,22 +6,23 @@ use crate::auth::Caller;
 use crate::features::agents;
 use crate::http::error::ApiError;
 use crate::http::json::{
-    ApiResult, MAX_ROWS, changes_json, command_json, json_response, parse_body, parse_settings,
+    ApiResult, MAX_ROWS, command_changes, json_response, list_changes, parse_body, parse_settings,
 };
 use crate::http::query::Query;
-use crate::http::time_input::{ClusterClock, TimeInput};
-use axum::Json;
+use crate::http::time_input::ClusterClock;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
-use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::common::BulkChanges;
+use elpis_api::modules::{
+    AgentQuery, BulkSetRequest, DeletedModule, HistoryQuery, Module, ModuleDetail, ModuleRun, Sample,
+    SampleValue, ThresholdPreview,
+};
 use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
 use elpis_monitor::{ModuleId, SettingValues};
 use elpis_store::{
     DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ServerKind, SetModules, SettingsUpdate,
 };
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) async fn list(
@@ -34,15 +35,22 @@ pub(crate) async fn list(
         .await?
         .map(|row| row.agent.id);
     let rows = store.modules(&ModuleFilter { agent, ..ModuleFilter::default() }).await?;
-    Ok(json_response(&rows.iter().map(module_json).collect()))
+    Ok(json_response(&rows.iter().map(to_module).collect::<Vec<_>>()))
 }
 
-fn module_json(row: &ModuleRow) -> Value {
-    json!({
-        "id": row.module.id.0, "agent": row.agent, "name": row.module.name, "type": row.module.module_type.name(),
-        "status": row.state.status.as_str(), "value": row.state.data, "timestamp": row.state.timestamp,
-        "running_by": row.running_by, "remark": row.state.last_error, "alert_fired": row.fired,
-    })
+fn to_module(row: &ModuleRow) -> Module {
+    Module {
+        id: row.module.id.0,
+        agent: row.agent.clone(),
+        name: row.module.name.clone(),
+        module_type: row.module.module_type.name().to_owned(),
+        status: row.state.status.as_str().to_owned(),
+        value: row.state.data.clone(),
+        timestamp: row.state.timestamp,
+        running_by: row.running_by.clone(),
+        remark: row.state.last_error.clone(),
+        alert_fired: row.fired,
+    }
 }
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
@@ -50,18 +58,8 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): 
     let readable = MODULE_SETTINGS
         .iter()
         .filter(|one| (one.applies_to)(&row.module) && one.field_type != FieldType::Secret);
-    let mut response = module_json(&row);
-    response["settings"] =
-        readable.map(|one| (one.name.to_owned(), Value::from((one.get)(&row.module)))).collect();
-    Ok(json_response(&response))
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct HistoryQuery {
-    from: TimeInput,
-    to: TimeInput,
-    limit: Option<u32>,
+    let settings = readable.map(|one| (one.name.to_owned(), (one.get)(&row.module))).collect();
+    Ok(json_response(&ModuleDetail { module: to_module(&row), settings }))
 }
 
 /// Returns a module's stored samples, newest first.
@@ -83,11 +81,14 @@ pub(crate) async fn history(
         )));
     }
     let (rows, history_unreachable) = store.newest_with_status(&module, (from, to), limit).await?;
-    let value = |(at, value): &(i64, elpis_monitor::Value)| match value {
-        elpis_monitor::Value::Number(number) => json!({ "timestamp": at, "value": number }),
-        elpis_monitor::Value::Text(text) => json!({ "timestamp": at, "value": text }),
+    let sample = |(timestamp, value): (i64, elpis_monitor::Value)| {
+        let value = match value {
+            elpis_monitor::Value::Number(number) => SampleValue::Number(number),
+            elpis_monitor::Value::Text(text) => SampleValue::Text(text),
+        };
+        Sample { timestamp, value }
     };
-    let mut response = json_response(&rows.iter().map(value).collect());
+    let mut response = json_response(&rows.into_iter().map(sample).collect::<Vec<_>>());
     if let (Ok(summary), false) = (HeaderValue::try_from(clock.format_range(range)), range == (None, None)) {
         response.headers_mut().insert("x-time-range", summary);
     }
@@ -107,7 +108,8 @@ pub(crate) async fn preview(
 ) -> ApiResult {
     let store = caller.store(&app)?;
     let row = find_by_id(&store, parse_module_id(&id)?).await?;
-    Ok(Json(preview_thresholds(&store, &row, &settings, app.now()).await?).into_response())
+    let preview = preview_thresholds(&store, &row, &settings, app.now()).await?;
+    Ok(json_response(&ThresholdPreview { critical: preview.critical, warning: preview.warning }))
 }
 
 /// Changes the settings of one module.
@@ -118,24 +120,7 @@ pub(crate) async fn set(
     body: Bytes,
 ) -> ApiResult {
     let change = SettingsUpdate::new(parse_module_id(&id)?, parse_settings(&parse_body(&body)?)?);
-    Ok(Json(command_json(&caller.execute(&app, &SetModules(vec![change])).await?)).into_response())
-}
-
-/// A request to change several modules, selected by ID or by name pattern.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BulkSetRequest {
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    agent: String,
-    #[serde(default)]
-    checks: bool,
-    #[serde(default)]
-    ids: Vec<u32>,
-    settings: Value,
-    #[serde(default)]
-    dry_run: bool,
+    Ok(json_response(&command_changes(&caller.execute(&app, &SetModules(vec![change])).await?)))
 }
 
 pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
@@ -165,27 +150,21 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         )));
     }
     let command = SetModules(agents::service::changes(ids.iter().copied(), &settings));
-    let mut response = match request.dry_run {
-        true => changes_json(&caller.dry_run(&app, &command).await?.affected),
-        false => command_json(&caller.execute(&app, &command).await?),
+    let changes = match request.dry_run {
+        true => list_changes(&caller.dry_run(&app, &command).await?.affected),
+        false => command_changes(&caller.execute(&app, &command).await?),
     };
-    response["matched"] = ids.len().into();
-    Ok(Json(response).into_response())
+    Ok(json_response(&BulkChanges { changes, matched: ids.len() }))
 }
 
 pub(crate) async fn run(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let id = parse_module_id(&id)?;
     caller.execute(&app, &RunCheck(id)).await?;
-    Ok(Json(json!({ "run": id.0 })).into_response())
+    Ok(json_response(&ModuleRun { run: id.0 }))
 }
 
 pub(crate) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let id = parse_module_id(&id)?;
     caller.execute_delete(&app, &DeleteModule(id)).await?;
-    Ok(Json(json!({ "deleted": id.0 })).into_response())
-}
-
-#[derive(Deserialize)]
-pub(crate) struct AgentQuery {
-    agent: Option<String>,
+    Ok(json_response(&DeletedModule { deleted: id.0 }))
 }

@@ -4,32 +4,33 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::features::modules::service::parse_module_id;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, MAX_ROWS, command_json, json_response};
+use crate::http::json::{ApiResult, MAX_ROWS, command_changes, json_response};
 use crate::http::query::Query;
-use axum::Json;
 use axum::extract::{Path, State};
-use axum::response::IntoResponse;
+use elpis_api::alerts::{Notification, NotificationQuery};
 use elpis_store::{NotificationFilter, NotificationRow, ReviewNotification};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
-#[derive(Deserialize)]
-pub(crate) struct NotificationQuery {
-    state: Option<String>,
-    module: Option<String>,
-    before: Option<u64>,
-    limit: Option<u32>,
-}
-
-fn notification_json(notification: &NotificationRow) -> Value {
-    json!({
-        "id": notification.id, "way": notification.channel, "kind": notification.kind.as_str(), "agent": notification.payload.agent,
-        "module": notification.payload.module, "id_module": notification.module.0, "status": notification.payload.status.as_str(),
-        "state": notification.state, "queued_ms": notification.queued_ms, "sent_ms": notification.sent_ms, "tries": notification.attempts,
-        "possible_repeat": notification.repeated, "result": notification.result, "modules": notification.module_count,
-        "rule": notification.payload.rule, "priority": notification.payload.priority,
-    })
+fn to_notification(notification: &NotificationRow) -> Notification {
+    Notification {
+        id: notification.id,
+        channel: notification.channel.clone(),
+        way: notification.channel.clone(),
+        kind: notification.kind.as_str().to_owned(),
+        agent: notification.payload.agent.clone(),
+        module: notification.payload.module.clone(),
+        module_id: notification.module.0,
+        status: notification.payload.status.as_str().to_owned(),
+        state: notification.state.clone(),
+        queued_ms: notification.queued_ms,
+        sent_ms: notification.sent_ms,
+        attempts: notification.attempts,
+        possible_repeat: notification.repeated,
+        result: notification.result.clone(),
+        modules: notification.module_count,
+        rule: notification.payload.rule.clone(),
+        priority: notification.payload.priority.clone(),
+    }
 }
 
 pub(crate) async fn list(
@@ -45,7 +46,7 @@ pub(crate) async fn list(
         limit: query.limit.unwrap_or(100).clamp(1, MAX_ROWS),
     };
     let rows = caller.store(&app)?.notifications(&filter).await?;
-    Ok(json_response(&rows.iter().map(notification_json).collect()))
+    Ok(json_response(&rows.iter().map(to_notification).collect::<Vec<_>>()))
 }
 
 /// Parses a notification ID from a URL path.
@@ -55,7 +56,7 @@ fn parse_notification_id(input: &str) -> Result<u64, ApiError> {
 
 pub(crate) async fn resend(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let command = ReviewNotification::Resend(parse_notification_id(&id)?, app.now_ms());
-    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
+    Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
 }
 
 pub(crate) async fn dismiss(
@@ -64,5 +65,5 @@ pub(crate) async fn dismiss(
     Path(id): Path<String>,
 ) -> ApiResult {
     let command = ReviewNotification::Dismiss(parse_notification_id(&id)?);
-    Ok(Json(command_json(&caller.execute(&app, &command).await?)).into_response())
+    Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
 }

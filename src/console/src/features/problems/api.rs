@@ -7,53 +7,69 @@ use crate::features::modules::service::parse_module_id;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response, parse_body};
 use crate::http::query::Query;
-use crate::http::time_input::{ClusterClock, TimeInput};
-use axum::Json;
+use crate::http::time_input::ClusterClock;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::problems::{AckRequest, Acknowledged, Paging, ProblemNotification, Unacknowledged};
 use elpis_store::{Acknowledge, FiredAlert, NotificationRow, Problem, ProblemQuery, Unacknowledge};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The maximum and default number of problems in one response.
 const MAX_LIMIT: u32 = 10_000;
 
-pub(crate) fn notification_json(notification: &NotificationRow) -> Value {
+fn to_notification(notification: &NotificationRow) -> ProblemNotification {
     let at = if notification.sent_ms > 0 { notification.sent_ms } else { notification.due_ms };
     let (recipient, channel_type) = if notification.to.is_empty() {
         (&notification.channel, "webhook")
     } else {
         (&notification.to, "mail")
     };
-    json!({
-        "who": recipient, "way": channel_type, "at": at.div_euclid(1000), "result": notification.state, "answer": notification.result,
-        "about": notification.kind.as_str(), "possible_repeat": notification.repeated,
-    })
+    ProblemNotification {
+        recipient: recipient.clone(),
+        channel: channel_type.to_owned(),
+        way: channel_type.to_owned(),
+        at: at.div_euclid(1000),
+        state: notification.state.clone(),
+        response: notification.result.clone(),
+        kind: notification.kind.as_str().to_owned(),
+        possible_repeat: notification.repeated,
+    }
 }
 
-fn problem_json(problem: &Problem) -> Value {
-    let alert = |FiredAlert { rule, priority, condition, since, standby }: &FiredAlert| json!({ "rule": rule, "priority": priority, "when": condition, "since": since, "standby": standby });
+fn to_problem(problem: &Problem) -> elpis_api::problems::Problem {
+    let alert = |alert: &FiredAlert| elpis_api::problems::FiredAlert {
+        rule: alert.rule.clone(),
+        priority: alert.priority.to_owned(),
+        condition: alert.condition.clone(),
+        since: alert.since,
+        standby: alert.standby,
+    };
+    let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
     let owner = problem.acknowledgement.as_ref();
-    let module = Some(&problem.module).filter(|name| !name.is_empty());
-    json!({
-        "id": problem.modules.first().map(|id| id.0), "agent": problem.agent_name, "alias": problem.agent_alias,
-        "group": problem.group, "module": module, "modules": problem.modules.len(), "status": problem.status_name(),
-        "since": problem.since, "value": problem.value.0, "shown": problem.value.1, "limit": problem.threshold,
-        "remark": problem.remark, "acknowledged_by": owner.map(|owner| &owner.user), "note": owner.map(|owner| &owner.note),
-        "until": owner.map(|owner| owner.until).filter(|until| *until > 0),
-        "held_back_by": Some(&problem.suppressed_by).filter(|why| !why.is_empty()),
-        "priority": problem.alerts.first().map(|alert| alert.priority),
-        "alerts": problem.alerts.iter().map(alert).collect::<Vec<_>>(),
-        "told": problem.notifications.iter().map(notification_json).collect::<Vec<_>>(),
-    })
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Paging {
-    limit: Option<u32>,
-    offset: Option<u32>,
+    let notified: Vec<_> = problem.notifications.iter().map(to_notification).collect();
+    elpis_api::problems::Problem {
+        id: problem.modules.first().map(|id| id.0),
+        agent: problem.agent_name.clone(),
+        alias: problem.agent_alias.clone(),
+        group: problem.group.clone(),
+        module: non_empty(&problem.module),
+        modules: problem.modules.len(),
+        status: problem.status_name().to_owned(),
+        since: problem.since,
+        value: problem.value.0.clone(),
+        formatted_value: problem.value.1.clone(),
+        threshold: problem.threshold.clone(),
+        remark: problem.remark.clone(),
+        acknowledged_by: owner.map(|owner| owner.user.clone()),
+        note: owner.map(|owner| owner.note.clone()),
+        until: owner.map(|owner| owner.until).filter(|until| *until > 0),
+        suppressed_by: non_empty(&problem.suppressed_by),
+        priority: problem.alerts.first().map(|alert| alert.priority.to_owned()),
+        alerts: problem.alerts.iter().map(alert).collect(),
+        told: notified.clone(),
+        notified,
+    }
 }
 
 /// Lists the problems. The `X-Total-Count` header holds the total number, and `Link` points to the next page
@@ -77,19 +93,8 @@ pub(crate) async fn list(
     let next = offset as usize + page.problems.len();
     let link = (next < page.total())
         .then(|| [("link", format!("</api/v1/problems?limit={limit}&offset={next}>; rel=\"next\""))]);
-    let body = json_response(&page.problems.iter().map(problem_json).collect());
+    let body = json_response(&page.problems.iter().map(to_problem).collect::<Vec<_>>());
     Ok(([("x-total-count", page.total().to_string())], link, body).into_response())
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-struct AckRequest {
-    note: String,
-    /// End of the acknowledgement; empty or 0 means until the problem is resolved.
-    until: TimeInput,
-    /// Alternative to `until`: a duration from now, such as `2 h`.
-    #[serde(rename = "for")]
-    length: TimeInput,
 }
 
 pub(crate) async fn acknowledge(
@@ -108,8 +113,7 @@ pub(crate) async fn acknowledge(
     let until = Some(until).filter(|until| *until > 0);
     let end = until.map_or_else(|| "it is resolved or gets worse".to_owned(), |until| clock.format(until));
     let summary = format!("no notifications until {end}");
-    Ok(Json(json!({ "id": id.0, "acknowledged_by": user, "until": until, "summary": summary }))
-        .into_response())
+    Ok(json_response(&Acknowledged { id: id.0, acknowledged_by: user, until, summary }))
 }
 
 pub(crate) async fn unacknowledge(
@@ -120,5 +124,5 @@ pub(crate) async fn unacknowledge(
     let id = parse_module_id(&id)?;
     let modules = caller.store(&app)?.modules_of_problems(&[id], app.now()).await?;
     caller.execute(&app, &Unacknowledge(modules)).await?;
-    Ok(Json(json!({ "id": id.0, "acknowledged_by": null })).into_response())
+    Ok(json_response(&Unacknowledged { id: id.0, acknowledged_by: None }))
 }

@@ -8,13 +8,14 @@ use crate::auth::sign_in::safe_redirect_path;
 use crate::features::restore;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
-use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::http::time_input::ClusterClock;
 use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::Pager;
 use crate::ui::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge, relative_time, url_encode};
 use axum::extract::State;
 use axum::response::Response;
+use elpis_api::time::TimeInput;
 use elpis_monitor::ModuleId;
 use elpis_store::{
     Acknowledge, Attention, NotificationRow, Overview, Problem, ProblemPage, ProblemQuery, Unacknowledge,

@@ -1,7 +1,8 @@
 //! Logic for current problems that the API and the pages share.
 
 use crate::http::error::ApiError;
-use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::http::time_input::{ClusterClock, ParseDuration};
+use elpis_api::time::TimeInput;
 use elpis_monitor::time::{Direction, Unit};
 use elpis_store::{ScopedStore, StoreError};
 

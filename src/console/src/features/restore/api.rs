@@ -1,28 +1,29 @@
 //! API handlers that show and resume the activities paused by a restore.
 
-use super::service::ResumeRequest;
+use super::service::resume_command;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::http::json::{ApiResult, command_json, json_response, parse_body};
+use crate::http::json::{ApiResult, command_changes, json_response, parse_body};
 use axum::extract::State;
 use bytes::Bytes;
-use elpis_store::ResumeAfterRestore;
-use serde_json::json;
+use elpis_api::common::ChangesWithNotice;
+use elpis_api::restore::{RestoreStatus, ResumeRequest};
 use std::sync::Arc;
 
 pub(crate) async fn status(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let pause = caller.store(&app)?.restore_pause().await?;
-    Ok(json_response(&json!({
-        "heartbeat_paused": pause.heartbeat, "held_notifications": pause.notifications, "notice": pause.notice(),
-    })))
+    Ok(json_response(&RestoreStatus {
+        heartbeat_paused: pause.heartbeat,
+        held_notifications: pause.notifications,
+        notice: pause.notice(),
+    }))
 }
 
 pub(crate) async fn resume(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let request: ResumeRequest = if body.is_empty() { ResumeRequest::default() } else { parse_body(&body)? };
-    let mut response = command_json(&caller.execute(&app, &ResumeAfterRestore(request.notifications)).await?);
+    let changes = command_changes(&caller.execute(&app, &resume_command(&request)).await?);
     let store = caller.store(&app)?;
     let notices = [store.restore_pause().await?.notice(), store.history_settings().await?.hold_notice()];
-    response["notice"] =
-        notices.into_iter().flatten().reduce(|first, second| format!("{first} {second}")).into();
-    Ok(json_response(&response))
+    let notice = notices.into_iter().flatten().reduce(|first, second| format!("{first} {second}"));
+    Ok(json_response(&ChangesWithNotice { changes, notice }))
 }

@@ -1,6 +1,6 @@
 //! The banner that shows what a restore has paused, with the buttons that resume it.
 
-use super::service::ResumeRequest;
+use super::service::resume_command;
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::ui::format::with_code;
@@ -8,7 +8,8 @@ use crate::ui::layout::View;
 use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_store::{ResumeAfterRestore, ScopedStore};
+use elpis_api::restore::ResumeRequest;
+use elpis_store::ScopedStore;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -40,8 +41,5 @@ pub(crate) async fn resume(
     State(app): State<Arc<App>>,
     CsrfForm(request): CsrfForm<ResumeRequest>,
 ) -> Result<Response, ErrorPage> {
-    Ok(flash::redirect_after_save(
-        "/",
-        &view.caller.execute(&app, &ResumeAfterRestore(request.notifications)).await?,
-    ))
+    Ok(flash::redirect_after_save("/", &view.caller.execute(&app, &resume_command(&request)).await?))
 }

@@ -1,10 +1,12 @@
-//! Logic for the activities that a restore pauses that the API and the pages share.
+//! The command that resumes the activities paused by a restore.
 
-use elpis_store::RestoredNotifications;
-use serde::Deserialize;
+use elpis_api::restore::{RestoredNotifications, ResumeRequest};
+use elpis_store::ResumeAfterRestore;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ResumeRequest {
-    pub(crate) notifications: RestoredNotifications,
+pub(super) fn resume_command(request: &ResumeRequest) -> ResumeAfterRestore {
+    ResumeAfterRestore(match request.notifications {
+        RestoredNotifications::Keep => elpis_store::RestoredNotifications::Keep,
+        RestoredNotifications::Resend => elpis_store::RestoredNotifications::Resend,
+        RestoredNotifications::Dismiss => elpis_store::RestoredNotifications::Dismiss,
+    })
 }

@@ -1,27 +1,25 @@
 //! API handlers for data retention and manual purges.
 
-use super::service::{PurgeRequest, prepare_purge, save};
+use super::service::{prepare_purge, save};
 use crate::app::App;
 use crate::auth::Caller;
-use crate::http::json::{ApiResult, parse_body};
-use axum::Json;
+use crate::http::json::{ApiResult, json_response, parse_body};
 use axum::extract::State;
-use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::database::{PurgeRequest, PurgeSummary, Retention};
 use elpis_store::ScopedStore;
-use serde_json::json;
 use std::sync::Arc;
 
 async fn retention_response(store: &ScopedStore) -> ApiResult {
     let (retention, compaction) = (store.retention().await?, store.compaction().await?);
-    let mut response = json!({
-        "samples": retention.samples, "texts": retention.texts, "events": retention.events,
-        "compact_after": compaction.days, "compact_step": compaction.step_h,
-    });
-    if let Some(notice) = store.history_settings().await?.hold_notice() {
-        response["notice"] = notice.into();
-    }
-    Ok(Json(response).into_response())
+    Ok(json_response(&Retention {
+        samples: retention.samples,
+        texts: retention.texts,
+        events: retention.events,
+        compact_after: compaction.days,
+        compact_step: compaction.step_h,
+        notice: store.history_settings().await?.hold_notice(),
+    }))
 }
 
 /// `GET /api/v1/retention`: returns the retention in days; 0 means forever.
@@ -44,9 +42,13 @@ pub(crate) async fn purge(caller: Caller, State(app): State<Arc<App>>, body: Byt
         caller.execute(&app, &command).await?;
     }
     let count = command.counts;
-    Ok(Json(json!({
-        "of": command.description, "older_than": command.days, "numbers": count.numbers, "texts": count.texts, "events": count.events,
-        "kinds": count.descriptions(), "begins": is_started,
+    Ok(json_response(&PurgeSummary {
+        selection: command.description,
+        older_than: command.days,
+        numbers: count.numbers,
+        texts: count.texts,
+        events: count.events,
+        descriptions: count.descriptions(),
+        started: is_started,
     }))
-    .into_response())
 }

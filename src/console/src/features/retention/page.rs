@@ -1,15 +1,16 @@
 //! The Retention page: retention periods, downsampling, and manual purging of old data.
 
-use super::service::{PurgeRequest, RetentionRequest, prepare_purge, save};
+use super::service::{prepare_purge, save};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
-use crate::http::time_input::TimeInput;
 use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, flash, format, labelled_badge};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use elpis_api::database::{PurgeRequest, RetentionRequest};
+use elpis_api::time::TimeInput;
 use elpis_monitor::ModuleType;
 use elpis_store::{
     CompactionSettings, CompactionSkipReason, RequestPurge, Retention, ScopedStore, StoreError,

@@ -3,26 +3,15 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::time_input::TimeInput;
+use crate::http::time_input::ParseDuration;
+use elpis_api::database::{PurgeRequest, RetentionRequest};
+use elpis_api::time::TimeInput;
 use elpis_monitor::ModuleType;
 use elpis_monitor::time::Unit;
 use elpis_store::{Command, PurgeSelection, RequestPurge, Retention, SetCompaction, SetRetention};
-use serde::Deserialize;
 
 /// Maximum retention, in days.
 pub(crate) const MAX_DAYS: u32 = 36_500;
-
-/// A request to change retention. Values without a unit are days, or hours for the downsampling step. Omitted
-/// values are left unchanged.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct RetentionRequest {
-    pub(crate) samples: TimeInput,
-    pub(crate) texts: TimeInput,
-    pub(crate) events: TimeInput,
-    pub(crate) compact_after: TimeInput,
-    pub(crate) compact_step: TimeInput,
-}
 
 pub(crate) async fn save(caller: &Caller, app: &App, request: &RetentionRequest) -> Result<(), ApiError> {
     let store = caller.store(app)?;
@@ -50,17 +39,6 @@ pub(crate) async fn save(caller: &Caller, app: &App, request: &RetentionRequest)
         caller.execute(app, &downsampling).await?;
     }
     Ok(())
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct PurgeRequest {
-    pub(crate) agent: String,
-    pub(crate) group: String,
-    #[serde(rename = "type")]
-    pub(crate) kind: String,
-    pub(crate) older_than: TimeInput,
-    pub(crate) dry_run: bool,
 }
 
 /// Resolves the selection, counts the affected rows and returns the purge command.

@@ -5,24 +5,18 @@ use crate::auth::Caller;
 use crate::http::error::ApiError;
 use crate::http::json::ApiResult;
 use crate::http::query::Query;
-use crate::http::time_input::{ClusterClock, TimeInput};
+use crate::http::time_input::ClusterClock;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde::Deserialize;
+use elpis_api::checks::RunHistoryReport;
+use elpis_api::time::TimeRangeQuery;
 use std::sync::Arc;
 
 /// Runs scheduled within this many seconds may not have reached the run history yet.
 const RUN_HISTORY_LAG_S: i64 = 30;
 /// Retention of the run history, in seconds. Older runs have been deleted and would count as missed.
 const RUN_HISTORY_RETENTION_S: i64 = 7 * 86_400;
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct TimeRangeQuery {
-    from: TimeInput,
-    to: TimeInput,
-}
 
 pub(crate) async fn check(
     caller: Caller,
@@ -41,5 +35,15 @@ pub(crate) async fn check(
         return Err(ApiError::bad_request(format!("the time range ends ({to}) before it begins ({from})")));
     }
     let report = store.check_run_history(from, to).await?;
+    let report = RunHistoryReport {
+        from: report.from,
+        to: report.to,
+        due: report.due,
+        recorded: report.recorded,
+        missed: report.missed,
+        recorded_twice: report.recorded_twice,
+        longest_gap_ms: report.longest_gap_ms,
+        by_node: report.by_node,
+    };
     Ok(Json(report).into_response())
 }

@@ -3,33 +3,29 @@
 use super::service::save;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::http::json::{ApiResult, command_json, json_response, parse_body, parse_settings};
-use axum::Json;
+use crate::http::json::{ApiResult, command_changes, json_response, parse_body, parse_settings};
 use axum::extract::State;
-use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::settings::GeneralSettings;
 use elpis_monitor::setting::FieldType;
+use elpis_store::Secret;
 use elpis_store::{GENERAL_SETTINGS, SettingsUpdate};
-use serde_json::Value;
 use std::sync::Arc;
 
 /// Returns all settings except secrets, for which it reports only whether they are set.
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
     let general = caller.store(&app)?.general_settings().await?;
     let readable = GENERAL_SETTINGS.iter().filter(|setting| setting.field_type != FieldType::Secret);
-    let mut json: Value =
-        readable.map(|setting| (setting.name.to_owned(), Value::from((setting.get)(&general)))).collect();
-    for (name, secret) in [
-        ("agents_password_is_set", &general.agents_password),
-        ("s3_secret_key_is_set", &general.s3_secret_key),
-        ("sftp_key_is_set", &general.sftp_key),
-    ] {
-        json[name] = if secret.expose().is_empty() { "no" } else { "yes" }.into();
-    }
-    Ok(json_response(&json))
+    let is_set = |secret: &Secret| if secret.expose().is_empty() { "no" } else { "yes" }.to_owned();
+    Ok(json_response(&GeneralSettings {
+        settings: readable.map(|setting| (setting.name.to_owned(), (setting.get)(&general))).collect(),
+        agents_password_is_set: is_set(&general.agents_password),
+        s3_secret_key_is_set: is_set(&general.s3_secret_key),
+        sftp_key_is_set: is_set(&general.sftp_key),
+    }))
 }
 
 pub(crate) async fn set(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let change = SettingsUpdate::new((), parse_settings(&parse_body(&body)?)?);
-    Ok(Json(command_json(&save(&caller, &app, change).await?)).into_response())
+    Ok(json_response(&command_changes(&save(&caller, &app, change).await?)))
 }

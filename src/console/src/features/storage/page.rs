@@ -1,13 +1,14 @@
 //! The Storage page: the size of the database, the time until each disk is full, and the next data to be
 //! deleted.
 
-use super::service::{Disk, Storage};
+use super::service::Storage;
 use crate::app::App;
 use crate::ui::count_of;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, ellipsize, format_utc, labelled_badge, relative_time};
 use axum::extract::State;
 use axum::response::Response;
+use elpis_api::database::Disk;
 use elpis_monitor::format::format_size;
 use elpis_store::{JobRow, JobState, TableSize};
 use maud::{Markup, html};

@@ -4,6 +4,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use crate::node_status;
+use elpis_api::database::Disk;
 use elpis_store::{DatabaseDiagnostics, Retention, SampleSizes};
 
 pub(crate) struct Storage {
@@ -15,14 +16,6 @@ pub(crate) struct Storage {
     /// Unix time of the oldest numeric samples that retention may delete; `None` if it deletes none.
     retention_start: Option<i64>,
     pub(crate) disks: Vec<Disk>,
-}
-
-/// The disk of a node that holds a database replica.
-pub(crate) struct Disk {
-    pub(crate) node: String,
-    pub(crate) free_bytes: u64,
-    /// Days until the disk is full; `None` if not known yet or if it will never fill up.
-    pub(crate) days_left: Option<i64>,
 }
 
 impl Storage {

@@ -10,15 +10,9 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use serde::Deserialize;
+use elpis_api::cluster::DownloadRequest;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct DownloadRequest {
-    url: Option<String>,
-}
 
 /// `POST /api/v1/update/fetch {"url": "https://…/elpis-VERSION.iso"}`. Without a body, uses this machine's
 /// configured update URL.

@@ -1,45 +1,41 @@
 //! API handlers for console users.
 
-use super::service::{AddUserRequest, add_one, delete_one, parse_role, set_role};
+use super::service::{add_one, delete_one, parse_role, set_role};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::auth::password::{given_or_generated, set_password};
 use crate::auth::sessions::role;
 use crate::auth::sign_in::PasswordOrigin;
 use crate::http::json::{ApiResult, json_response, parse_body};
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use elpis_api::SecretString;
+use elpis_api::common::Deleted;
+use elpis_api::users::{
+    AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetRoleRequest, User, UserRole,
+};
 use elpis_store::UserRow;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    let user = |user: &UserRow| {
-        json!({
-            "name": user.name, "full_name": user.full_name, "role": role(user.is_admin).as_str(),
-            "last_sign_in": user.last_connect,
-        })
+    let user = |user: &UserRow| User {
+        name: user.name.clone(),
+        full_name: user.full_name.clone(),
+        role: role(user.is_admin).as_str().to_owned(),
+        last_sign_in: user.last_connect,
     };
-    Ok(json_response(&caller.store(&app)?.users().await?.iter().map(user).collect()))
+    Ok(json_response(&caller.store(&app)?.users().await?.iter().map(user).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let request: AddUserRequest = parse_body(&body)?;
-    let mut response = json!({ "user": request.name, "role": parse_role(request.role.as_deref().unwrap_or("viewer"))?.as_str() });
-    if let Some(generated) = add_one(&caller, &app, request).await? {
-        response["password"] = generated.into();
-    }
-    Ok((StatusCode::CREATED, Json(response)).into_response())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SetRoleRequest {
-    role: String,
+    let role = parse_role(request.role.as_deref().unwrap_or("viewer"))?.as_str().to_owned();
+    let user = request.name.clone();
+    let response =
+        AddedUser { user, role, password: add_one(&caller, &app, request).await?.map(SecretString) };
+    Ok((StatusCode::CREATED, json_response(&response)).into_response())
 }
 
 pub(crate) async fn set(
@@ -50,7 +46,7 @@ pub(crate) async fn set(
 ) -> ApiResult {
     let SetRoleRequest { role } = parse_body(&body)?;
     set_role(&caller, &app, &name, &role).await?;
-    Ok(Json(json!({ "user": name, "role": parse_role(&role)?.as_str() })).into_response())
+    Ok(json_response(&UserRole { user: name, role: parse_role(&role)?.as_str().to_owned() }))
 }
 
 pub(crate) async fn delete(
@@ -59,13 +55,7 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
 ) -> ApiResult {
     delete_one(&caller, &app, &name).await?;
-    Ok(Json::<Value>(json!({ "deleted": name })).into_response())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ResetPasswordRequest {
-    password: Option<String>,
+    Ok(json_response(&Deleted { deleted: name }))
 }
 
 /// `POST /api/v1/users/NAME/password`, on the local socket only: resets a lost password. Generates one if the
@@ -77,12 +67,10 @@ pub(crate) async fn reset_password(
     body: Bytes,
 ) -> ApiResult {
     let request: ResetPasswordRequest = parse_body(&body)?;
-    let mut response = json!({ "user": name });
-    let (password, origin) = given_or_generated(request.password, &name)?;
-    if origin == PasswordOrigin::Generated {
-        response["password"] = password.as_str().into();
-    }
+    let (password, origin) = given_or_generated(request.password.map(|password| password.0), &name)?;
+    let generated = (origin == PasswordOrigin::Generated).then(|| SecretString(password.clone()));
+    let response = ResetPassword { user: name.clone(), password: generated };
     set_password(&app, &caller, &name, password, origin, None).await?;
     tracing::warn!(user = %name, "password reset on this machine; all of the user's sessions were ended");
-    Ok(Json(response).into_response())
+    Ok(json_response(&response))
 }

@@ -10,6 +10,7 @@ use crate::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
 use crate::ui::{ErrorPage, flash, relative_time};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use elpis_api::users::AddUserRequest;
 use elpis_monitor::{Role, SettingValues};
 use elpis_store::{ScopedStore, UserRow};
 use maud::html;
@@ -80,7 +81,7 @@ pub(crate) async fn submit(
     let (name, role) = (get("name"), get("role"));
     let result: Result<(&str, Option<String>), ApiError> = match () {
         () if view.caller.performs(&ADD) => {
-            let new_user = service::AddUserRequest {
+            let new_user = AddUserRequest {
                 name: name.clone(),
                 role: Some(role),
                 full_name: String::new(),

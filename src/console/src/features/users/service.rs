@@ -5,52 +5,9 @@ use crate::auth::Caller;
 use crate::auth::password::given_or_generated;
 use crate::auth::sign_in::{PasswordOrigin, hash_password};
 use crate::http::error::ApiError;
-use crate::http::operation::{Field, ParamLocation};
+use elpis_api::users::AddUserRequest;
 use elpis_monitor::Role;
-use elpis_monitor::setting::FieldType;
 use elpis_store::{AddUser, DeleteUser, SetUser, User};
-use serde::Deserialize;
-
-pub(crate) const ROLES: FieldType = FieldType::Choice(&["viewer", "reader", "admin"]);
-
-/// Returns the parameters of the `user add` operation.
-pub(crate) fn fields() -> Vec<Field> {
-    let field = |name, field_type, required, help| Field {
-        name,
-        help,
-        location: ParamLocation::Body,
-        field_type,
-        required,
-    };
-    vec![
-        field("name", FieldType::Text, true, "User name"),
-        field(
-            "role",
-            ROLES,
-            false,
-            "viewer (or reader) = read-only access, the default; admin = full access",
-        ),
-        field("full_name", FieldType::Text, false, "Display name"),
-        field(
-            "password",
-            FieldType::Secret,
-            false,
-            "Initial password. If omitted, one is generated and must be changed at the first sign-in",
-        ),
-    ]
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AddUserRequest {
-    pub(crate) name: String,
-    #[serde(default)]
-    pub(crate) role: Option<String>,
-    #[serde(default)]
-    pub(crate) full_name: String,
-    #[serde(default)]
-    pub(crate) password: Option<String>,
-}
 
 /// Parses a role name. `viewer` is a synonym of `reader`, the name that JSON responses use.
 pub(crate) fn parse_role(name: &str) -> Result<Role, ApiError> {
@@ -65,7 +22,7 @@ pub(crate) async fn add_one(
     request: AddUserRequest,
 ) -> Result<Option<String>, ApiError> {
     let is_admin = parse_role(request.role.as_deref().unwrap_or("viewer"))? == Role::Admin;
-    let (password, origin) = given_or_generated(request.password, &request.name)?;
+    let (password, origin) = given_or_generated(request.password.map(|password| password.0), &request.name)?;
     let user = User {
         name: request.name,
         full_name: request.full_name,
