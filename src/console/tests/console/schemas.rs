@@ -160,8 +160,8 @@ async fn renamed_fields_are_sent_under_both_names() {
         }
     }
     let channels = call(&world, "GET", "/api/v1/alerts/channels", "").await;
-    let name = &channels[0]["name"];
-    for body in [json!({ "channel": name }), json!({ "way": name })] {
+    for (field, name) in [("channel", &channels[0]["name"]), ("way", &channels[1]["name"])] {
+        let body = json!({ field: name });
         let queued = call(&world, "POST", "/api/v1/alerts/test", &body.to_string()).await;
         assert_eq!(queued["ways"], json!([name]), "{body}");
     }
