@@ -190,7 +190,7 @@ impl BootConfig {
                     address = Some(value.to_owned());
                 }
                 "elpis.join" => {
-                    errors.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member"))
+                    errors.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member"));
                 }
                 "elpis.address" if value == "dhcp" => (config.address, gateway, dns) = (None, None, None),
                 "elpis.address" => match parse_static_address(value) {
@@ -219,12 +219,12 @@ impl BootConfig {
                 )),
                 "elpis.plain" if value == "none" => config.plain = None,
                 "elpis.plain" if value.split(',').all(|part| parse_network(part).is_some()) => {
-                    config.plain = Some(value.to_owned())
+                    config.plain = Some(value.to_owned());
                 }
                 "elpis.plain" => {
                     errors.push(format!(
                         "elpis.plain={value}: expected a list of networks, such as \
-                     10.0.0.0/8,192.168.1.0/24"
+                         10.0.0.0/8,192.168.1.0/24"
                     ));
                 }
                 "elpis.ntp" if value == "none" => config.ntp = Vec::new(),
@@ -292,7 +292,7 @@ impl BootConfig {
             (None, Some(_)) => {
                 errors.push(
                     "elpis.encrypt without elpis.install: encryption can only be enabled during \
-                 installation"
+                     installation"
                         .to_owned(),
                 );
             }

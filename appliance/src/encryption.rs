@@ -60,7 +60,7 @@ pub fn validate_passphrase(passphrase: &str) -> Result<(), String> {
     // Keyboards and terminals differ, and a passphrase that cannot be retyped would lock the user out.
     if !passphrase.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
         return Err("nothing was changed: a passphrase may contain only ASCII letters, digits, spaces and \
-         punctuation"
+            punctuation"
             .to_owned());
     }
     Ok(())

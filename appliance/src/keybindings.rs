@@ -8,7 +8,7 @@ use crate::screen::Footer;
 /// Maximum length of an input line, in bytes.
 const MAX_INPUT_LEN: usize = 160;
 const KEY_HELP: &str = "a add node   j join   n network   i install   u update   v rollback   d drain\nw password   l log   f \
- reset   z time zone   r restart   p power off   b login";
+    reset   z time zone   r restart   p power off   b login";
 
 /// A key that the status screen handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,7 +238,7 @@ impl Prompt {
                 text: match key {
                     'd' => Some(
                         "This moves all work to the other nodes, including the primary database. If this \
-                     node is already drained, it resumes work.",
+                         node is already drained, it resumes work.",
                     ),
                     'v' => Some(
                         "The previous version will start at the next restart. Stored data is not affected.",
@@ -290,7 +290,7 @@ pub fn parse_network_input(line: &str) -> Result<String, String> {
         }
         _ => {
             let text = "expected an IP address such as 10.0.0.1/24, optionally followed by gateway and DNS \
-             server, or dhcp";
+                server, or dhcp";
             return Err(text.to_owned());
         }
     };

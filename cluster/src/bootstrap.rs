@@ -126,7 +126,7 @@ pub enum JoinError {
     Timeout,
     #[error(
         "communication with the peer failed: {0}; check the address and that both sides run the same \
-     version"
+         version"
     )]
     Protocol(String),
     #[error(

@@ -94,7 +94,7 @@ impl<C: Config> LogStore<C> {
                     io::ErrorKind::InvalidData,
                     format!(
                         "the Raft log {name} is corrupt; remove this node from the cluster and join it \
-                     again"
+                         again"
                     ),
                 ));
             }

@@ -97,7 +97,7 @@ impl Hello {
         if self.protocol != local.protocol {
             return Some(format!(
                 "protocol {} is incompatible with protocol {PROTOCOL_VERSION}; update the node with the older \
-             version",
+                 version",
                 self.protocol
             ));
         }

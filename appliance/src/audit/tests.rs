@@ -104,7 +104,7 @@ fn detects_each_weakness() {
             s.mounts = s.mounts.replace("/tmp tmpfs rw,nosuid,nodev", "/tmp tmpfs rw,nosuid");
         }),
         ("/var/lib/elpis is not a mount point", |s| {
-            s.mounts = s.mounts.replace(" /var/lib/elpis ", " /mnt ")
+            s.mounts = s.mounts.replace(" /var/lib/elpis ", " /mnt ");
         }),
         ("the value is \"N\"", |s| s.signed_modules = "N\n".into()),
         ("the value is \"\"", |s| s.lockdown.clear()),
@@ -112,7 +112,7 @@ fn detects_each_weakness() {
         ("defines no settings", |s| s.sysctl_config.clear()),
         ("not loaded", |s| s.firewall_rules.clear()),
         ("open ports are {22, 443, 7946}", |s| {
-            s.firewall_rules = s.firewall_rules.replace("{ 443", "{ 22, 443")
+            s.firewall_rules = s.firewall_rules.replace("{ 443", "{ 22, 443");
         }),
         ("also listening on {22}", |s| s.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n")),
         ("cannot read the listening sockets", |s| s.tcp.clear()),
@@ -133,7 +133,7 @@ fn detects_each_weakness() {
         ("port 443 runs as user 700", |s| s.tcp = s.tcp.replace(" 705\n", " 700\n")),
         ("cannot read any unit", |s| s.units.clear()),
         ("/spool has owner 700:700 and mode 700", |s| {
-            *ownership_of(s, "spool") = ("spool".into(), 700, 700, 0o700)
+            *ownership_of(s, "spool") = ("spool".into(), 700, 700, 0o700);
         }),
         ("/node.key has owner 705 and mode 600", |s| ownership_of(s, "node.key").1 = 705),
     ];

@@ -71,7 +71,7 @@ impl FromStr for LogServer {
         match valid && port > 0 && sha256.iter().all(sum) {
             true => Ok(LogServer { host: host.to_owned(), port, sha256 }),
             false => Err("expected HOST:PORT of a log server, followed by a comma and the SHA-256 of its \
-             certificate unless a trusted CA signed it"
+                certificate unless a trusted CA signed it"
                 .to_owned()),
         }
     }

@@ -232,7 +232,7 @@ async fn run_scenario() -> u64 {
         match wait_until_healthy(&group, RECOVERY_TIMEOUT_MS).await {
             Ok(()) => {}
             Err(why) => world(|w| {
-                w.violation(format!("not healthy {RECOVERY_TIMEOUT_MS} ms after the last fault: {why}"))
+                w.violation(format!("not healthy {RECOVERY_TIMEOUT_MS} ms after the last fault: {why}"));
             }),
         }
     }

@@ -369,7 +369,7 @@ impl Node {
         if min_delay.is_some_and(|min_delay| validity > min_delay) {
             let id = self.id;
             world(|w| {
-                w.report_unsafe_lease_validity(id, validity.name(), min_delay.map_or("none", Profile::name))
+                w.report_unsafe_lease_validity(id, validity.name(), min_delay.map_or("none", Profile::name));
             });
         }
     }
@@ -398,7 +398,7 @@ impl Node {
             let session = member.filter(|node| node.is_live()).map(|node| node.session);
             host(self.host, |host| {
                 host.saved_profile =
-                    profile::SavedProfile::updated(host.saved_profile, &state.profile).or(host.saved_profile)
+                    profile::SavedProfile::updated(host.saved_profile, &state.profile).or(host.saved_profile);
             });
             let lease = {
                 let mut inner = self.inner();

@@ -102,7 +102,7 @@ pub async fn accept(
         Err(JoinError::Refused(reasons)) => return Err(JoinError::Refused(reasons)),
         // The machine is resetting itself, so its confirmation may be lost.
         Err(error) => {
-            tracing::info!(%peer_address, %error, "the invited machine did not confirm the invitation")
+            tracing::info!(%peer_address, %error, "the invited machine did not confirm the invitation");
         }
     }
     steps.end();

@@ -164,7 +164,7 @@ async fn verify_code(
             audit(inner, from, "join attempted while no join code is active".to_owned(), now_ms).await;
         }
         let why = "no matching join code is active: it has expired, was already used or had five failed \
-         attempts; create a new one with `elpis cluster add-node`";
+            attempts; create a new one with `elpis cluster add-node`";
         return Err(JoinError::Refused(vec![why.to_owned()]));
     }
     let mut batch: Vec<Command> =

@@ -172,8 +172,8 @@ pub(crate) async fn serve_invitation(inner: Arc<Inner>, mut stream: TlsStream<Tc
 
 fn not_waiting_error() -> JoinError {
     let why = "no machine is waiting at that address: it has agents or other nodes, is not an appliance, or had \
-     five failed attempts in the last minute; see its screen for details, or run `elpis cluster \
-     add-node` and enter the join code on that machine";
+        five failed attempts in the last minute; see its screen for details, or run `elpis cluster \
+        add-node` and enter the join code on that machine";
     JoinError::Refused(vec![why.to_owned()])
 }
 

@@ -32,8 +32,8 @@ const FULL_PASS_INTERVAL: Duration = Duration::from_secs(300);
 const PROVISION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Error message for a node without a cluster key.
 const NO_KEY_ERROR: &str = "this node has no cluster key (cluster.key in its data directory): the cluster was created by a \
- version without database accounts, or the file was lost; recreate the cluster, or remove this node, \
- then reset and rejoin it";
+    version without database accounts, or the file was lost; recreate the cluster, or remove this node, \
+    then reset and rejoin it";
 
 /// A database account to create.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -98,7 +98,7 @@ pub(super) fn accept(
     let address = address.ok_or_else(|| {
         unprocessable(
             "missing or invalid address; enter the one shown on the machine's screen, such as 10.0.0.7 or \
-         10.0.0.7:7946"
+             10.0.0.7:7946"
                 .to_owned(),
         )
     })?;

@@ -74,7 +74,7 @@ pub(super) async fn set_virtual_ip(
 ) -> Result<(), HttpError> {
     if request.keep && !daemon.config.roles.contains(&Role::AddressKeeper) {
         let why = "the VIP manager is not enabled on this node; start the node daemon with --virtual-addresses \
-         and run `elpis address-keeper`";
+            and run `elpis address-keeper`";
         return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     let command = Command::Address { address: request.ip, keep: request.keep };
@@ -143,7 +143,7 @@ pub(super) fn ensure_can_manage(daemon: &Daemon, has_external: bool) -> Result<(
     }
     if daemon.config.supervisor_launcher.is_none() {
         let why = "this node cannot run a managed database; start the node daemon with --gate-address, or \
-         specify an external database";
+            specify an external database";
         return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     Ok(())

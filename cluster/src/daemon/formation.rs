@@ -88,7 +88,7 @@ pub(super) async fn init(daemon: &Arc<Daemon>, init: InitRequest) -> Result<Init
                 status,
                 format!(
                     "the cluster was created, but its database could not be set: {why}; set it with `elpis \
-             cluster database`"
+                     cluster database`"
                 ),
             )
         })?;
@@ -172,7 +172,7 @@ impl JoinProgress {
         match update.ms {
             None => update.step.name().clone_into(&mut self.step),
             Some(ms) => {
-                self.steps.push(CompletedStep { name: update.step.name().to_owned(), seconds: seconds(ms) })
+                self.steps.push(CompletedStep { name: update.step.name().to_owned(), seconds: seconds(ms) });
             }
         }
     }

@@ -93,7 +93,7 @@ async fn propose_change(member: &Member, change: history::HistoryChange) -> Resu
 fn enable_blocker(state: &ClusterState, info: &MasterInfo) -> Option<String> {
     if state.group.is_none() {
         let why = "this cluster has no managed database; run the history database on your own server and specify \
-         it with --url";
+            it with --url";
         return Some(why.to_owned());
     }
     if state.history.is_some() {

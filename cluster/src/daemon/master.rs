@@ -319,7 +319,7 @@ fn tick(daemon: &Arc<Daemon>, member: &Arc<Member>) {
     if !view.is_leader {
         if let Some(offset) = member.offset_ms() {
             master.with_leader(member.id(), |leader| {
-                leader.sync_from_leader(offset, member.last_grant_boot_ms())
+                leader.sync_from_leader(offset, member.last_grant_boot_ms());
             });
         }
         lock(&master.node_reports).clear();

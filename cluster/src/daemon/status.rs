@@ -31,8 +31,8 @@ use std::time::Duration;
 const MASTER_TIMEOUT: Duration = Duration::from_millis(400);
 /// Warning about the performance cost of TLS connections to the database.
 const TLS_WARNING: &str = "the database connection uses TLS, which in this version adds 40 ms to every connect and every long \
- statement (sqlx 0.9.0 does not set TCP_NODELAY) and cuts write throughput by half or more; to avoid \
- the delay, use a Unix socket, or ssl-mode=disabled on a private network";
+    statement (sqlx 0.9.0 does not set TCP_NODELAY) and cuts write throughput by half or more; to avoid \
+    the delay, use a Unix socket, or ssl-mode=disabled on a private network";
 
 /// The cluster status. Scripts rely on this format, so fields may only be added.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

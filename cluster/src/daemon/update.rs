@@ -106,7 +106,7 @@ async fn execute(daemon: &Daemon, member: &Member, machine: &Arc<dyn Machine>, c
         let result = download(&daemon.image_store, member, machine, command).await;
         match result {
             Ok(()) => {
-                daemon.record_event(None, "update", &format!("received image {}", command.image.version))
+                daemon.record_event(None, "update", &format!("received image {}", command.image.version));
             }
             Err(why) => {
                 daemon.record_event(

@@ -125,7 +125,7 @@ async fn serve_connection<S: Service>(
             return reject_removed(&mut stream, from, removed_node, &*service).await;
         }
         let why = "the key does not belong to a member; join the cluster first, or wait until this node has \
-         caught up";
+            caught up";
         write_frame(&mut stream, FrameKind::Error, why.as_bytes()).await?;
         return Ok(());
     };

@@ -14,7 +14,7 @@ pub enum NodeError {
     NoCluster,
     #[error(
         "this node already belongs to the cluster {0}; empty its data directory before creating or joining \
-     another"
+         another"
     )]
     AlreadyInCluster(String),
     #[error("cannot listen on {address}: {source}; free the port or choose another")]
@@ -23,7 +23,7 @@ pub enum NodeError {
     Refused(#[source] CommandError),
     #[error(
         "no master accepted the request: the cluster has lost quorum or an election is in progress; try \
-     again"
+         again"
     )]
     NoLeader,
     #[error("the change may or may not have been written: {0}; check the cluster state before trying again")]

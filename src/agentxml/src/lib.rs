@@ -64,7 +64,7 @@ pub enum XmlError {
     Doctype { line: usize },
     #[error(
         "line {line}: unknown entity &{name}; use &amp; &lt; &gt; &quot; &apos; or a numeric character \
-     reference"
+         reference"
     )]
     UnknownEntity { line: usize, name: String },
     #[error("line {line}: more than {limit} {what}; send a smaller file")]

@@ -32,7 +32,7 @@ pub(crate) fn parse_with_tree(text: &str, limits: &Limits) -> Result<PackedRepor
             }
             _ if report.unused_sections.len() >= MAX_UNUSED_SECTIONS => {}
             other if !report.unused_sections.iter().any(|name| name == other) => {
-                report.unused_sections.push(other.to_owned())
+                report.unused_sections.push(other.to_owned());
             }
             _ => {}
         }

@@ -96,7 +96,8 @@ pub struct HistoryFlags {
     pub same_host: Option<String>,
     /// Start fresh: samples in the previous history database are no longer shown.
     #[schemars(with = "Option<bool>")]
-    pub anew: Option<String>,
+    #[serde(rename = "anew", alias = "start_fresh")]
+    pub start_fresh: Option<String>,
     /// Take over another cluster's history database; that cluster stops writing to it.
     #[schemars(with = "Option<bool>")]
     pub take_over: Option<String>,

@@ -130,7 +130,7 @@ fn run(file: &Path, request: RunRequest, limit: Duration) -> io::Result<Response
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
         match waitid(Id::Pid(group), flags) {
             Ok(WaitStatus::StillAlive) | Err(Errno::EINTR) if started.elapsed() < limit => {
-                thread::sleep(POLL_INTERVAL)
+                thread::sleep(POLL_INTERVAL);
             }
             Ok(WaitStatus::StillAlive) | Err(Errno::EINTR) => break true,
             _ => break false,

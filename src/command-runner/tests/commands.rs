@@ -71,7 +71,7 @@ async fn program_gets_arguments_and_clean_environment() {
         panic!("expected exit code 3")
     };
     let expected = "show: exit code 3; output: [a b][$(id); `id` 'x\"][]{\"version\":1}ELPIS_IDEMPOTENCY_KEY=north-1 \
-     ELPIS_POSSIBLE_REPEAT=0 HOME=/ LANG=C.UTF-8 PATH=/usr/local/bin:/usr/bin:/bin";
+        ELPIS_POSSIBLE_REPEAT=0 HOME=/ LANG=C.UTF-8 PATH=/usr/local/bin:/usr/bin:/bin";
     assert_eq!(result, expected);
 }
 

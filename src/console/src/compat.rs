@@ -22,7 +22,7 @@ const RENAMED_ROUTES: &[(&str, &str)] = &[
 ];
 
 /// Operation names that are stored in the audit log, each with the current name of its command.
-pub const RENAMED_OPERATIONS: &[(&str, &str)] = &[
+pub(crate) const RENAMED_OPERATIONS: &[(&str, &str)] = &[
     ("alert ways", "alert channel list"),
     ("alert way set", "alert channel set"),
     ("alert way delete", "alert channel delete"),
@@ -55,4 +55,37 @@ pub(crate) fn released_path(path: &str) -> Option<&'static str> {
 /// Returns `path` and the deprecated path that it replaced, if any.
 pub(crate) fn all_paths(path: &'static str) -> impl Iterator<Item = &'static str> {
     std::iter::once(path).chain(released_path(path))
+}
+
+/// Returns a request's path and query as a console of an earlier release expects them, if they differ.
+pub fn released_request(request: &str) -> Option<String> {
+    let (path, query) = request.split_at(request.find('?').unwrap_or(request.len()));
+    let segments: Vec<&str> = path.split('/').collect();
+    RENAMED_ROUTES.iter().find_map(|(released, current)| {
+        let pattern: Vec<&str> = current.split('/').collect();
+        let is_match = pattern.len() == segments.len()
+            && pattern.iter().zip(&segments).all(|(part, segment)| part.starts_with('{') || part == segment);
+        // A renamed route has its parameters in the same positions.
+        let fill = |(part, segment): (&'static str, &&str)| {
+            String::from(if part.starts_with('{') { *segment } else { part })
+        };
+        is_match.then(|| released.split('/').zip(&segments).map(fill).collect::<Vec<_>>().join("/") + query)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn translates_requests_for_an_earlier_release() {
+        for (current, released) in [
+            ("/api/v1/alerts/channels/On%20call", Some("/api/v1/alerts/ways/On%20call")),
+            ("/api/v1/modules/7/recipients", Some("/api/v1/modules/7/who")),
+            ("/api/v1/run-history?from=1", Some("/api/v1/ledger?from=1")),
+            ("/api/v1/agents/channels", None),
+        ] {
+            assert_eq!(released_request(current).as_deref(), released);
+        }
+    }
 }

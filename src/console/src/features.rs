@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn renamed_operations_exist() {
-        for (stored, _) in crate::RENAMED_OPERATIONS {
+        for (stored, _) in crate::compat::RENAMED_OPERATIONS {
             assert!(crate::operations::Operation::by_name(stored).is_some(), "{stored}");
         }
     }

@@ -26,7 +26,7 @@ mod node_status;
 pub mod operations;
 mod ui;
 
-pub use compat::{RENAMED_OPERATIONS, command_name};
+pub use compat::{command_name, released_request};
 pub use features::checks::parse as parse_check;
 pub use features::update::download::{Download, DownloadOutcome, download};
 

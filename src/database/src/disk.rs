@@ -210,7 +210,7 @@ impl DiskMonitor {
                     "disk",
                     &format!(
                         "the database disk is full: the {mib} MiB reserve file was deleted so that the \
-                     server can start and replicate; it will be recreated when space is available"
+                         server can start and replicate; it will be recreated when space is available"
                     ),
                 );
                 self.measure();

@@ -412,7 +412,7 @@ async fn accept_peer(
 ) {
     match authenticated_peer(&states.main, acceptor, stream).await {
         Ok((stream, node, (kind, request))) => {
-            states.get(kind).spawn(|state| handle_peer(state, stream, node, request))
+            states.get(kind).spawn(|state| handle_peer(state, stream, node, request));
         }
         Err(error) => tracing::debug!(%error, "peer handshake failed"),
     }

@@ -84,54 +84,54 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Status => return overview::run(&ClusterClient::locate(scope)?, scope).await,
         AdminCommand::Node(command) => cluster::node(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Cluster(command) => {
-            cluster::cluster(&ClusterClient::locate(scope)?, scope, command).await?
+            cluster::cluster(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Join(join) => cluster::join(&ClusterClient::locate(scope)?, scope, join).await?,
         AdminCommand::Agent(command) => {
-            monitor::agent(&ClusterClient::locate(scope)?, scope, command).await?
+            monitor::agent(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Module(command) => {
-            monitor::module(&ClusterClient::locate(scope)?, scope, command).await?
+            monitor::module(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Check(command) => {
-            monitor::check(&ClusterClient::locate(scope)?, scope, command).await?
+            monitor::check(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Update(command) => update::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Certificate(command) => {
-            certificate::run(&ClusterClient::locate(scope)?, scope, command).await?
+            certificate::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Group(command) => edit::group(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Settings(command) => {
-            edit::global_settings(&ClusterClient::locate(scope)?, scope, command).await?
+            edit::global_settings(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Config(command) => edit::config(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Audit(command) => edit::audit(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Job(command) => monitor::job(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Housekeeping(command) => {
-            housekeeping::run(&ClusterClient::locate(scope)?, scope, command).await?
+            housekeeping::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::User(command) => users::user(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Problem(command) => {
-            alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?
+            alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Alert(command) => alerts::alert(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Downtime(command) => {
-            alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?
+            alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::History(command) => {
-            history::run(&ClusterClient::locate(scope)?, scope, command).await?
+            history::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Event(command) => {
-            monitor::event(&ClusterClient::locate(scope)?, scope, command).await?
+            monitor::event(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::RunHistory(command) => {
             return monitor::run_history(&ClusterClient::locate(scope)?, scope, command).await;
         }
         AdminCommand::Database(cli::Database::Migrate(database_args)) => {
-            database::run_migrate(&database_args, scope.json).await?
+            database::run_migrate(&database_args, scope.json).await?;
         }
         AdminCommand::Database(cli::Database::Show) => {
-            database::show(&ClusterClient::locate(scope)?, scope).await?
+            database::show(&ClusterClient::locate(scope)?, scope).await?;
         }
         AdminCommand::Database(cli::Database::Switchover { node }) => {
             cluster::switchover(&ClusterClient::locate(scope)?, scope, &node).await?;

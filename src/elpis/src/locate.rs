@@ -200,9 +200,16 @@ impl ClusterClient {
             let timeout =
                 if is_quick { READ_TIMEOUT } else { config.map_or(WRITE_TIMEOUT, |_| APPLY_CONFIG_TIMEOUT) };
             let request = async {
-                match config {
+                let response = match config {
                     Some(config) => elpis_node_api::long_post::<Value>(&socket, path, config, timeout).await,
                     None => elpis_node_api::request::<Value>(&socket, method.clone(), path, body).await,
+                };
+                // During a rolling update, the console may not have a renamed route yet.
+                match (response, elpis_console::released_request(path)) {
+                    (Err(NodeApiError::Refused { status: 404, .. }), Some(released)) => {
+                        elpis_node_api::request::<Value>(&socket, method.clone(), &released, body).await
+                    }
+                    (response, _) => response,
                 }
             };
             let failure = match tokio::time::timeout(timeout, request).await {

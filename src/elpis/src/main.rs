@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     if cli.globals.read_only && cli.command.changes_this_machine() {
         eprintln!(
             "elpis: this command changes this machine, which --read-only does not allow; omit the option \
-         to run it"
+             to run it"
         );
         return ExitCode::FAILURE;
     }

@@ -71,7 +71,7 @@ impl Target {
                 webhook.validate(secret)?;
             }
             Target::Sms(SmsTarget { gateway: SmsGateway::Http(url), .. }) => {
-                drop(validate_url(url).map_err(in_target)?)
+                drop(validate_url(url).map_err(in_target)?);
             }
             Target::SyslogSnmp(SyslogSnmpTarget { user: Some(user), .. }) => drop(user.passwords(secret)?),
             _ => {}

@@ -112,9 +112,9 @@ impl Threshold {
         }
     }
 
-    /// Returns whether a pattern or a range is set.
+    /// Returns whether a pattern, a range or a percentage is set.
     pub fn is_enabled(&self) -> bool {
-        !self.text.as_str().is_empty() || self.min != self.max
+        !self.text.as_str().is_empty() || self.min != self.max || (self.percentage && self.min != 0.0)
     }
 }
 
@@ -146,7 +146,7 @@ fn parse_percentage_change(text: &str) -> Option<Result<Threshold, String>> {
         let (Some(number), Some(sign)) = (number.filter(|n| *n > 0.0), part.chars().next()) else {
             let why = format!(
                 "{text:?} is not a valid percentage change; use +30% for an increase, -20% for a decrease, \
-             or -20%+30%"
+                 or -20%+30%"
             );
             return Some(Err(why));
         };
@@ -235,6 +235,7 @@ mod tests {
             assert_eq!(threshold.format(), input);
         }
         assert!(!Threshold::parse("none", "", true).unwrap().is_enabled());
+        assert!(Threshold::parse("-20%+20%", "", false).unwrap().is_enabled());
         assert!(Threshold::parse("(", "", true).unwrap_err().contains("is invalid"));
     }
 }

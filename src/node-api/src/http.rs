@@ -31,7 +31,7 @@ pub enum NodeApiError {
     Connect { path: PathBuf, source: std::io::Error },
     #[error(
         "timed out after {seconds} s waiting for the node daemon ({what}); it is hung or the machine is \
-     overloaded"
+         overloaded"
     )]
     Timeout { what: String, seconds: u64 },
     #[error("the connection to the node daemon was interrupted: {0}; it may be restarting, so try again")]

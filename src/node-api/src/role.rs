@@ -123,7 +123,7 @@ impl FromStr for RoleSelection {
                 let names = Role::SWITCHABLE.map(Role::as_str).join(", ");
                 format!(
                     "{name:?} is not a selectable role; choose from {names}, all, none, {WITH_DATABASE} and \
-                 {WITHOUT_DATABASE}"
+                     {WITHOUT_DATABASE}"
                 )
             })
         };

@@ -23,7 +23,7 @@ pub enum WireError {
     /// The peer uses a different protocol version.
     #[error(
         "the peer uses protocol version {theirs}, but this process uses version {ours}; update both to the \
-     same version"
+         same version"
     )]
     Version {
         /// The peer's version.

@@ -93,7 +93,7 @@ pub(crate) async fn write(
             return error.into();
         }
         let why = "this setting cannot be saved while the cluster is being updated; try again when all nodes run \
-         the new version";
+            the new version";
         StoreError::Invalid(why.to_owned())
     })
 }

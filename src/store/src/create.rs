@@ -154,7 +154,7 @@ impl Store {
                         match requests[at] {
                             CreateRequest::Agent(..) => drop(agents.insert(at, agent)),
                             CreateRequest::Modules(..) => {
-                                results[at] = Some(Ok(Created::Modules(agent, modules)))
+                                results[at] = Some(Ok(Created::Modules(agent, modules)));
                             }
                         }
                     }

@@ -58,7 +58,7 @@ pub(crate) async fn delete_redundant(
     for table in ["tagent_data", "tagent_data_string"] {
         match sqlx::query(AssertSqlSafe(delete_samples_sql(table))).bind(&json).execute(&mut *c).await {
             Err(error) if number(&error) == Some(DENIED) => {
-                tracing::debug!(%error, "redundant samples were not deleted")
+                tracing::debug!(%error, "redundant samples were not deleted");
             }
             other => {
                 other?;

@@ -296,7 +296,7 @@ impl Session {
             Command::Send { name, size } => match file_name(name) {
                 None => self.write("SEND ERR (invalid file name)\n"),
                 Some(_) if size < 1 || size > self.limits.max_file_size => {
-                    self.write("SEND ERR (file is too big)\n")
+                    self.write("SEND ERR (file is too big)\n");
                 }
                 Some(name) => {
                     self.state = State::Offering { name: name.clone(), size };
@@ -313,7 +313,7 @@ impl Session {
             Command::Quit => self.close(Closed::Quit),
             // Do not log the argument: the digest is equivalent to the password.
             Command::Pass => {
-                self.close(Closed::Unknown("received PASS, but no password is configured".to_owned()))
+                self.close(Closed::Unknown("received PASS, but no password is configured".to_owned()));
             }
             Command::ZSend | Command::ZRecv | Command::Ls | Command::Mv | Command::Unknown => {
                 let text: String = String::from_utf8_lossy(line).chars().take(80).collect();

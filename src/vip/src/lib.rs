@@ -42,7 +42,7 @@ pub enum VipError {
     /// The netlink or ARP socket cannot be opened.
     #[error(
         "cannot open {0}: {1}; the VIP manager (address-keeper) needs the capabilities CAP_NET_ADMIN and \
-     CAP_NET_RAW"
+         CAP_NET_RAW"
     )]
     Open(&'static str, std::io::Error),
 }

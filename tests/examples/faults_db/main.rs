@@ -22,7 +22,7 @@ use world::DatabaseCluster;
 #[derive(Parser, Debug)]
 #[command(
     about = "Inject faults into the built-in database while 16 writers and network checks run, and verify that \
-     no acknowledged row is lost"
+        no acknowledged row is lost"
 )]
 struct Options {
     /// Run only the faults with these names

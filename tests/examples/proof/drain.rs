@@ -64,7 +64,7 @@ pub(crate) async fn run(dev: &DevCluster, checks: &Checks, drains: u32, report: 
     report.add_row(
         format!(
             "{drains} planned drains, per moved check: delay from the due time to the new owner's first \
-         stored result"
+             stored result"
         ),
         "p99 0.5 s",
         format!(

@@ -71,7 +71,7 @@ pub(crate) async fn run(
     report.add_row(
         format!(
             "{} reports to all nodes, one node permanently lost at a random time, {rounds} rounds: \
-         accepted reports lost",
+             accepted reports lost",
             load.report_count()
         ),
         "0",

@@ -76,7 +76,7 @@ impl Sim {
             }
             Action::Kill => self.servers.kill(node),
             Action::Install => {
-                self.violation(&format!("node {} unexpectedly initializes a new database", id(node)))
+                self.violation(&format!("node {} unexpectedly initializes a new database", id(node)));
             }
             Action::StopIo if mutants::on("stop-slave-before-promotion") => {
                 self.servers.stop_slave(node);

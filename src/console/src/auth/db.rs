@@ -183,7 +183,7 @@ impl Db {
                     Err(error) => {
                         tracing::warn!(%error, "cannot connect to the database");
                         self.update_state(|state| {
-                            state.unavailable_reason = format!("cannot connect to the database: {error}")
+                            state.unavailable_reason = format!("cannot connect to the database: {error}");
                         });
                         return RETRY_DELAY;
                     }

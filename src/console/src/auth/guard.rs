@@ -117,10 +117,10 @@ async fn audit_denial(app: &App, caller: &Caller, text: &str) {
     match tokio::time::timeout(AUDIT_TIMEOUT, write).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::warn!(why = %error.message, "cannot write the denied request to the audit log")
+            tracing::warn!(why = %error.message, "cannot write the denied request to the audit log");
         }
         Err(_) => {
-            tracing::warn!("cannot write the denied request to the audit log: the database did not respond")
+            tracing::warn!("cannot write the denied request to the audit log: the database did not respond");
         }
     }
 }

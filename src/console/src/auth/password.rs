@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The API error for a user who still has a generated password.
 pub(crate) const MUST_CHANGE_MESSAGE: &str = "your password was generated and must be changed first: use POST /api/v1/password with {\"current\": \
- \"…\", \"new\": \"…\"}, or the console's Account page";
+    \"…\", \"new\": \"…\"}, or the console's Account page";
 
 /// Returns whether a user who must change their password may access `path`: only the password change, the
 /// session and signing out are allowed.

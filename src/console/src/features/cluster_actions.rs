@@ -26,7 +26,7 @@ pub(super) static FEATURE: Feature = Feature {
 operations! {
     PERFORM = op!("cluster order", POST "/api/v1/cluster/{order}", Change, api::perform,
         || vec![path("order", "Action: add-node, drain, undrain, switchover, replace, remove, add-address, remove-address or \
-         roles")],
+            roles")],
         "Perform an administrative action on the cluster")
         .body::<ActionRequest>().response::<NodeDocument>();
 }

@@ -6,6 +6,7 @@ use crate::feature::Feature;
 use elpis_api::schema::{REFERENCE_PREFIX, ResponseSchemas};
 use elpis_monitor::Permission;
 use elpis_monitor::setting::FieldType;
+use elpis_monitor::setting::compat::current_name;
 use serde_json::{Map, Value, json};
 
 fn schema(field: &Field) -> Value {
@@ -38,10 +39,25 @@ fn add_properties(body: &mut Value, fields: &[Field]) {
     }
 }
 
+/// Adds the current name of each renamed setting to a body's schema, and deprecates its released name.
+fn add_current_names(body: &mut Value, fields: &[Field]) {
+    for field in fields.iter().filter(|field| current_name(field.name) != field.name) {
+        let properties = match field.location {
+            ParamLocation::Body => &mut body["properties"],
+            ParamLocation::Settings => &mut body["properties"]["settings"]["properties"],
+            ParamLocation::Path | ParamLocation::Query => continue,
+        };
+        properties[current_name(field.name)] = schema(field);
+        properties[field.name]["deprecated"] = true.into();
+    }
+}
+
 /// Returns the schema of an operation's request body, if it has one.
 fn request_body(op: &Operation) -> Option<Value> {
     let mut body = op.types.body.map_or(Value::Null, |describe| describe().schema);
-    add_properties(&mut body, &(op.fields)());
+    let fields = (op.fields)();
+    add_properties(&mut body, &fields);
+    add_current_names(&mut body, &fields);
     (!body.is_null()).then_some(body)
 }
 
@@ -118,8 +134,8 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
             "title": "Elpis",
             "version": env!("CARGO_PKG_VERSION"),
             "description": "Sign in with POST /sign-in (name, password); the response sets a session cookie. Requests \
-             that make changes also need the X-CSRF-Token header with the token from GET \
-             /api/v1/session.",
+                that make changes also need the X-CSRF-Token header with the token from GET \
+                /api/v1/session.",
         },
         "paths": paths,
         "security": [{ "session": [] }],

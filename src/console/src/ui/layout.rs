@@ -181,14 +181,14 @@ impl View {
         html! {
             @if self.person.must_change {
                 p.note { strong { "Change your password. " } "Your current password was generated automatically, and an appliance shows it on its \
-                 screen. The other pages become available once you change it." }
+                    screen. The other pages become available once you change it." }
             }
             @if let Some(fault) = &self.fault {
                 p.note.bad role="alert" { strong { "States may be out of date: " } (with_code(fault)) "." }
             }
             @if !self.writable {
                 p.note { strong { "Read-only. " } "This node currently has no lease or no database connection. Pages show the data that \
-                 is available. Use another node to make changes." }
+                    is available. Use another node to make changes." }
             }
         }
     }

@@ -82,11 +82,11 @@ async fn configures_tests_and_disables_a_history_database() {
         .await
         .unwrap();
     world.db.execute("UPDATE tconfig SET value='0' WHERE token='history_db_enabled'").await.unwrap();
-    let reenable = json!({ "days": 9 });
-    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &reenable).await;
+    let enable_again = json!({ "days": 9 });
+    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes", &enable_again).await;
     assert!(code == 409 && response["error"].as_str().unwrap().contains("use --take-over"), "{response}");
     assert_eq!(status().await["moves"], false);
-    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes&take_over=yes", &reenable).await;
+    let (code, response) = call("PATCH", "/api/v1/history?same_host=yes&take_over=yes", &enable_again).await;
     assert_eq!(
         (code, history_db.rows("SELECT value FROM tconfig WHERE token='cluster'").await.unwrap()),
         (200, vec!["u".into()]),

@@ -27,7 +27,7 @@ impl Lane {
                     new.into_iter().filter(|shard| self.shards.is_active(*shard)).collect();
                 self.send_checks(&active);
             }
-            SourceMessage::InFlight(id, modules) => self.subscriptions.set_in_flight(id, modules),
+            SourceMessage::Running(id, modules) => self.subscriptions.set_in_flight(id, modules),
             SourceMessage::Drained(id, shards) => self.subscriptions.finish_drain(id, &shards),
             SourceMessage::Disconnected(id) => self.subscriptions.remove(id),
             SourceMessage::Readings(delivery) => self.delivery = Some(delivery),

@@ -363,16 +363,7 @@ pub(super) struct ReportValue {
 
 /// Returns a module's values in document order, and remarks about invalid timestamps. A list entry with an
 /// invalid timestamp is skipped, whereas a single value falls back to the report's timestamp.
-pub(super) fn parse_values(
-    module: PackedModule<'_>,
-    header: &ReportHeader,
-    zone: &TimeZone,
-    received: i64,
-) -> (Vec<ReportValue>, Vec<String>) {
-    parse_selected_values(module, header, zone, received, |_| true)
-}
-
-/// Like [`parse_values`], but only for the values whose index in the module is selected.
+/// Only the values whose index in the module is selected are parsed.
 pub(super) fn parse_selected_values(
     module: PackedModule<'_>,
     header: &ReportHeader,
@@ -452,7 +443,7 @@ mod tests {
         assert_eq!((module.warning.min, module.warning.max, module.interval_s), (80.0, 90.5, 120));
         assert_eq!((module.flip_flop.limit, module.extended_info.as_str()), (1, "rack: B7"));
         assert_eq!(remarks, Vec::<String>::new());
-        let (values, remarks) = parse_values(modules[0], &header, &TimeZone::UTC, 77);
+        let (values, remarks) = parse_selected_values(modules[0], &header, &TimeZone::UTC, 77, |_| true);
         let times: Vec<(i64, &str, bool)> =
             values.iter().map(|v| (v.reading.time, v.reading.raw.as_str(), v.uses_report_time)).collect();
         assert_eq!(times, [(1_699_999_999, "1", false), (1_700_000_000, "2", true)]);
@@ -461,7 +452,7 @@ mod tests {
         assert!(parse_module(modules[1], 60).unwrap_err().contains("odd"));
         let (_, remarks) = parse_module(modules[2], 60).unwrap();
         assert!(remarks[0].contains("min_critical") && remarks[0].contains("a lot"), "{remarks:?}");
-        let (values, remarks) = parse_values(modules[2], &header, &TimeZone::UTC, 77);
+        let (values, remarks) = parse_selected_values(modules[2], &header, &TimeZone::UTC, 77, |_| true);
         assert_eq!(
             (values[0].reading.time, values[0].uses_report_time, remarks.len()),
             (1_700_000_000, true, 1)

@@ -443,7 +443,7 @@ impl Lane {
                 }
             }
             LookupResult::Forwarded(entry, true) => {
-                self.spool_reader.finished([(entry.shard, entry.id)].into_iter())
+                self.spool_reader.finished([(entry.shard, entry.id)].into_iter());
             }
             LookupResult::Forwarded(entry, false) => self.spool_reader.requeue(entry),
         }

@@ -475,7 +475,7 @@ pub(super) fn collect_modules(
     for module in report.modules().filter(|module| is_selected(module.name())) {
         match parse_module(module, interval_s) {
             Ok((collect_modules, _)) if names.insert(normalize_name(module.name())) => {
-                found.push(collect_modules)
+                found.push(collect_modules);
             }
             Ok(_) => {}
             Err(why) => {

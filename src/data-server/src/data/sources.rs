@@ -34,7 +34,7 @@ pub(super) enum SourceMessage {
     Subscribe(u64, Vec<u16>),
     Readings(Delivery),
     /// The source's long-running checks.
-    InFlight(u64, Vec<elpis_monitor::ModuleId>),
+    Running(u64, Vec<elpis_monitor::ModuleId>),
     /// The source will deliver no more results for these shards.
     Drained(u64, Vec<u16>),
     Disconnected(u64),
@@ -251,7 +251,7 @@ fn split_by_lane(
         }
         ToDataServer::InProgress(checks) => std::array::from_fn(|number| {
             let for_lane = checks.iter().filter(|(shard, _)| lane(*shard) == number);
-            Some(SourceMessage::InFlight(id, for_lane.map(|(_, module)| *module).collect()))
+            Some(SourceMessage::Running(id, for_lane.map(|(_, module)| *module).collect()))
         }),
         ToDataServer::Readings { number, readings } => {
             let mut parts: [(Vec<CheckResult>, Vec<SourceReport>); LANES as usize] = Default::default();

@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveStatus {
     /// The archive includes the last transaction committed on this node.
-    UpToDate,
+    Current,
     /// This node does not have the last archived transaction yet. This can happen even on the primary, which
     /// commits a transaction only after a replica has acknowledged it, and so possibly later than the
     /// replica.
@@ -106,7 +106,7 @@ pub async fn archive_binlogs(
                 entry.destination.add_file(&entry.id, &segment.file_name(), &staging, &marker).await?;
                 entry.chain.segments.push(segment);
             }
-            ScanResult::Nothing => break ArchiveStatus::UpToDate,
+            ScanResult::Nothing => break ArchiveStatus::Current,
             ScanResult::Behind => break ArchiveStatus::Behind,
             ScanResult::Gap(why) => break ArchiveStatus::Gap(why),
         }
@@ -119,7 +119,7 @@ pub async fn archive_binlogs(
         entry.binlogs_lost = true;
     }
     // If the archive is now up to date, any gap has been filled from the binary logs.
-    entry.chain.has_gap &= status != ArchiveStatus::UpToDate;
+    entry.chain.has_gap &= status != ArchiveStatus::Current;
     Ok(status)
 }
 

@@ -181,7 +181,7 @@ async fn create_in(
         tracing::warn!("rows were written between the copy and the checksum snapshot; retrying");
     }
     let too_busy = "this machine is too busy to take a consistent checksum snapshot; try again later, or on another \
-     node";
+        node";
     attempt(&folder, to, origin, recipients, shared_disk)
         .await?
         .ok_or_else(|| Error::Other(too_busy.to_owned()))
@@ -392,7 +392,7 @@ async fn write_encrypted(
             && DiskLevel::Critical.next(free, total) >= DiskLevel::Critical
         {
             let text = "not enough disk space on this node to stage the backup before uploading it; free up disk \
-             space, or run the command on another node";
+                space, or run the command on another node";
             return Err(Error::Other(text.to_owned()));
         }
         let ahead = Duration::from_secs_f64(bytes as f64 / MAX_BYTES_PER_SEC).saturating_sub(begin.elapsed());

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// become the primary, a failover happens first.
 const STUCK_RESTART_DELAY: Duration = Duration::from_secs(4);
 const STUCK_MESSAGE: &str = "commits are waiting for an acknowledgement that will never arrive: the replica received them before \
- it could acknowledge";
+    it could acknowledge";
 
 impl Supervisor {
     /// Polls the server and updates `local` with whatever it reports.

@@ -274,7 +274,7 @@ fn unlock_with_tpm(disk: &str) -> Result<()> {
     if let Err(error) = reset_tpm_lockout() {
         eprintln!(
             "elpis: cannot reset the TPM lockout counter, so many power losses may lock the TPM \
-         temporarily: {error:#}"
+             temporarily: {error:#}"
         );
     }
     for part in locked_partitions() {

@@ -188,7 +188,7 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 &response,
                 &format!(
                     "rule {rule} fired; `elpis alert notification list` shows the status of its \
-                 notifications"
+                     notifications"
                 ),
             );
         }

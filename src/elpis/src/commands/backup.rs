@@ -196,7 +196,7 @@ async fn archive_recent_changes(data_dir: &Path, from: &Destination, entry: &mut
     if newest.is_some_and(|newest| newest.id == entry.id) {
         let public_keys = backup::recipients(data_dir).await.flatten_error()?;
         match backup::archive_binlogs(data_dir, entry, &public_keys, None).await.flatten_error()? {
-            backup::ArchiveStatus::UpToDate => {}
+            backup::ArchiveStatus::Current => {}
             backup::ArchiveStatus::Behind => {
                 bail!("this node's replica has not caught up yet; try again in a moment")
             }

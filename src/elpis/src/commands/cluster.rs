@@ -199,7 +199,7 @@ async fn replace(cluster: &ClusterClient, scope: &GlobalOptions, node: &str) -> 
     let offer = cluster.call_node(Method::POST, "/v1/node/replace", Some(&json!({ "node": node }))).await?;
     let note = format!(
         "the node that uses this join code replaces {node} and takes its name; the code is valid for a \
-     limited time"
+         limited time"
     );
     print_result(scope, &offer, &join_instructions(&offer, &note));
     Ok(())

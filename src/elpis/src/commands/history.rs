@@ -17,13 +17,13 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command: History) -> Result<()> {
     match command {
-        History::Set { here, settings, same_host, start_fresh: anew, take_over } => {
+        History::Set { here, settings, same_host, start_fresh, take_over } => {
             let mut values = edit::setting_values(&settings)?;
             if here {
                 values["url"] = "here".into();
             }
-            let [same_host, anew, take_over] = [same_host, anew, take_over].map(flag);
-            let path = with_query(PATH, &HistoryFlags { same_host, anew, take_over });
+            let [same_host, start_fresh, take_over] = [same_host, start_fresh, take_over].map(flag);
+            let path = with_query(PATH, &HistoryFlags { same_host, start_fresh, take_over });
             let started = Instant::now();
             let result = loop {
                 let response = cluster.call_api(Method::PATCH, &path, Some(&values)).await?;
@@ -55,7 +55,9 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
             match scope.json {
                 true => output::print_json(&response),
                 false => {
-                    format_status(&status).iter().for_each(|line| output::print_line(&output::sanitize(line)))
+                    format_status(&status)
+                        .iter()
+                        .for_each(|line| output::print_line(&output::sanitize(line)));
                 }
             }
             edit::print_notice(scope, status.notice.as_deref());

@@ -23,7 +23,7 @@ pub(super) async fn watch(cluster: &ClusterClient, as_json: bool) -> Result<()> 
             (Ok(status), true) => output::print_line(&status.to_string()),
             (Ok(status), false) => output::print(&format_status(&status)),
             (Err(e), true) => {
-                output::print_line(&serde_json::json!({ "error": format!("{e:#}") }).to_string())
+                output::print_line(&serde_json::json!({ "error": format!("{e:#}") }).to_string());
             }
             (Err(e), false) => output::print_line(&format!("{e:#}")),
         }
@@ -36,7 +36,7 @@ pub(super) fn format_status(status: &Value) -> String {
     match status["state"].as_str() {
         Some("no-cluster") => {
             return "this node is not in a cluster; create one with `elpis cluster init`, or join one with \
-             `elpis join`\n"
+                `elpis join`\n"
                 .into();
         }
         Some("joining") => return "this node is joining a cluster\n".into(),
@@ -96,7 +96,7 @@ fn format_waiting_machines(status: &Value) -> String {
         if machine["live"] == true {
             text.push_str(
                 "  it is running from the install media and loses all data on reboot; install it first by \
-             pressing i on its screen\n",
+                 pressing i on its screen\n",
             );
         }
     }

@@ -129,7 +129,7 @@ fn reject_tags(text: &str) -> Result<()> {
             let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default().trim();
             bail!(
                 "line {number}: `{line}`: YAML treats a value that starts with ! as a tag, so put it in \
-             quotes: '!10..20'"
+                 quotes: '!10..20'"
             );
         }
     }

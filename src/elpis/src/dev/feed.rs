@@ -41,7 +41,7 @@ pub(super) async fn run(layout: &Layout, options: &Feed) -> Result<()> {
         let sent = send(layout, format!("{name}.{second}.data"), text).await;
         match (sent, options.once) {
             (Ok(node), _) => {
-                output::print_line(&format!("sent {} metrics of {name} to {node}", metrics.len()))
+                output::print_line(&format!("sent {} metrics of {name} to {node}", metrics.len()));
             }
             (Err(e), true) => return Err(e),
             (Err(e), false) => eprintln!("elpis: {e:#}"),
@@ -69,7 +69,7 @@ async fn send(layout: &Layout, file: String, text: String) -> Result<String> {
             Ok(Ok(())) => return Ok(node.name.clone()),
             Ok(Err(e)) => failures.push(format!("{}: {:#}", node.name, anyhow::Error::from(e))),
             Err(_) => {
-                failures.push(format!("{}: no response within {} s", node.name, SEND_TIMEOUT.as_secs()))
+                failures.push(format!("{}: no response within {} s", node.name, SEND_TIMEOUT.as_secs()));
             }
         }
     }

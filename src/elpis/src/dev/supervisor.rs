@@ -317,7 +317,7 @@ impl SupervisedProcess {
                     let _ = fs::remove_file(&self.pid_file);
                 }
                 Err(error) => {
-                    tracing::warn!(program = %self.program.display(), %error, "cannot start a process")
+                    tracing::warn!(program = %self.program.display(), %error, "cannot start a process");
                 }
             }
             if started.elapsed() > STABLE_UPTIME || self.is_blocked() {

@@ -124,7 +124,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "address",
         label: "Address",
         help: "Main IP address or host name. Once set, reports no longer change it; empty = use the reported \
-         address",
+            address",
         field_type: FieldType::Text,
         applies_to: always,
         get: |a| a.agent.address.clone(),
@@ -165,7 +165,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "interval",
         label: "Interval",
         help: "Time between reports and between check runs, in seconds or as a duration such as 5m. Modules \
-         become unknown after two intervals without data",
+            become unknown after two intervals without data",
         field_type: FieldType::Duration,
         applies_to: always,
         get: |a| a.agent.interval_s.to_string(),
@@ -181,7 +181,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "mode",
         label: "Mode",
         help: "learning = reports can add modules and update the agent; fixed = reports only deliver values; \
-         auto-disable = like learning, but the agent is disabled when it stops reporting",
+            auto-disable = like learning, but the agent is disabled when it stops reporting",
         field_type: FieldType::Choice(&["learning", "fixed", "auto-disable"]),
         applies_to: always,
         get: |a| {
@@ -252,7 +252,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "cascade_module",
         label: "Dependency module",
         help: "Name of a module of the parent agent. Only alerts of that module suppress this agent's \
-         alerts; empty = any module",
+            alerts; empty = any module",
         field_type: FieldType::Text,
         applies_to: always,
         get: |a| if a.parent.is_empty() { String::new() } else { a.overrides.cascade_module.clone() },
@@ -272,7 +272,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "safe_mode",
         label: "Safe mode",
         help: "Name of one of the agent's modules. While that module is critical, the other modules are not \
-         evaluated; empty = off",
+            evaluated; empty = off",
         field_type: FieldType::Text,
         applies_to: always,
         get: |a| a.overrides.safe_mode.clone(),
@@ -297,7 +297,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "fields",
         label: "Custom fields",
         help: "One field per line, or separated by semicolons: \"Rack: 12; Contact: https://wiki/web\". \
-         Replaces the existing list",
+            Replaces the existing list",
         field_type: FieldType::Multiline,
         applies_to: always,
         get: |a| {

@@ -6,7 +6,6 @@
 /// Each renamed setting as its released key and its current name.
 pub const RENAMED: &[(&str, &str)] = &[
     ("accept", "valid_range"),
-    ("anew", "start_fresh"),
     ("at_most", "max_notifications"),
     ("backup_folder", "backup_destination"),
     ("console_address", "console_url"),

@@ -50,7 +50,7 @@ pub static MODULE_SETTINGS: &[Setting<Module>] = &[
         name: "name",
         label: "Name",
         help: "Unique within the agent. Only checks can be renamed; other modules get their names from the \
-         agent's reports",
+            agent's reports",
         field_type: FieldType::Text,
         applies_to: is_check,
         get: |m| m.name.clone(),
@@ -102,7 +102,7 @@ pub static MODULE_SETTINGS: &[Setting<Module>] = &[
         name: "warning",
         label: "Warning threshold",
         help: "Values that cause a warning: 80.. (80 or more), ..10 (below 10), 10..20 (at least 10 and \
-         below 20), !10..20 (outside that range) or none. For text modules, a regular expression",
+            below 20), !10..20 (outside that range) or none. For text modules, a regular expression",
         field_type: FieldType::Range,
         applies_to: always,
         get: |m| m.warning.format(),
@@ -127,7 +127,7 @@ pub static MODULE_SETTINGS: &[Setting<Module>] = &[
         name: "values_in_a_row",
         label: "Consecutive samples",
         help: "Number of consecutive samples required for a status change (flip-flop). Use three numbers to \
-         set normal, warning and critical separately: 1,2,3",
+            set normal, warning and critical separately: 1,2,3",
         field_type: FieldType::Text,
         applies_to: always,
         get: |m| format_consecutive_samples(&m.flip_flop),

@@ -51,10 +51,10 @@ async fn a_v2c_trap_has_strings_of_at_most_255_bytes() {
 async fn threshold_is_sent_as_ascii() {
     let receiver = NotificationReceiver::bind("127.0.0.1:0").await.unwrap();
     let mut trigger = item(12, "disk /", "94\u{a0}%");
-    trigger.news.threshold = "critical at ≥ 90\u{a0}%".into();
+    trigger.alert.threshold = "critical at ≥ 90\u{a0}%".into();
     let manager = channel(&format!("snmp://{}", receiver.local_addr()), "", "secret-1");
     sent(crate::support::send(&manager, &notification(vec![trigger])).await);
-    let trap = timeout(ANSWER, receiver.recv()).await.unwrap().unwrap().notification;
+    let trap = timeout(RESPONSE, receiver.recv()).await.unwrap().unwrap().notification;
     let strings: Vec<&str> = trap.varbinds().iter().filter_map(|varbind| varbind.value.as_str()).collect();
     assert!(strings[2].starts_with("critical: 94 %, critical at >= 90 %"), "{strings:?}");
 }

@@ -19,7 +19,7 @@ pub(super) enum Response {
     /// An error status, and the 1-based index of the OID that caused it, or 0 if no OID is named.
     Error(ErrorStatus, usize),
     /// The device did not respond, or the request could not be sent, for the given reason.
-    NoResponse(String),
+    Failed(String),
 }
 
 /// The results and follow-up actions that a response produces.
@@ -83,7 +83,7 @@ impl Batch {
         request: &[usize],
         response: Response,
     ) -> Step {
-        let is_late = self.is_falling_back && !matches!(response, Response::NoResponse(_));
+        let is_late = self.is_falling_back && !matches!(response, Response::Failed(_));
         let mut step = match request {
             [index] => Step {
                 results: self.handle_single(peer, *index, response).into_iter().collect(),
@@ -142,7 +142,7 @@ impl Batch {
                     format!("no value for {oid} from {peer}: the device returned the error {status}");
                 return None;
             }
-            Response::NoResponse(reason) => {
+            Response::Failed(reason) => {
                 *last_error = format!("no value for {oid} from {peer}: {reason}");
                 return None;
             }
@@ -165,9 +165,9 @@ impl Batch {
                 (vec![vec![named], others], None)
             }
             Response::Error(..) => (singles(request), Some(1)),
-            Response::NoResponse(reason) => {
+            Response::Failed(reason) => {
                 for index in request {
-                    self.handle_single(peer, *index, Response::NoResponse(reason.clone()));
+                    self.handle_single(peer, *index, Response::Failed(reason.clone()));
                 }
                 return Step::default();
             }
@@ -312,7 +312,7 @@ mod tests {
                 .requests
                 .is_empty()
         );
-        batch.handle_response(peer(), &[0, 1], Response::NoResponse("silence".into()));
+        batch.handle_response(peer(), &[0, 1], Response::Failed("silence".into()));
         assert!(
             batch.into_unresolved().all(|(_, last_error)| last_error.ends_with("from 10.0.0.1:161: silence"))
         );

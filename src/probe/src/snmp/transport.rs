@@ -49,9 +49,9 @@ pub(super) async fn get(socket: &UdpTransport, device: &Device, oids: &[Oid], de
         }
         Ok(pdu) => Response::Values(pdu.into_varbinds()),
         Err(error) if matches!(*error, Error::Timeout { .. }) => {
-            Response::NoResponse(format!("no response within {} s", device.timeout.as_secs_f32()))
+            Response::Failed(format!("no response within {} s", device.timeout.as_secs_f32()))
         }
-        Err(error) => Response::NoResponse(error.to_string()),
+        Err(error) => Response::Failed(error.to_string()),
     }
 }
 

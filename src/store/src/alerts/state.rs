@@ -165,13 +165,13 @@ impl NewNotification {
             module,
             agent,
             rule,
-            channel: channel,
+            channel,
             kind: if is_resolve { NotificationKind::Recovered } else { NotificationKind::Fired },
             reference: begin,
-            firings: firings,
+            firings,
             queued_ms,
-            group_wait_s: group_wait_s,
-            delay_s: delay_s,
+            group_wait_s,
+            delay_s,
             payload,
         }
     }

@@ -86,7 +86,7 @@ impl Command for UpdateEvents {
         let existing: i64 = sqlx::query_scalar(COUNT_EXISTING).bind(&list).fetch_one(&mut *c).await?;
         if usize::try_from(existing) != Ok(ids.len()) {
             let text = "event with one of these IDs that can still be updated; old events are deleted or archived \
-             to the history database";
+                to the history database";
             return Err(StoreError::NotFound(text.to_owned()).into());
         }
         if let Some(state) = self.state {

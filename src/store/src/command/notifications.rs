@@ -69,7 +69,7 @@ impl Command for ReviewNotification {
         if !["failed", "held"].contains(&state.as_str()) {
             let text = format!(
                 "notification {id} has the state {state}; only a notification that failed or needs review \
-             can be resent or dismissed"
+                 can be resent or dismissed"
             );
             return Err(StoreError::Invalid(text).into());
         }

@@ -44,9 +44,9 @@ impl Command for AddUser {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let user = &self.0;
         let (name, admin) = (&user.name, u8::from(user.is_admin));
-        let reenable =
+        let enable_again =
             sqlx::query(REENABLE_USER).bind(&user.full_name).bind(user.password.expose()).bind(admin);
-        if reenable.bind(now).bind(name).execute(&mut *c).await?.rows_affected() == 0 {
+        if enable_again.bind(now).bind(name).execute(&mut *c).await?.rows_affected() == 0 {
             let new = sqlx::query(ADD_USER).bind(name).bind(&user.full_name).bind(user.password.expose());
             match new.bind(admin).bind(now).execute(&mut *c).await {
                 Err(error) if number(&error) == Some(DUPLICATE) => {

@@ -98,7 +98,7 @@ impl PurgeSelection {
     ) -> Result<PurgeSelection, StoreError> {
         if agent.is_none() && group.is_none() && module_type.is_none() {
             let text = "specify an agent, a group or a module type whose data to delete. To set the retention of \
-             all data, use `elpis database retention`";
+                all data, use `elpis database retention`";
             return Err(StoreError::Invalid(text.to_owned()));
         }
         if !(1..=36_500).contains(&days) {

@@ -84,8 +84,8 @@ async fn adds_a_check_once_forces_it_and_deletes_it() {
         db.rows("SELECT utimestamp-1795000000, interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
     assert_eq!(schedule, ["0|10", "60|0"]);
     // The name can be reused, but positions never are.
-    let readded = store.add_check(&w, &ping("10.0.0.1"), NOW + 70).await.unwrap();
-    assert_eq!((readded.name.as_str(), readded.position), ("ping", 1));
+    let added_again = store.add_check(&w, &ping("10.0.0.1"), NOW + 70).await.unwrap();
+    assert_eq!((added_again.name.as_str(), added_again.position), ("ping", 1));
 
     // The old owner had not seen the deletion yet. The purge corrects the counts that its late status change
     // left wrong.

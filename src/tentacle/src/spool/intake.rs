@@ -127,7 +127,7 @@ impl Intake {
                 match read_header(entry.path()) {
                     Ok((header, bytes)) => state.index(&header, bytes),
                     Err(error) => {
-                        tracing::warn!(%error, "cannot index a spool entry; leaving it to the data server")
+                        tracing::warn!(%error, "cannot index a spool entry; leaving it to the data server");
                     }
                 }
                 state.last_ms = state.last_ms.max(entry.id.receive_ms);
@@ -202,7 +202,7 @@ impl Intake {
                 (Some((entry, None)), true) => match entry.read() {
                     Ok(stored) => return Ok(Accepted::Duplicate(stored.header)),
                     Err(error) => {
-                        tracing::debug!(%error, "duplicate entry disappeared while it was being read")
+                        tracing::debug!(%error, "duplicate entry disappeared while it was being read");
                     }
                 },
                 (Some((_, None)), false) => return Err(SpoolError::Exists(name.to_owned())),

@@ -186,7 +186,7 @@ async fn read_invalid_rules(store: &Store) -> Result<Vec<String>, StoreError> {
     let denied = || {
         StoreError::Invalid(
             "the worker's database account may not read the alert rules yet; see `elpis cluster status` \
-         for the reason"
+             for the reason"
                 .to_owned(),
         )
     };

@@ -93,7 +93,7 @@ impl Disk {
         );
         self.run_on_boot_partition("mdel", &[&entry]);
         move || {
-            drop(self.run_on_boot_partition("mcopy", &["-o", &backup.path().display().to_string(), &entry]))
+            drop(self.run_on_boot_partition("mcopy", &["-o", &backup.path().display().to_string(), &entry]));
         }
     }
 

@@ -86,7 +86,7 @@ fn serve_smtp(mut stream: TcpStream, received: &Received, behavior: Behavior) ->
         match command.get(..4).unwrap_or_default() {
             "EHLO" => reply("250-recorder\r\n250 8BITMIME")?,
             "RCPT" if behavior == Behavior::RejectGone && command.contains("<GONE@") => {
-                reply("550 no such mailbox")?
+                reply("550 no such mailbox")?;
             }
             "DATA" => {
                 reply("354 go on")?;

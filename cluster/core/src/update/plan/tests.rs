@@ -414,7 +414,7 @@ fn single_node_update_requires_with_pause() {
                 UpdateAction::Fetch => {}
                 UpdateAction::Write => report.next_boot_version = NEW_VERSION.into(),
                 UpdateAction::Restart => {
-                    (restarts, report.running_version) = (restarts + 1, NEW_VERSION.into())
+                    (restarts, report.running_version) = (restarts + 1, NEW_VERSION.into());
                 }
             }
         }

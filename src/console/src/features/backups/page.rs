@@ -196,8 +196,8 @@ fn restore_instructions(backups: &BackupSettings, stored: &[BackupInfo]) -> Mark
         header { h2 { "Restore a backup" } }
         div.pad {
             p { "Restoring replaces the whole database, and everything written after the restore point is \
-             lost. For that reason you can restore only from the command line, on a single-node \
-             cluster. The command shows what will be lost and asks for confirmation." }
+                lost. For that reason you can restore only from the command line, on a single-node \
+                cluster. The command shows what will be lost and asks for confirmation." }
             p { code { "sudo elpis backup restore " (id) " --from " (from) " --key elpis-backup.key" } }
             p.muted { "Add " code { "--until \"2026-12-24 03:10:00\"" } " (UTC) to restore the database as it was at the start of that second, or " code { "--until latest" } " to restore everything that was archived." }
             p.muted { "On a new cluster, also pass the options that give access to the backup destination: " code { "elpis backup restore --help" } "." }

@@ -78,7 +78,7 @@ impl View {
                     (self.csrf())
                     label { "Check" input type="text" name="check" value=(check) placeholder="ping 10.0.0.1" maxlength="2000" required autocomplete="off" spellcheck="false"; }
                     label { "Agent (optional; defaults to an agent named after the target, which is created if \
-                     necessary)" input type="text" name="agent" value=(agent) maxlength="255" autocomplete="off" spellcheck="false"; }
+                        necessary)" input type="text" name="agent" value=(agent) maxlength="255" autocomplete="off" spellcheck="false"; }
                     button.button.main { "Add check" }
                 }
             }

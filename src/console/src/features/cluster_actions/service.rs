@@ -102,7 +102,7 @@ pub(crate) async fn perform(
             let roles = roles.ok_or_else(|| {
                 ApiError::bad_request(
                     "Specify the roles, such as data-server,console, or all, or none. You can also add \
-                 no-database.",
+                     no-database.",
                 )
             })?;
             json!({ "node": node, "roles": roles })

@@ -189,7 +189,7 @@ fn has_only_reported_settings(module: &ExportedModule) -> bool {
 
 fn too_large() -> ApiError {
     let text = "the configuration is too large for one file; export a subset of the agents, such as `elpis config \
-     export --agent 'web*'`";
+        export --agent 'web*'`";
     ApiError::bad_request(text)
 }
 
@@ -262,7 +262,7 @@ pub(crate) async fn apply(caller: Caller, State(app): State<Arc<App>>, body: Bod
     let body = to_bytes(body, MAX_DOCUMENT_BYTES).await.map_err(|error| {
         let text = format!(
             "cannot read the document ({error}); the maximum size is {MAX_DOCUMENT_BYTES} bytes, so split \
-         a larger one"
+             a larger one"
         );
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     })?;

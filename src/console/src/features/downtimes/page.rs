@@ -104,7 +104,7 @@ async fn render_form(
                     small { "Examples: 30 min, 1h30m, 2 d." }
                 }
                 (text_field("d-every", "every", "Repeat", "Leave empty for a one-time downtime. Examples: daily 02:00, mon-fri 22:00, 1 02:00 \
-                 (the first of each month), last 23:00, or a cron expression."))
+                    (the first of each month), last 23:00, or a cron expression."))
                 (text_field("d-reason", "reason", "Reason", "Shown to everyone who views the affected problems."))
                 div.tools { button.button.main disabled[!view.writable] { "Schedule downtime" } a.button.quiet href="/" data-close { "Cancel" } }
             }

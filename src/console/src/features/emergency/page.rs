@@ -48,7 +48,7 @@ impl View {
             div.head { h1 { "Emergency login for " (node) } a href="/cluster/actions" { "Back to actions" } }
             @if let Some(code) = code {
                 p.note role="status" { "The code is " strong.mono { (code) } ". It is shown only once. Store it somewhere you can reach when this console is \
-                 unavailable." }
+                    unavailable." }
             }
             section.panel.account {
                 header { h2 { "Root shell on the machine's local screen" } span.muted { "limited to 15 minutes" } }
@@ -63,7 +63,7 @@ impl View {
                 }
             }
             p.muted { "On the machine's screen or serial console, press " strong { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
-             is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
+                is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
         };
         self.render("Emergency login", "Cluster", &LiveUpdate::Refresh(0), &body)
     }

@@ -188,7 +188,7 @@ impl ModuleGraph {
         match PlotKind::for_module(&self.module) {
             PlotKind::Changes => add_entry("", "value changes per interval"),
             PlotKind::Boolean if picture.boolean => {
-                add_entry("", "1 = OK, 0 = failed at least once in the interval")
+                add_entry("", "1 = OK, 0 = failed at least once in the interval");
             }
             _ => {
                 let name = if self.added_modules.is_empty() { "avg" } else { &self.module.name };

@@ -32,7 +32,7 @@ pub(crate) async fn set(
 ) -> ApiResult {
     let confirmations = Confirmations {
         same_host: parse_flag(flags.same_host.as_ref())?,
-        anew: parse_flag(flags.anew.as_ref())?,
+        start_fresh: parse_flag(flags.start_fresh.as_ref())?,
         take_over: parse_flag(flags.take_over.as_ref())?,
     };
     let result = configure(&caller, &app, &parse_settings(&parse_body(&body)?)?, confirmations).await?;

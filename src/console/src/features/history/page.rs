@@ -42,7 +42,7 @@ async fn render_page(
                 input type="hidden" name="was.url" value="";
                 input type="hidden" name="url" value="here";
                 p { "Two of the nodes can store old numeric data in a separate database, alongside the \
-                 main one." }
+                    main one." }
                 div.tools { button.button.main disabled[!view.writable] { "Run on the cluster's nodes" } }
             } }
         }

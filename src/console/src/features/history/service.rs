@@ -100,7 +100,7 @@ pub(super) fn to_retention(retention: HistoryRetention) -> elpis_api::history::H
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Confirmations {
     pub(crate) same_host: bool,
-    pub(crate) anew: bool,
+    pub(crate) start_fresh: bool,
     pub(crate) take_over: bool,
 }
 
@@ -204,7 +204,7 @@ async fn apply_change(
         }
         let progress = store.history_progress(&before).await?;
         after.id = create_history_schema(&after).await?;
-        if after.id != before.id && progress.numbers.copied > 0 && !confirmations.anew {
+        if after.id != before.id && progress.numbers.copied > 0 && !confirmations.start_fresh {
             return Err(ApiError::new(
                 StatusCode::CONFLICT,
                 format!(

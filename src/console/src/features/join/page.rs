@@ -67,7 +67,7 @@ impl View {
                 }
             }
             p.muted { "If the appliance shows no join code, it already has agents or other nodes. In that case, \
-             create a join code on the " a href="/cluster/actions" { "Actions" }
+                create a join code on the " a href="/cluster/actions" { "Actions" }
                 " page and enter it on the appliance. CLI: " code { "elpis cluster accept ADDRESS WORDS" }
                 ". API: " code { "POST /api/v1/cluster/accept" } "." }
         };

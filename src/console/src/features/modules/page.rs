@@ -244,7 +244,7 @@ fn format_preview(preview: ThresholdPreview) -> String {
     let (critical, warning) = (times(preview.critical), times(preview.warning));
     format!(
         "In the last 24 hours, these thresholds would have triggered critical {critical} and warning \
-     {warning}."
+         {warning}."
     )
 }
 

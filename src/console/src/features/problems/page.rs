@@ -151,7 +151,7 @@ fn notification_setup_form(view: &View) -> Markup {
                 (view.csrf())
                 div.cols.even {
                     div.field { label for="setup-mail" { "Email address" } input #setup-mail type="email" name="mail" required maxlength="254" autocomplete="email" placeholder="you@example.org"; small { "You will be notified when a module is critical or stops reporting, and when it \
-                     recovers." } }
+                        recovers." } }
                     div.field { label for="setup-relay" { "SMTP server" } input #setup-relay name="relay" required maxlength="500" autocomplete="off" placeholder="smtp://mail.example.org:587"; small { "Your outgoing mail server. If it requires a password, use the " a href="/settings/alerts" { "delivery settings" } "." } }
                 }
                 div.tools { button.button.main disabled[!view.writable] { "Enable email alerts" } a.button.quiet href="/settings/channel" { "Use a chat service instead" } }

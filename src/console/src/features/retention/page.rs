@@ -146,7 +146,7 @@ impl View {
         let body = html! {
             div.head { h1 { "Retention" } a href="/cluster" { "Back to cluster" } }
             @if retention.archives_samples { p.note.info { @if retention.archives_events { "Numeric data and events are" } @else { "Numeric data is" } " archived to the " a href="/settings/history" { "history database" } " and then removed from the main database, so the retention set here does not currently \
-             apply to that data." } }
+                apply to that data." } }
             @if let Some(notice) = &retention.hold_notice { p.note { (format::with_code(notice)) " " a href="/settings/history" { "History database" } } }
             @if saved { p.note role="status" { "Saved. Expired data will be deleted within an hour." } }
             section.panel.account {
@@ -199,7 +199,7 @@ impl View {
                     (self.csrf())
                     ul { @for kind in counts.descriptions() { li { (kind) } } }
                     p { "Deleted data can be recovered only from a backup. Data in the history database is \
-                     not affected." }
+                        not affected." }
                     @for (name, value) in [("agent", &input.agent), ("group", &input.group), ("type", &input.kind), ("older_than", &input.older_than)] {
                         input type="hidden" name=(name) value=(value);
                     }

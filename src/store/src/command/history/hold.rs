@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use sqlx::mysql::MySqlConnection;
 
 const PAUSED_NOTICE: &str = "Archiving is paused because the database was restored from a backup. Data that is waiting to be \
- archived is not deleted, so the main database keeps growing. Resume with `elpis history set \
- --take-over` (with `--here --start-fresh` instead if the history database ran on lost nodes), or stop \
- archiving with `elpis history off`.";
+    archived is not deleted, so the main database keeps growing. Resume with `elpis history set \
+    --take-over` (with `--here --start-fresh` instead if the history database ran on lost nodes), or stop \
+    archiving with `elpis history off`.";
 const KINDS: [&str; 3] = ["numeric samples", "text samples", "events"];
 
 /// Data in the main database that retention and downsampling must not touch although it is not being archived.

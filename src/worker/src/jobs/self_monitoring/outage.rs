@@ -96,7 +96,7 @@ impl Notifier {
                 }
                 Err(error) if attempt == LOAD_ATTEMPTS => {
                     tracing::error!(%error, "cannot load the stored state; outage notifications are unavailable until the \
-                     channels have been read from the database");
+                        channels have been read from the database");
                 }
                 Err(_) => sleep(TICK_INTERVAL).await,
             }

@@ -77,7 +77,7 @@ fn new_rule_fires_for_already_critical_module() {
 fn channel_minimum_interval_delays_next_problem_across_failover() {
     let mut world = World::with_rule("critical");
     let (channel, seconds) = MIN_INTERVAL;
-    world.db.alerting.rules[0].channels = vec![RuleChannel { channel: channel, ..RuleChannel::default() }];
+    world.db.alerting.rules[0].channels = vec![RuleChannel { channel, ..RuleChannel::default() }];
     world.fail_over();
     for value in [95, 5, 95, 5, 95] {
         world.sample(0, value);
@@ -202,7 +202,7 @@ impl World {
 fn notification_after_snooze_waits_for_minimum_interval() {
     let mut world = World::with_rule("critical");
     let (channel, seconds) = MIN_INTERVAL;
-    world.db.alerting.rules[0].channels = vec![RuleChannel { channel: channel, ..RuleChannel::default() }];
+    world.db.alerting.rules[0].channels = vec![RuleChannel { channel, ..RuleChannel::default() }];
     world.fail_over();
     world.sample(0, 95);
     assert_eq!(world.sent(), [(Fired, channel)]);

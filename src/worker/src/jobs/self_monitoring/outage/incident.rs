@@ -158,7 +158,7 @@ impl Incident {
         match self.deliveries.iter_mut().find(|delivery| delivery.recipient.id == fallback.id) {
             // The fallback channel was waiting for its escalation delay, so notify it now.
             Some(existing) if existing.stage == Stage::Trigger && existing.attempts == 0 => {
-                existing.next_attempt = now
+                existing.next_attempt = now;
             }
             Some(_) => {}
             None => self.deliveries.push(Delivery::new(fallback, now)),
