@@ -96,7 +96,7 @@ async fn agents_above_the_hourly_limit_go_to_bad_with_few_events_and_no_silent_l
     assert_eq!(query_number(&fixture.db, "SELECT COUNT(*) FROM tagent_status WHERE data=2").await, 2);
     assert_eq!(fixture.bad_files().len(), 1_000);
     assert!(!fixture.events("oldest files deleted").await.is_empty());
-    let single = fixture.events("Report%max_new_agents_per_hour").await.len() as i64;
+    let single = fixture.events("Report flood%max_new_agents_per_hour").await.len() as i64;
     assert!((1..=40).contains(&single), "{single} events");
     let summarized = "SELECT COALESCE(SUM(REGEXP_SUBSTR(event, '(?<=: )[0-9]+')), 0) FROM tevent \
                       WHERE event LIKE 'Further reports%'";

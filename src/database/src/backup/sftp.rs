@@ -467,7 +467,7 @@ mod tests {
             (RemoteConfig { sftp_host_key: other.1, ..access.clone() }, "host key does not match"),
         ] {
             let error = of(&access).list("").await.unwrap_err().to_string();
-            assert!(error.contains(why) && error.starts_with("sftp://"), "{error}");
+            assert!(error.contains(why) && error.starts_with("cannot read sftp://"), "{error}");
         }
         let remote = of(&access);
         let error = remote.list("").await.unwrap_err().to_string();

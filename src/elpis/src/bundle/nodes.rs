@@ -79,7 +79,8 @@ async fn fetch(socket: &Path, path: &str, timeout: Duration) -> Result<String, S
 async fn add_run_history(archive: &mut Archive, nodes: &[LocalNode]) -> Result<()> {
     let mut last_error = "no nodes found".to_owned();
     for node in nodes {
-        match fetch(&node.api_socket, "/api/v1/run-history", RUN_HISTORY_TIMEOUT).await {
+        // Consoles of earlier releases have only the former route.
+        match fetch(&node.api_socket, "/api/v1/ledger", RUN_HISTORY_TIMEOUT).await {
             Ok(text) => return archive.add_response("cluster/ledger.json", Ok(text)),
             Err(error) => last_error = error,
         }

@@ -90,8 +90,12 @@ fn render() -> String {
     let (daemons, tasks) = super::help::GROUPS.split_last().unwrap();
     for (heading, names) in tasks {
         writeln!(page, "\n## {heading}").unwrap();
-        for name in *names {
-            describe(root.find_subcommand(name).unwrap(), "elpis", &mut seen, &mut page);
+        for command in names.iter().map(|name| root.find_subcommand(name).unwrap()) {
+            match command.get_name() {
+                "dev" => writeln!(page, "\n**`elpis dev`**: {}. See `--help`", one_line(command.get_about()))
+                    .unwrap(),
+                _ => describe(command, "elpis", &mut seen, &mut page),
+            }
         }
     }
     writeln!(page, "\n## {}\n\n`--help` lists their options.\n", daemons.0).unwrap();

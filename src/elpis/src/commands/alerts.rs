@@ -235,8 +235,9 @@ async fn test_channels(
     channel: Option<String>,
     wait: u32,
 ) -> Result<()> {
+    // Consoles of earlier releases accept only the former field name.
     let body =
-        json!(TestChannelRequest { channel: channel.unwrap_or_default(), ..TestChannelRequest::default() });
+        json!(TestChannelRequest { way: channel.unwrap_or_default(), ..TestChannelRequest::default() });
     let queued: QueuedTest =
         parse(&cluster.call_api(Method::POST, "/api/v1/alerts/test", Some(&body)).await?)?;
     let query = NotificationQuery { limit: Some(500), ..NotificationQuery::default() };

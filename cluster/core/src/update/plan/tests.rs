@@ -404,7 +404,7 @@ fn single_node_update_requires_with_pause() {
         let view = RolloutView { tolerated_failures: 0, ..cluster.view() };
         let next = cluster.planner.clone().plan(&view);
         if let Some(command) = &next.command {
-            assert!(!command.to_string().contains("drain"), "{command}");
+            assert!(!matches!(command, Command::Drain { .. }), "{command}");
             cluster.index += 1;
             cluster.state.apply(cluster.index, command).unwrap();
         }
