@@ -69,13 +69,14 @@ pub(crate) fn main(scope: &GlobalOptions, command: AdminCommand) -> ExitCode {
     }
 }
 
-/// Replaces the setting key at the start of a validation error with the name of the setting's option.
+/// Replaces the setting key in a validation error, such as "rule Disks: tell: …", with the name of the
+/// setting's option.
 fn with_current_setting_name(message: &str) -> String {
-    match message.split_once(": ") {
-        Some((key, reason)) if current_name(key) != key => {
-            format!("{}: {reason}", current_name(key).replace('_', "-"))
+    match message.split(": ").find(|part| current_name(part) != *part) {
+        Some(key) => {
+            message.replacen(&format!("{key}: "), &format!("{}: ", current_name(key).replace('_', "-")), 1)
         }
-        _ => message.to_owned(),
+        None => message.to_owned(),
     }
 }
 

@@ -318,7 +318,9 @@ async fn events_and_samples_round_trip() {
         assert_eq!(events.iter().map(|event| event.text.as_str()).collect::<Vec<_>>(), found, "{filter:?}");
     }
     let invalid = EventFilter { severity: "urgent".into(), ..Default::default() };
-    assert!(store.events(&invalid).await.unwrap_err().to_string().contains("use one of critical, warning"));
+    assert!(
+        store.events(&invalid).await.unwrap_err().to_string().contains("valid values are critical, warning")
+    );
 
     let samples = store.samples(&added, NOW, NOW + 100, 100).await.unwrap();
     assert_eq!(samples.rows.len(), 10);
