@@ -3,11 +3,11 @@
 //! `cli` defines the command line, `run` assembles the processes from the libraries, `commands` talks to a
 //! running cluster through its local sockets, and `dev` runs a whole cluster in one directory.
 
-mod accounts;
 mod appliance;
 mod bundle;
 mod cli;
 mod commands;
+mod db_accounts;
 mod dev;
 mod escape;
 mod interfaces;

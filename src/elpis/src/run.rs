@@ -100,7 +100,7 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
         interfaces: options.follow_address.then(|| Interfaces(Arc::new(crate::interfaces::all))),
         roles,
         users,
-        account_provisioner: crate::accounts::provisioner(),
+        account_provisioner: crate::db_accounts::provisioner(),
         // A cluster on the loopback interface has no network on which to receive beacons.
         beacon_group: (!options.listen.ip().is_loopback()).then_some(elpis_cluster::beacon::GROUP),
         candidate_host: machine

@@ -8,6 +8,7 @@ use crate::command::{AuditAction, AuditChange};
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
+use elpis_monitor::setting::compat::current_name;
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum size of an entry's detail, in bytes. A larger detail is omitted.
@@ -78,6 +79,11 @@ pub struct AuditFilter {
     pub limit: u32,
 }
 
+/// Returns the term for a stored object kind.
+fn kind_label(kind: &str) -> &str {
+    if kind == "way" { "channel" } else { kind }
+}
+
 /// Summarizes the affected objects, for example `module disk / of web-1 changed: critical "none" → "90.."` or
 /// `24 modules changed: interval`.
 pub(crate) fn summary(affected: &[AuditChange]) -> String {
@@ -93,19 +99,19 @@ pub(crate) fn summary(affected: &[AuditChange]) -> String {
             let agent_suffix =
                 if one.agent_name.is_empty() { String::new() } else { format!(" of {}", one.agent_name) };
             let change = |(name, before, after): &(String, String, String)| match (&**before, &**after) {
-                ("", "") => name.clone(),
-                _ => format!("{name} {:?} → {:?}", truncate(before, 80), truncate(after, 80)),
+                ("", "") => current_name(name).to_owned(),
+                _ => format!("{} {:?} → {:?}", current_name(name), truncate(before, 80), truncate(after, 80)),
             };
             let changes: Vec<String> = one.changes.iter().map(change).collect();
             let changes =
                 if changes.is_empty() { String::new() } else { format!(": {}", changes.join(", ")) };
-            format!("{} {}{agent_suffix} {}{changes}", one.kind, one.name, verb(one))
+            format!("{} {}{agent_suffix} {}{changes}", kind_label(&one.kind), one.name, verb(one))
         }
         [first, ..] => {
             let same = affected.iter().all(|one| one.kind == first.kind);
-            let kind = if same { first.kind.as_str() } else { "object" };
+            let kind = if same { kind_label(&first.kind) } else { "object" };
             let mut names: Vec<&str> =
-                affected.iter().flat_map(|one| &one.changes).map(|change| change.0.as_str()).collect();
+                affected.iter().flat_map(|one| &one.changes).map(|change| current_name(&change.0)).collect();
             names.sort_unstable();
             names.dedup();
             let names = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };

@@ -115,6 +115,12 @@ pub(crate) fn with_code(notice: &str) -> Markup {
     html! { @for (index, part) in notice.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
+/// Returns the label of an agent group. The default group is named "Unknown", as in Pandora FMS, which would
+/// read like the status.
+pub(crate) fn group_label(name: &str) -> &str {
+    if name == "Unknown" { "Ungrouped" } else { name }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

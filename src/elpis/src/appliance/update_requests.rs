@@ -106,7 +106,7 @@ impl CandidateHost for Appliance {
         &self,
         admin: AdminCredentials,
     ) -> Pin<Box<dyn Future<Output = Result<u64, String>> + Send>> {
-        Box::pin(crate::accounts::count_agents(admin))
+        Box::pin(crate::db_accounts::count_agents(admin))
     }
 
     fn request_join(&self, address: &str, words: &str) -> Result<(), String> {

@@ -131,10 +131,9 @@ fn print_objects(objects: &[ChangedObject]) {
         let changes: Vec<String> = object.changes.iter().map(change).collect();
         let changes = if changes.is_empty() { object.action.clone() } else { changes.join(", ") };
         let id = if object.id == 0 { String::new() } else { format!(" (id:{})", object.id) };
-        output::print_line(&output::sanitize(&format!(
-            "  {} {}{id}{owner}: {changes}",
-            object.kind, object.name
-        )));
+        // The API sends the released name of the kind.
+        let kind = if object.kind == "way" { "channel" } else { &object.kind };
+        output::print_line(&output::sanitize(&format!("  {kind} {}{id}{owner}: {changes}", object.name)));
         if !object.summary.is_empty() {
             output::print_line(&output::sanitize(&format!("    {}", object.summary)));
         }

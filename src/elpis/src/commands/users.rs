@@ -14,7 +14,13 @@ use serde_json::json;
 pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command: User) -> Result<()> {
     match command {
         User::List => {
-            let users = cluster.call_api(Method::GET, "/api/v1/users", None).await?;
+            let mut users = cluster.call_api(Method::GET, "/api/v1/users", None).await?;
+            for user in users.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
+                // The API sends the role's released name.
+                if user["role"] == "reader" {
+                    user["role"] = "viewer".into();
+                }
+            }
             print_list(scope, &users, &["name", "full_name", "role", "last_sign_in"], "no users yet");
         }
         User::Add { name, role, password_file } => {

@@ -167,7 +167,7 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "hours",
         "Active hours",
         FieldType::Text,
-        "Active hours in the cluster's time zone, such as 08:00-18:00; empty = always. A night belongs to the day on which it \
+        "Active hours in the cluster's time zone, such as 08:00-18:00; empty = always. An overnight range belongs to the day on which it \
          starts: fri with 22:00-06:00 lasts until Saturday 06:00",
         |r| r.rule.template.window.format_hours(),
         |r, input| r.rule.template.window.set_hours(input)?
@@ -221,19 +221,19 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "recovery_field1",
         "Field 1 on recovery",
         recovered[0],
-        "The value of _field1_ in a resolve; empty = the same as field 1"
+        "The value of _field1_ in a recovery notification; empty = the same as field 1"
     ),
     field!(
         "recovery_field2",
         "Field 2 on recovery",
         recovered[1],
-        "The value of _field2_ in a resolve; empty = field 2 after [RECOVER]"
+        "The value of _field2_ in a recovery notification; empty = field 2 after [RECOVER]"
     ),
     field!(
         "recovery_field3",
         "Field 3 on recovery",
         recovered[2],
-        "The value of _field3_ in a resolve; empty = field 3 after [RECOVER]"
+        "The value of _field3_ in a recovery notification; empty = field 3 after [RECOVER]"
     ),
     setting!(
         "disabled",

@@ -183,14 +183,14 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
         "max_modules_per_agent",
         "Module limit per agent",
         0..=65_535,
-        "Reports create no more modules for an agent that has this many. Existing modules keep working. 0 = no limit",
+        "Maximum number of modules that reports may create for one agent. Existing modules keep working. 0 = no limit",
         |g| g.monitoring.max_modules_per_agent
     ),
     setting!(
         "max_new_agents_per_hour",
         "New agents per hour",
         0..=10_000_000,
-        "How many agents reports may create within an hour, in the whole cluster. 0 = no limit",
+        "Maximum number of new agents that reports may create per hour, in the whole cluster. 0 = no limit",
         |g| g.monitoring.max_new_agents_per_hour
     ),
     setting!(
@@ -311,13 +311,13 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
         |g| g.graph_resolution
     ),
     text!("text_going_up_critical", "Event text: critical", text_critical),
-    text!("text_going_up_warning", "Event text: up to warning", text_up_warning),
-    text!("text_going_down_warning", "Event text: down to warning", text_down_warning),
+    text!("text_going_up_warning", "Event text: normal to warning", text_up_warning),
+    text!("text_going_down_warning", "Event text: critical to warning", text_down_warning),
     text!("text_going_down_normal", "Event text: normal", text_normal),
     text!("text_going_unknown", "Event text: unknown", text_unknown),
     yes_or_no!(
         "dataserver_lifo",
-        "Newest report first",
+        "Process newest reports first",
         lifo,
         "A value that is not newer than the previous one is stored but not evaluated"
     ),

@@ -4,6 +4,7 @@ use super::service;
 use crate::app::App;
 use crate::features::events;
 use crate::http::query::Query;
+use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, Pager};
 use crate::ui::{ErrorPage, badge, ellipsize, format, list, relative_time, url_encode};
@@ -161,7 +162,7 @@ fn list_body(
     ];
     html! {
         div.head {
-            h1 { "Agents" @if let Some(group) = group { " in " (group.name) } }
+            h1 { "Agents" @if let Some(group) = group { " in " (group_label(&group.name)) } }
             @if view.may_change() { div.tools.end { a.button href="/checks/add" { "Add a check" } } }
         }
         @if !rejected.is_empty() {
@@ -196,7 +197,7 @@ fn list_body(
                         (list::checkbox_cell(view, row.agent.id.0, &row.agent.alias))
                         td { (badge(row.status.as_str())) }
                         td.name { a href={"/agents/id:" (row.agent.id)} title=(row.agent.name) { (row.agent.alias) } @if row.agent.disabled { small { "disabled" } } }
-                        td.less { (row.group) }
+                        td.less { (group_label(&row.group)) }
                         td.less.num { (row.counts.total()) }
                         td.num { (problem_count(row)) }
                         td.less.wide.mono { (ellipsize(&row.agent.address, 40)) }
@@ -279,7 +280,7 @@ pub(crate) async fn one(
 pub(super) fn page_header(view: &View, row: &AgentRow, tab: &str) -> Markup {
     let agent_url = format!("/agents/id:{}", row.agent.id);
     html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (row.group) } } }
+        nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (group_label(&row.group)) } } }
         div.head {
             h1 { (row.agent.alias) } (format::emphasized_badge(row.status.as_str(), format::state_label(row.status.as_str())))
             @if row.agent.disabled { span.sub { "disabled" } }
@@ -330,7 +331,7 @@ fn details(
             dt { "Address" } dd.mono { @if agent.address.is_empty() { "–" } @else { (agent.address) } }
             @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (ellipsize(&other_addresses.join(", "), 500)) } }
             @if let Some(parent) = parent { dt { "Parent" } dd { a href={"/agents/id:" (parent.agent.id)} { (parent.agent.alias) } } }
-            dt { "Group" } dd { (row.group) }
+            dt { "Group" } dd { (group_label(&row.group)) }
             dt { "Operating system" } dd { (system) " " (agent.os_version) }
             dt { "Interval" } dd { (agent.interval_s) " s" }
             dt { "Last contact" } dd { (relative_time(now, agent.last_contact)) @if agent.last_contact > 0 { " ago" } }

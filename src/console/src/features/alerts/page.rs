@@ -48,8 +48,8 @@ async fn render_page(
         }
         section.panel {
             header { h2 { "Compound alerts" } @if view.may_change() { a.button.end href="/settings/compound" { "Add a compound alert" } } }
-            @if compounds.is_empty() { div.empty { strong { "No compound alerts yet" } "A compound alert is critical while a combination of modules is, such as both uplinks of \
-                an office." } }
+            @if compounds.is_empty() { div.empty { strong { "No compound alerts yet" } "A compound alert combines the states of several modules, for example to alert when both uplinks of \
+                an office are down." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Compound alerts" { table {
                 thead { tr { th { "Name" } th { "Agent" } th { "Critical while" } } }
                 tbody { @for one in &compounds { tr {

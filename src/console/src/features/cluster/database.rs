@@ -30,7 +30,7 @@ pub(super) fn summary(database: &Database) -> Markup {
         ),
         _ => ("critical", "no replica", "losing this node would lose data: add a node".to_owned()),
     };
-    html! { (labelled_badge(mark, label)) small { (detail) ", epoch " (database.epoch) } }
+    html! { (labelled_badge(mark, label)) small { (detail) "; epoch " (database.epoch) } }
 }
 
 /// Describes which nodes the database is waiting for, the position of each replica, and the recovery command.

@@ -86,7 +86,7 @@ fn summary(status: &Status) -> Markup {
             div { dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) small { (master_description(status)) } } }
             div { dt { "Shards" } dd {
                 (labelled_badge(owned, &format!("{} of {}", status.shards.owned, status.shards.total)))
-                small { "owned by a node with a valid lease" @if status.moves > 0 { ", " (status.moves) " moving" } }
+                small { "units of monitoring work assigned to active nodes" @if status.moves > 0 { ", " (status.moves) " moving" } }
             } }
             @if let Some(profile) = &status.profile {
                 div { dt { "Timing profile" } dd { (profile.wanted) small { (profile_description(profile)) } } }
@@ -116,7 +116,7 @@ fn profile_description(profile: &Profile) -> String {
     }
     match profile.fits.as_str() {
         "" => String::new(),
-        fits => format!("the measured headroom allows the {fits} profile"),
+        fits => format!("sets failover speed; measured delays allow the {fits} profile"),
     }
 }
 
@@ -157,7 +157,7 @@ fn node_table(status: &Status) -> Markup {
     let has_managed_database = status.database.primary.is_some();
     html! {
         div.scroll tabindex="0" role="region" aria-label="Nodes" { table {
-            thead { tr { th { "State" } th { "Node" } th { "Role" } th { "Lease" } th { "Shards" } th { "Shards probed" } @if has_managed_database { th { "Database" } th { "Disk" } } th { "Services" } th.num { "Session" } th { "Address" } } }
+            thead { tr { th { "State" } th { "Node" } th { "Role" } th { "Lease" } th { "Shards" } th { "Network check shards" } @if has_managed_database { th { "Database" } th { "Disk" } } th { "Services" } th.num { "Session" } th { "Address" } } }
             tbody { @for node in &status.nodes { tr data-node=(node.name) {
                 td { (state(node)) }
                 td.name { strong { (node.name) } " " span.muted { "ID " (node.id) } }

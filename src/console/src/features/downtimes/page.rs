@@ -5,6 +5,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::http::query::Query;
+use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, ellipsize, flash, labelled_badge};
 use axum::extract::{Path, State};
@@ -94,7 +95,7 @@ async fn render_form(
                 (text_field("d-module", "module", "Modules", "Module names. Leave empty for all modules."))
                 div.field { label for="d-group" { "Group" } select #d-group name="group" {
                     option value="" { "Any group" }
-                    @for group in &groups { option value=(group.name) selected[get("group") == group.name] { (group.name) } }
+                    @for group in &groups { option value=(group.name) selected[get("group") == group.name] { (group_label(&group.name)) } }
                 } }
                 (text_field("d-from", "from", "Start", &start_hint))
                 div.field {

@@ -320,7 +320,7 @@ impl ModuleGraph {
             html! { @for (name, value) in parts { input type="hidden" name=(name) value=(value); } }
         };
         let field = |at| format_utc(at + offset_at(&options.zone, at), "%Y-%m-%dT%H:%M");
-        html! { details #other-time { summary { "Custom time range and more modules" }
+        html! { details #other-time { summary { "Set a time range or compare modules" }
             form.pad.tools method="get" {
                 (hidden(options.overlay_params()))
                 label for="past-from" { "From" } input #past-from type="datetime-local" name="from" value=(field(options.span.0)) required;

@@ -3,6 +3,7 @@
 use super::{ADD, DELETE};
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
 use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
@@ -37,7 +38,7 @@ async fn page(
             section.panel { div.scroll { table {
                 thead { tr { th { "Group" } th { "Parent group" } th.num { "Agents" } @if view.may_change() { th { span.vh { "Actions" } } } } }
                 tbody { @for group in &groups { tr {
-                    td.name { a href={"/agents?group=" (group.id)} { (group.name) } @if !group.password.expose().is_empty() { small { "new agents need the group password" } } }
+                    td.name { a href={"/agents?group=" (group.id)} { (group_label(&group.name)) } @if group_label(&group.name) != group.name { small { "named " (group.name) " in settings, commands and YAML" } } @if !group.password.expose().is_empty() { small { "new agents need the group password" } } }
                     td { (parent(group)) }
                     td.num { (agent_count(group.id)) }
                     @if view.may_change() { td {

@@ -43,7 +43,7 @@ async fn render_page(
                 input type="hidden" name="url" value="here";
                 p { "Two of the nodes can store old numeric data in a separate database, alongside the \
                     main one." }
-                div.tools { button.button.main disabled[!view.writable] { "Run on the cluster's nodes" } }
+                div.tools { button.button.main disabled[!view.writable] { "Create history database on the cluster" } }
             } }
         }
         section.panel { form.pad method="post" action="/settings/history" {
@@ -52,7 +52,7 @@ async fn render_page(
             (form::fields(HISTORY_SETTINGS, &history, input, error))
             (form::fields(HISTORY_RETENTION_SETTINGS, &retention, input, error))
             @if view.may_change() {
-                div.field { label { input type="checkbox" name=(SAME_HOST_FIELD) value="yes" checked[input.contains_key(SAME_HOST_FIELD)]; " Allow it to run on the same host as the main database" } }
+                div.field { label { input type="checkbox" name=(SAME_HOST_FIELD) value="yes" checked[input.contains_key(SAME_HOST_FIELD)]; " Allow the history database to run on the same host as the main database" } }
                 div.tools { button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Start archiving" } } }
             }
         } }

@@ -1,5 +1,6 @@
 //! The overview panels on the Problems page: fault tolerance, modules by state, and groups.
 
+use crate::ui::format::group_label;
 use crate::ui::layout::{View, format_fault_tolerance};
 use crate::ui::{badge, format, labelled_badge};
 use elpis_monitor::StatusCounts;
@@ -71,7 +72,7 @@ fn group_table(list: &[GroupRow]) -> Markup {
         @if list.is_empty() { div.empty { "No groups contain agents." } }
         @else { table { tbody { @for group in list.iter().take(20) { tr {
             td { (badge(group.status.as_str())) }
-            td.name { a href={"/agents?group=" (group.id)} { @if group.name.is_empty() { "group " (group.id) } @else { (group.name) } } }
+            td.name { a href={"/agents?group=" (group.id)} { @if group.name.is_empty() { "group " (group.id) } @else { (group_label(&group.name)) } } }
             td.num.muted { (group.agents) @if group.agents == 1 { " agent" } @else { " agents" } }
         } } } } }
     }

@@ -10,6 +10,7 @@ use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
 use crate::ui::count_of;
+use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::Pager;
 use crate::ui::{ErrorPage, badge, ellipsize, flash, format_utc, labelled_badge, relative_time, url_encode};
@@ -233,7 +234,7 @@ fn row(view: &View, data: &PageData, problem: &Problem) -> Markup {
             td.state { (badge(problem.status_name())) }
             td.name {
                 (name(problem))
-                small { (problem.group) @if problem.module.is_empty() { " · " (modules) } }
+                small { (group_label(&problem.group)) @if problem.module.is_empty() { " · " (modules) } }
                 @for alert in problem.alerts.iter().take(3) { small { "Rule " (ellipsize(&alert.rule, 60)) " · " (alert.priority) " priority" } }
                 @if !problem.remark.is_empty() { small { (ellipsize(&problem.remark, 160)) } }
             }

@@ -60,7 +60,7 @@ fn summary(storage: &Storage, jobs: &[JobRow], now: i64, total_bytes: i64) -> Ma
     let samples = &storage.samples;
     html! { dl.tell {
         div { dt { "Database" } dd { (format_size(total_bytes as f64)) small { "server: " (storage.info.server) } } }
-        div { dt { "Numeric data" } dd { @match samples.growth(now) {
+        div { dt { "Numeric data growth" } dd { @match samples.growth(now) {
             Some(growth) => { (format!("{:.0}", growth.rows)) " rows per day" small { (format_size(growth.bytes)) " of disk space" } }
             None => { "not known yet" small { "measuring the growth rate takes a day" } }
         } } }
@@ -69,11 +69,11 @@ fn summary(storage: &Storage, jobs: &[JobRow], now: i64, total_bytes: i64) -> Ma
         }
         div { dt { "Next deletion" } dd { @match storage.next_purge() {
             _ if storage.is_archiving => { "after archiving" small { a href="/settings/history" { "the history database" } " receives old numeric data" } }
-            Some((until, at)) => { (format_utc(until - 1, "%B %Y")) small { "on " (format_utc(at, "%Y-%m-%d")) ", when the whole month has expired" } }
+            Some((until, at)) => { (format_utc(until - 1, "%B %Y")) small { "this data will be deleted on " (format_utc(at, "%Y-%m-%d")) ", when the whole month has expired" } }
             None => { "none" small { "numeric data is retained forever" } }
         } } }
         @if let Some(backup) = jobs.iter().find(|job| job.name == "backup") {
-            div { dt { a href="/cluster/backups" { "Backup" } } dd { (backup_status(backup)) small { @if backup.started > 0 { (relative_time(now, backup.started)) " ago: " } (ellipsize(&backup.result, 160)) } } }
+            div { dt { a href="/cluster/backups" { "Backup job" } } dd { (backup_status(backup)) small { @if backup.started > 0 { (relative_time(now, backup.started)) " ago: " } (ellipsize(&backup.result, 160)) } } }
         }
     } }
 }
