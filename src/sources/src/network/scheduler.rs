@@ -1,5 +1,5 @@
-//! Decides which check runs next. Due times come from [`schedule::due`] and are stored in a heap, so each is
-//! computed once and then stays fixed. Performs no I/O.
+//! Decides which check runs next. Due times come from [`schedule::next_run`] and are stored in a heap, so each
+//! is computed once and then stays fixed. Performs no I/O.
 
 use elpis_monitor::{ModuleId, schedule};
 use std::cmp::Reverse;
