@@ -88,6 +88,12 @@ impl ClusterKey {
         self.subkey("backup")
     }
 
+    /// Derives the key that wraps the data keys, with which the database's credentials are encrypted.
+    #[must_use]
+    pub fn wrapping_key(&self) -> [u8; 32] {
+        self.subkey("data key wrapping")
+    }
+
     /// Derives the password of a node's database account.
     #[must_use]
     pub fn account_password(&self, node: NodeId, role: Role, generation: u64) -> String {
@@ -166,6 +172,12 @@ mod tests {
     fn backup_key_is_stable() {
         let key = ClusterKey([7; 32]).backup_key();
         assert_eq!(hex(&key), "3a024c5efec34dd0e030a793a5f3cd25e843709ca6aeb77fa5095612a384a6a3");
+    }
+
+    #[test]
+    fn wrapping_key_is_stable() {
+        let key = ClusterKey([7; 32]).wrapping_key();
+        assert_eq!(hex(&key), "6446e80a90dd213a0876521946ca5cf391ec06f442a8adfdfd6205333c6b7fa0");
     }
 
     #[test]

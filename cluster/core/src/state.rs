@@ -263,6 +263,7 @@ impl ClusterState {
             config_revision: self.config_revision,
             cluster_name: self.name.clone(),
             consoles: self.members().map(|(id, node)| (id, node.console_address.clone())).collect(),
+            wrapping_key: None,
         }
     }
 }

@@ -246,6 +246,9 @@ impl Member {
         if let Some(database) = &mut map.database {
             accounts::set_service_account(database, &state, self, role);
         }
+        if matches!(role, Role::DataServer | Role::Worker | Role::Console) {
+            map.wrapping_key = self.key.as_ref().map(|key| elpis_node_api::KeyBytes(key.wrapping_key()));
+        }
         if let (Some(history), Some(key), Role::Console) = (&mut map.history, &self.key, role) {
             // The console stores these credentials in the main database, where the workers read them.
             super::database::HISTORY_USER.clone_into(&mut history.user);

@@ -112,7 +112,11 @@ pub struct Lease {
 /// 1. The latest values of modules are stored in their agents' rows.
 /// 2. The cluster state may contain a second database group.
 /// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
-pub const COMPATIBILITY_LEVEL: u16 = 3;
+/// 4. [`ENCRYPTED_SECRETS_LEVEL`].
+pub const COMPATIBILITY_LEVEL: u16 = 4;
+
+/// From this compatibility level on, services decrypt stored credentials and resolve named credentials.
+pub const ENCRYPTED_SECRETS_LEVEL: u16 = 4;
 
 /// From this compatibility level on, services report metrics and data servers accept the reports of the
 /// built-in agent.
@@ -148,6 +152,19 @@ pub struct ClusterMap {
     /// The address (`host:port`) of each node's console.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub consoles: BTreeMap<NodeId, String>,
+    /// The key that wraps the data keys of stored credentials. Only roles that read them get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wrapping_key: Option<KeyBytes>,
+}
+
+/// A secret key, which debug output omits.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyBytes(pub [u8; 32]);
+
+impl std::fmt::Debug for KeyBytes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("KeyBytes(..)")
+    }
 }
 
 impl ClusterMap {

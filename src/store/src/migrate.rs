@@ -41,6 +41,8 @@ const MAIN_MIGRATIONS: &[(i64, &str, &str)] = &[
     (17, "admission", include_str!("../../../migrations/main/0017_admission.sql")),
     (18, "agent config", include_str!("../../../migrations/main/0018_agent_config.sql")),
     (19, "agent files", include_str!("../../../migrations/main/0019_agent_files.sql")),
+    (20, "secrets", include_str!("../../../migrations/main/0020_secrets.sql")),
+    (21, "credentials", include_str!("../../../migrations/main/0021_credentials.sql")),
 ];
 
 const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[

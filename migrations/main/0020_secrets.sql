@@ -1,0 +1,1 @@
+-- Encryption of stored credentials. Every statement is idempotent.

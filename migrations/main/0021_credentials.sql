@@ -1,0 +1,1 @@
+-- Named credentials. Every statement is idempotent.
