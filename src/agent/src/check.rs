@@ -1,13 +1,14 @@
 //! `elpis-agent check`: explains the configuration, and tests each step of the connection to every server.
 
 use crate::config_file::ConfigFile;
+use crate::delivery::Route;
 use crate::delivery::connection::{Connection, TcpServer};
 use crate::delivery::endpoint::{Endpoint, is_loopback};
 use crate::delivery::https::Client;
 use crate::enrollment::{self, Enrolled};
 use crate::remote::RemoteStore;
 use crate::{Paths, clock_check, delivery, files, identity, log, process};
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use elpis_agent_config::{Severity, Source};
 use elpis_agent_protocol::SigningKey;
 use elpis_agent_system::paths::from_config;
@@ -57,6 +58,19 @@ impl Checklist {
     }
 }
 
+/// Why a server cannot receive reports.
+enum ServerError {
+    /// Its name does not resolve, or it accepts no connection.
+    Unreachable(anyhow::Error),
+    Other(anyhow::Error),
+}
+
+impl From<anyhow::Error> for ServerError {
+    fn from(error: anyhow::Error) -> ServerError {
+        ServerError::Other(error)
+    }
+}
+
 pub(crate) fn check(paths: &Paths, console_port: Option<u16>) -> Result<ExitCode> {
     let mut file = ConfigFile::load(paths.config.as_deref())?;
     let mut list = Checklist::default();
@@ -76,11 +90,7 @@ pub(crate) fn check(paths: &Paths, console_port: Option<u16>) -> Result<ExitCode
     enrollment::warnings(&file, enrolled).iter().for_each(|warning| list.item("warning", warning));
     list_modules(&mut list, &file);
     match delivery::routes(&file, enrolled) {
-        Ok(routes) => {
-            for endpoint in routes.iter().flat_map(|route| route.nodes.iter().chain(&route.fallbacks)) {
-                check_endpoint(&mut list, endpoint, console_port);
-            }
-        }
+        Ok(routes) => routes.iter().for_each(|route| check_route(&mut list, route, console_port)),
         Err(error) => {
             list.heading("Servers");
             list.fail(&format!("{error:#}"));
@@ -221,35 +231,55 @@ fn check_program(list: &mut Checklist, file: &ConfigFile, command: &str) {
     }
 }
 
-fn check_endpoint(list: &mut Checklist, endpoint: &Endpoint, console_port: Option<u16>) {
-    list.heading(&format!("Server {endpoint}"));
-    match endpoint {
-        Endpoint::Directory(dir) => match files::check_writable(dir) {
-            Ok(()) => list.item("ok", "the directory is writable"),
-            Err(error) => {
-                list.fail(&format!("cannot write to the directory ({error}); check server_path"));
+/// An unreachable server is only a warning while another works. Behind NAT, for example, the nodes' own addresses are
+/// never reachable.
+fn check_route(list: &mut Checklist, route: &Route, console_port: Option<u16>) {
+    let has_alternatives = route.nodes.len() + route.fallbacks.len() > 1;
+    let mut any_works = false;
+    for endpoint in route.nodes.iter().chain(&route.fallbacks) {
+        list.heading(&format!("Server {endpoint}"));
+        match check_endpoint(list, endpoint, console_port) {
+            Ok(()) => any_works = true,
+            Err(ServerError::Unreachable(error)) if has_alternatives => {
+                list.item("warning", &format!("{error:#}"));
             }
-        },
-        Endpoint::Https(server, key) => {
-            if let Err(error) = check_https(list, server, key) {
+            Err(ServerError::Unreachable(error) | ServerError::Other(error)) => {
                 list.fail(&format!("{error:#}"));
             }
         }
-        Endpoint::Tentacle(server) => match check_tentacle(list, server) {
-            Ok(()) => {
-                endpoint.security_warning().inspect(|warning| list.item("warning", warning));
-                check_clock(list, server, console_port);
-            }
-            Err(error) => list.fail(&format!("{error:#}")),
-        },
+    }
+    if has_alternatives && !any_works {
+        list.heading("Delivery");
+        list.fail("none of these servers can receive reports; fix the problem of at least one");
     }
 }
 
-fn check_connection(list: &mut Checklist, server: &TcpServer) -> Result<Connection> {
-    let addresses = server.resolve()?;
+fn check_endpoint(
+    list: &mut Checklist,
+    endpoint: &Endpoint,
+    console_port: Option<u16>,
+) -> Result<(), ServerError> {
+    match endpoint {
+        Endpoint::Directory(dir) => {
+            files::check_writable(dir)
+                .map_err(|error| anyhow!("cannot write to the directory ({error}); check server_path"))?;
+            list.item("ok", "the directory is writable");
+        }
+        Endpoint::Https(server, key) => check_https(list, server, key)?,
+        Endpoint::Tentacle(server) => {
+            check_tentacle(list, server)?;
+            endpoint.security_warning().inspect(|warning| list.item("warning", warning));
+            check_clock(list, server, console_port);
+        }
+    }
+    Ok(())
+}
+
+fn check_connection(list: &mut Checklist, server: &TcpServer) -> Result<Connection, ServerError> {
+    let addresses = server.resolve().map_err(ServerError::Unreachable)?;
     let shown: Vec<_> = addresses.iter().map(|address| address.ip().to_string()).collect();
     list.item("ok", &format!("name resolution: {}", shown.join(", ")));
-    let stream = server.connect(&addresses)?;
+    let stream = server.connect(&addresses).map_err(ServerError::Unreachable)?;
     list.item("ok", "connection");
     let connection = server.handshake(stream)?;
     match (connection.server_pin(), server.tls.as_ref().is_some_and(|tls| tls.verifies_server())) {
@@ -260,14 +290,14 @@ fn check_connection(list: &mut Checklist, server: &TcpServer) -> Result<Connecti
     Ok(connection)
 }
 
-fn check_https(list: &mut Checklist, server: &TcpServer, key: &SigningKey) -> Result<()> {
+fn check_https(list: &mut Checklist, server: &TcpServer, key: &SigningKey) -> Result<(), ServerError> {
     let registration = Client::new(check_connection(list, server)?, server, key).check_in()?;
     list.item("ok", "the cluster accepts this agent's key");
     report_clock(list, Timestamp::now().as_millisecond().saturating_sub(registration.time_ms) / 1000);
     Ok(())
 }
 
-fn check_tentacle(list: &mut Checklist, server: &TcpServer) -> Result<()> {
+fn check_tentacle(list: &mut Checklist, server: &TcpServer) -> Result<(), ServerError> {
     let mut connection = check_connection(list, server)?;
     server.authenticate(&mut connection)?;
     connection.probe()?;

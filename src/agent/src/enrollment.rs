@@ -1,6 +1,7 @@
 //! An enrolled agent's keys and registration, as stored in the state directory.
 
 use crate::config_file::ConfigFile;
+use crate::delivery::endpoint::is_loopback;
 use crate::{log, state_file};
 use anyhow::{Context, Result, anyhow};
 use base64::Engine;
@@ -9,6 +10,7 @@ use elpis_agent_protocol::messages::Enrollment;
 use elpis_agent_protocol::{DecryptionKey, Pin, PublicKey, SigningKey};
 use elpis_agent_system::host;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -100,6 +102,19 @@ fn parse_servers(servers: &[String]) -> Vec<(String, u16)> {
     servers.iter().take(MAX_SERVERS).filter_map(parse).collect()
 }
 
+/// Puts the host that the agent enrolled at before the nodes, with their ports, unless it is one of them. Behind NAT,
+/// it is the only reachable address.
+fn with_enrolled_host(host: &str, nodes: Vec<(String, u16)>) -> Vec<(String, u16)> {
+    let is_node = nodes.iter().any(|(node, _)| node.eq_ignore_ascii_case(host));
+    // A loopback address gets no TLS by default, so any local user could take the place of a tunnel to remote nodes.
+    let is_tunnel = is_loopback(host) && nodes.iter().any(|(node, _)| !is_loopback(node));
+    if is_node || is_tunnel {
+        return nodes;
+    }
+    let ports: BTreeSet<u16> = nodes.iter().map(|(_, port)| *port).collect();
+    ports.into_iter().map(|port| (host.to_owned(), port)).chain(nodes).collect()
+}
+
 /// Whether two registrations differ in more than their time and the order of their servers.
 fn differs(a: &Enrollment, b: &Enrollment) -> bool {
     let normalize = |registration: &Enrollment| {
@@ -180,8 +195,9 @@ impl Enrolled {
         servers
     }
 
+    /// Returns the host that the agent enrolled at, followed by the Tentacle servers of all nodes.
     pub(crate) fn tentacle_servers(&self) -> Vec<(String, u16)> {
-        parse_servers(&self.registration().tentacle_servers)
+        with_enrolled_host(&self.server.0, parse_servers(&self.registration().tentacle_servers))
     }
 
     /// Whether a Tentacle server belongs to the cluster, unlike a relay or a sync remote.
@@ -217,4 +233,19 @@ pub(crate) fn warnings(file: &ConfigFile, enrolled: Option<&Enrolled>) -> Vec<St
         ));
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adds_the_enrolled_host_unless_it_is_a_node_or_a_tunnel() {
+        let server = |host: &str| (host.to_owned(), 41_121_u16);
+        let nodes = vec![server("n1"), server("n2")];
+        assert_eq!(with_enrolled_host("gateway", nodes.clone()), ["gateway", "n1", "n2"].map(server));
+        assert_eq!(with_enrolled_host("N2", nodes.clone()), nodes);
+        assert_eq!(with_enrolled_host("localhost", nodes.clone()), nodes);
+        assert!(with_enrolled_host("gateway", Vec::new()).is_empty());
+    }
 }

@@ -4,7 +4,7 @@ use crate::Site;
 use crate::cluster::TOKEN;
 use elpis_agent_protocol::Pin;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
 #[test]
@@ -71,4 +71,44 @@ fn fails_over_to_a_node_that_a_check_in_listed() {
     .unwrap();
     site.configure("transfer_timeout 2");
     site.expect("run --once", true, &format!("sent to https://{node} (failed:"));
+}
+
+#[test]
+fn check_tolerates_unreachable_servers_while_one_works() {
+    let site = Site::enrolled();
+    // The local port of an open connection refuses connections, and no other program can listen on it.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let streams = [(); 2].map(|()| TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+    let [closed, other_closed] = streams.each_ref().map(|stream| stream.local_addr().unwrap());
+    site.cluster.state().identity.as_mut().unwrap().2.https_servers = vec![closed.to_string()];
+    site.expect_report(&[]);
+    site.expect("check", true, "warning  cannot connect");
+    site.cluster.state().error_status = Some(503);
+    site.expect("check", false, "none of these servers");
+    site.cluster.state().error_status = None;
+
+    let (console, none_works) =
+        (format!("127.0.0.1:{}", site.cluster.https_port), "FAILED   none of these servers");
+    for (servers, succeeds, text) in [
+        (format!("{closed},{console}"), true, "warning  cannot connect"),
+        (format!("{closed},{other_closed}"), false, none_works),
+        (closed.to_string(), false, "FAILED   cannot connect"),
+    ] {
+        site.configure(&format!("transfer_mode https\nserver_ip {servers}"));
+        site.expect("check", succeeds, text);
+    }
+}
+
+#[test]
+fn tentacle_mode_tries_the_enrolled_host_before_the_nodes() {
+    let site = Site::enrolled();
+    let port = site.cluster.tentacle_port;
+    // The node's own address never responds.
+    let node = TcpListener::bind(("127.0.0.2", port)).unwrap();
+    site.cluster.state().identity.as_mut().unwrap().2.tentacle_servers =
+        vec![node.local_addr().unwrap().to_string()];
+    site.expect_report(&[]);
+    site.configure("transfer_mode tentacle\ntransfer_timeout 2");
+    site.expect("run --once", true, &format!("sent to 127.0.0.1:{port}"));
+    assert_eq!(site.cluster.state().reports.len(), 2);
 }
