@@ -218,7 +218,12 @@ impl Run<'_> {
     }
 
     fn nagios(&self, line: &str) -> Result<Outcome, Problem> {
-        let Output { status: exit_code, stdout, stderr } = self.command(line, MAX_VALUE_BYTES)?;
+        let output = self.command(line, MAX_VALUE_BYTES)?;
+        // `cmd.exe` exits with status 1 if the plugin is missing, which would read as WARNING.
+        if output.status == 1 && could_not_run(&output) {
+            return Err(exit_problem(output.status, &output.stderr));
+        }
+        let Output { status: exit_code, stdout, stderr } = output;
         let (status, code_name) =
             nagios::status(exit_code).ok_or_else(|| exit_problem(exit_code, &stderr))?;
         let mut output = nagios::parse(&String::from_utf8_lossy(&stdout));

@@ -96,7 +96,7 @@ impl CronState {
             {
                 return;
             }
-            // The clock went back, so only the cycle count tells how many minutes have passed.
+            // The clock was set back, so only the cycle count shows how many minutes have passed.
             Some(last) => {
                 let minutes = tick.elapsed.saturating_sub(last.elapsed).as_secs() / 60;
                 now.saturating_sub_unsigned(minutes.saturating_sub(1))

@@ -20,7 +20,7 @@ pub(crate) struct CpuTimes {
 }
 
 impl CpuTimes {
-    /// The user and the total busy percentage since `earlier`; `None` if the counters stood still or went back.
+    /// The user and the total busy percentage since `earlier`; `None` if the counters did not advance, or decreased.
     pub(crate) fn percent_since(&self, earlier: &Self) -> Option<(f64, f64)> {
         let user = self.user.checked_sub(earlier.user)? as f64;
         let busy = user + self.system.checked_sub(earlier.system)? as f64;

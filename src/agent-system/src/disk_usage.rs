@@ -29,7 +29,7 @@ fn busy() -> MutexGuard<'static, BTreeSet<String>> {
 }
 
 #[cfg(windows)]
-pub(crate) use crate::win32::storage::usage as query;
+use crate::win32::storage::usage as query;
 
 #[cfg(unix)]
 #[allow(clippy::useless_conversion, reason = "the field types depend on the platform")]

@@ -18,5 +18,8 @@ pub mod paths;
 pub mod probe;
 #[cfg(unix)]
 mod procfs;
+#[cfg(any(windows, test))]
+mod service_stop;
+pub mod socket;
 #[cfg(windows)]
 pub mod win32;

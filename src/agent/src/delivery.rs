@@ -17,9 +17,10 @@ use buffer::{Buffer, Limits};
 use elpis_agent_config::SecondaryMode;
 use elpis_agent_protocol::{SigningKey, report};
 use elpis_agent_system::paths::from_config;
+use elpis_agent_system::socket;
 use endpoint::{Endpoint, SendOutcome, Session};
 use md5::{Digest, Md5};
-use std::net::{Shutdown, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -181,8 +182,7 @@ impl Drop for Sender {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
         state.is_stopping = true;
-        // An error means that the connection has already ended.
-        let _ = state.socket.take().map(|socket| socket.shutdown(Shutdown::Both));
+        state.socket.take().inspect(socket::interrupt);
         drop(state);
         self.shared.changed.notify_all();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {

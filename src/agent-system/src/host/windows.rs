@@ -8,8 +8,7 @@ use windows_sys::Win32::System::Threading::{
     ABOVE_NORMAL_PRIORITY_CLASS, BELOW_NORMAL_PRIORITY_CLASS, NORMAL_PRIORITY_CLASS,
 };
 
-use crate::disk_usage;
-use crate::win32::{network, security, system};
+use crate::win32::{network, security, storage, system};
 
 const VERSION_KEY: &str = r"SOFTWARE\Microsoft\Windows NT\CurrentVersion";
 /// From this build on, the product that the registry calls Windows 10 is Windows 11.
@@ -58,7 +57,7 @@ pub fn is_privileged() -> bool {
 
 /// The space available to this user on the volume that holds the directory `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
-    Ok(disk_usage::query(path)?.available_bytes)
+    Ok(storage::space_for_user(path)?.available)
 }
 
 /// Gives the agent the priority class that corresponds to a Unix nice value.

@@ -1,17 +1,20 @@
-//! Network interfaces and their addresses.
+//! Network interfaces, their addresses, and sockets.
 
 use std::io;
-use std::net::IpAddr;
-use std::ptr::null_mut;
+use std::net::{IpAddr, TcpStream};
+use std::os::windows::io::AsRawSocket;
+use std::ptr::{null, null_mut};
 use std::slice;
 
+use windows_sys::Win32::Foundation::HANDLE;
 use windows_sys::Win32::NetworkManagement::IpHelper::{
     FreeMibTable, GetIfTable2, GetIpForwardTable2, GetUnicastIpAddressTable, MIB_IF_ROW2, MIB_IPFORWARD_ROW2,
     MIB_UNICASTIPADDRESS_ROW,
 };
 use windows_sys::Win32::Networking::WinSock::{AF_INET, AF_INET6, AF_UNSPEC, IpDadStatePreferred};
+use windows_sys::Win32::System::IO::CancelIoEx;
 
-use super::{check_code, from_wide};
+use super::{check, check_code, from_wide};
 
 const HARDWARE_INTERFACE: u8 = 1;
 const FILTER_INTERFACE: u8 = 2;
@@ -80,4 +83,10 @@ pub(crate) fn default_interfaces() -> io::Result<Vec<u32>> {
         FreeMibTable(table.cast());
         Ok(indexes)
     }
+}
+
+/// Cancels the reads and writes that any thread of this process has in progress on a socket.
+pub(crate) fn cancel_io(socket: &TcpStream) -> io::Result<()> {
+    // SAFETY: the socket is an open handle, and null selects all of its operations.
+    check(unsafe { CancelIoEx(socket.as_raw_socket() as HANDLE, null()) })
 }

@@ -6,10 +6,13 @@ use std::ptr::null_mut;
 use windows_sys::Win32::Foundation::FILETIME;
 use windows_sys::Win32::System::Registry::{HKEY_LOCAL_MACHINE, RRF_RT_REG_SZ, RegGetValueW};
 use windows_sys::Win32::System::SystemInformation::{
-    ComputerNamePhysicalDnsHostname, GetComputerNameExW, GetSystemTimeAsFileTime, GetTickCount64,
-    GlobalMemoryStatusEx, MEMORYSTATUSEX,
+    ComputerNamePhysicalDnsHostname, GROUP_AFFINITY, GetComputerNameExW, GetSystemTimeAsFileTime,
+    GetTickCount64, GlobalMemoryStatusEx, MEMORYSTATUSEX,
 };
-use windows_sys::Win32::System::Threading::{GetCurrentProcess, GetSystemTimes, SetPriorityClass};
+use windows_sys::Win32::System::Threading::{
+    GetActiveProcessorCount, GetActiveProcessorGroupCount, GetCurrentProcess, GetCurrentThread,
+    GetSystemTimes, SetPriorityClass, SetThreadGroupAffinity,
+};
 
 use super::{check, check_code, from_wide, size, wide};
 use crate::counters::CpuTimes;
@@ -59,14 +62,49 @@ pub(crate) fn now_ticks() -> u64 {
     ticks(time)
 }
 
+/// Sums the counters of all processor groups. A group has at most 64 processors.
 pub(crate) fn cpu_times() -> io::Result<CpuTimes> {
+    // SAFETY: the function has no preconditions.
+    let groups = unsafe { GetActiveProcessorGroupCount() };
+    let mut sum = CpuTimes { user: 0, system: 0, steal: 0, idle: 0, processors: 0 };
+    if groups <= 1 {
+        sum.processors = std::thread::available_parallelism()?.get();
+        return add_group_times(&mut sum).map(|()| sum);
+    }
+    // A separate thread visits the groups, so that the caller's affinity does not change.
+    let visit_groups = move || -> io::Result<CpuTimes> {
+        for group in 0..groups {
+            sum.processors += move_to_group(group)?;
+            add_group_times(&mut sum)?;
+        }
+        Ok(sum)
+    };
+    let thread = std::thread::Builder::new().name("cpu-times".into()).spawn(visit_groups)?;
+    thread.join().map_err(|_| io::Error::other("the thread that reads the counters panicked"))?
+}
+
+/// Moves this thread to a processor group, and returns the number of the group's processors.
+fn move_to_group(group: u16) -> io::Result<usize> {
+    // SAFETY: the function has no preconditions.
+    let count = unsafe { GetActiveProcessorCount(group) };
+    check((count != 0).into())?;
+    let mask = usize::MAX >> usize::BITS.saturating_sub(count);
+    let affinity = GROUP_AFFINITY { Mask: mask, Group: group, Reserved: [0; 3] };
+    // SAFETY: the current thread's handle is always valid, and the last argument is optional.
+    check(unsafe { SetThreadGroupAffinity(GetCurrentThread(), &affinity, null_mut()) })?;
+    Ok(count as usize)
+}
+
+/// Adds the counters of this thread's processor group.
+fn add_group_times(sum: &mut CpuTimes) -> io::Result<()> {
     let [mut idle, mut kernel, mut user] = [FILETIME::default(); 3];
     // SAFETY: the pointers are valid for writing.
     check(unsafe { GetSystemTimes(&mut idle, &mut kernel, &mut user) })?;
+    sum.user += ticks(user);
     // Kernel time includes idle time.
-    let system = ticks(kernel).saturating_sub(ticks(idle));
-    let processors = std::thread::available_parallelism()?.get();
-    Ok(CpuTimes { user: ticks(user), system, steal: 0, idle: ticks(idle), processors })
+    sum.system += ticks(kernel).saturating_sub(ticks(idle));
+    sum.idle += ticks(idle);
+    Ok(())
 }
 
 /// Returns the available and the total bytes of physical memory.

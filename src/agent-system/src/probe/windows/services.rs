@@ -4,14 +4,12 @@ use std::io::{self, ErrorKind};
 
 use windows_service::service::{Service, ServiceAccess, ServiceStartType, ServiceState};
 use windows_service::service_manager::{ServiceManager, ServiceManagerAccess};
-use windows_sys::Win32::Foundation::{
-    ERROR_INVALID_NAME, ERROR_SERVICE_DOES_NOT_EXIST, ERROR_SERVICE_NEVER_STARTED,
-};
+use windows_sys::Win32::Foundation::{ERROR_INVALID_NAME, ERROR_SERVICE_DOES_NOT_EXIST};
 
-use crate::paths;
 use crate::probe::ProbeError;
-use crate::win32::is_error;
 use crate::win32::services::{self, io_error};
+use crate::win32::{is_error, system};
+use crate::{paths, service_stop};
 
 /// `module_service`: whether the service with this name or display name is running. One that does not exist is not.
 pub fn service_running(name: &str) -> Result<bool, ProbeError> {
@@ -34,8 +32,11 @@ pub fn service_running(name: &str) -> Result<bool, ProbeError> {
 pub(crate) fn stopped_automatic() -> Result<usize, ProbeError> {
     let count = || {
         let manager = connect()?;
-        let mut count = 0;
+        let (mut count, uptime_s) = (0, system::uptime_seconds());
         for (name, exit_code) in services::stopped()? {
+            if service_stop::is_expected(&name, exit_code, uptime_s) {
+                continue;
+            }
             match existing(manager.open_service(name, ServiceAccess::QUERY_CONFIG)) {
                 Ok(Some(service)) => count += usize::from(should_run(&service, exit_code)?),
                 // It was deleted meanwhile, or hides its settings from unprivileged accounts.
@@ -51,7 +52,6 @@ pub(crate) fn stopped_automatic() -> Result<usize, ProbeError> {
 
 /// Services with a delayed or triggered start routinely stop when they are idle, so they count only after an error.
 fn should_run(service: &Service, exit_code: u32) -> io::Result<bool> {
-    let has_failed = ![0, ERROR_SERVICE_NEVER_STARTED].contains(&exit_code);
     let start_type = match service.query_config().map_err(io_error) {
         Ok(config) => config.start_type,
         // Windows cannot return the settings of a service whose resource files are missing.
@@ -59,7 +59,7 @@ fn should_run(service: &Service, exit_code: u32) -> io::Result<bool> {
         Err(error) => return Err(error),
     };
     Ok(start_type == ServiceStartType::AutoStart
-        && (has_failed || !services::is_delayed_or_triggered(service)?))
+        && (service_stop::has_failed(exit_code) || !services::is_delayed_or_triggered(service)?))
 }
 
 /// `ERROR_FILE_NOT_FOUND`, `ERROR_RESOURCE_TYPE_NOT_FOUND` and `ERROR_MUI_FILE_NOT_FOUND`.
