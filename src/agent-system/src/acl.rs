@@ -43,6 +43,11 @@ impl Permissions {
         accounts.chain([&self.owner]).find_map(|sid| Some((sid.as_str(), public_group(sid)?)))
     }
 
+    /// Whether any user can create or delete files in a directory with these permissions.
+    pub fn is_public_dir(&self) -> bool {
+        self.public_group_with(ADD_FILES | REMOVE_FILES).is_some()
+    }
+
     /// Whether the owner is the system, the Administrators group or `user`.
     pub fn has_trusted_owner(&self, user: &str) -> bool {
         [SYSTEM, ADMINISTRATORS, TRUSTED_INSTALLER, user].contains(&self.owner.as_str())
@@ -84,6 +89,7 @@ mod tests {
         let program_data = granting("S-1-5-32-545", READ | 0x116);
         assert!(program_data.public_group_with(ADD_FILES).is_some());
         assert_eq!(program_data.public_group_with(REMOVE_FILES), None);
+        assert!(program_data.is_public_dir() && !granting("S-1-5-32-545", READ).is_public_dir());
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub fn program_files() -> io::Result<PathBuf> {
     known_folder(&FOLDERID_ProgramFiles)
 }
 
-pub(crate) fn system() -> io::Result<PathBuf> {
+pub fn system() -> io::Result<PathBuf> {
     known_folder(&FOLDERID_System)
 }
 

@@ -13,8 +13,9 @@ use windows_sys::Win32::Security::Authorization::{
 };
 use windows_sys::Win32::Security::{
     ACCESS_ALLOWED_ACE, ACE_HEADER, CheckTokenMembership, DACL_SECURITY_INFORMATION, GetAce,
-    GetSecurityDescriptorDacl, GetTokenInformation, INHERIT_ONLY_ACE, OWNER_SECURITY_INFORMATION,
-    PROTECTED_DACL_SECURITY_INFORMATION, PSID, SECURITY_ATTRIBUTES, TOKEN_QUERY, TOKEN_USER, TokenUser,
+    GetSecurityDescriptorDacl, GetSecurityDescriptorOwner, GetTokenInformation, INHERIT_ONLY_ACE,
+    OWNER_SECURITY_INFORMATION, PROTECTED_DACL_SECURITY_INFORMATION, PSID, SECURITY_ATTRIBUTES, TOKEN_QUERY,
+    TOKEN_USER, TokenUser,
 };
 use windows_sys::Win32::Storage::FileSystem::CreateDirectoryW;
 use windows_sys::Win32::System::SystemServices::{ACCESS_ALLOWED_ACE_TYPE, ACCESS_ALLOWED_CALLBACK_ACE_TYPE};
@@ -140,18 +141,21 @@ pub fn create_directory(path: &Path, sddl: &str) -> io::Result<()> {
     check(unsafe { CreateDirectoryW(path.as_ptr(), &attributes) })
 }
 
-/// Replaces an access control list, and stops its inheritance from the parent directory.
-pub fn set_access_list(path: &Path, sddl: &str) -> io::Result<()> {
+/// Replaces the owner and the access control list, and stops the list's inheritance from the parent directory.
+pub fn set_owner_and_access_list(path: &Path, sddl: &str) -> io::Result<()> {
     let (path, descriptor) = (wide(path)?, parse_descriptor(sddl)?);
-    let (mut is_present, mut list, mut is_default) = (0, null_mut(), 0);
+    let (mut owner, mut is_present, mut list, mut is_default) = (null_mut(), 0, null_mut(), 0);
     // SAFETY: the descriptor is valid.
-    check(unsafe { GetSecurityDescriptorDacl(descriptor.0, &mut is_present, &mut list, &mut is_default) })?;
-    if list.is_null() {
-        return Err(io::Error::other("the security descriptor has no access control list"));
+    unsafe {
+        check(GetSecurityDescriptorOwner(descriptor.0, &mut owner, &mut is_default))?;
+        check(GetSecurityDescriptorDacl(descriptor.0, &mut is_present, &mut list, &mut is_default))?;
     }
-    let parts = DACL_SECURITY_INFORMATION | PROTECTED_DACL_SECURITY_INFORMATION;
-    // SAFETY: the path is NUL-terminated, and the list points into the descriptor, which outlives the call.
+    if owner.is_null() || list.is_null() {
+        return Err(io::Error::other("the security descriptor has no owner or no access control list"));
+    }
+    let parts = OWNER_SECURITY_INFORMATION | DACL_SECURITY_INFORMATION | PROTECTED_DACL_SECURITY_INFORMATION;
+    // SAFETY: the path is NUL-terminated, and the owner and the list point into the descriptor, which outlives the call.
     check_code(unsafe {
-        SetNamedSecurityInfoW(path.as_ptr(), SE_FILE_OBJECT, parts, null_mut(), null_mut(), list, null())
+        SetNamedSecurityInfoW(path.as_ptr(), SE_FILE_OBJECT, parts, owner, null_mut(), list, null())
     })
 }

@@ -90,7 +90,7 @@ pub(crate) fn is_private_dir(dir: &Path) -> io::Result<bool> {
     let permissions = security::permissions(dir)?;
     Ok(fs::symlink_metadata(dir)?.is_dir()
         && (permissions.has_trusted_owner(&security::current_user()?) || permissions.owner == SERVICE_SID)
-        && permissions.public_group_with(acl::ADD_FILES | acl::REMOVE_FILES).is_none())
+        && !permissions.is_public_dir())
 }
 
 /// Whether this process may run commands that are stored in a directory. An administrator must not run those that the

@@ -4,7 +4,7 @@ use super::{SERVICE_NAME, layout, manager};
 use crate::log;
 use anyhow::{Context, Result};
 use elpis_agent_system::win32::services::{self, io_error};
-use elpis_agent_system::win32::{is_error, storage};
+use elpis_agent_system::win32::{folders, is_error, storage};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -33,6 +33,8 @@ pub(super) fn install() -> Result<String> {
     }
     .with_context(|| format!("cannot create {}", config.display()))?;
     let Some(service) = manager::find()? else {
+        // Other users can no longer add files, so this also finds any that appeared during the setup.
+        layout::require_trusted_content(&layout::data_dir())?;
         let program = copy_program()?;
         create_service(&program)?;
         return Ok(format!(
@@ -58,6 +60,11 @@ pub(super) fn uninstall(purge: bool) -> Result<String> {
             .map_err(io_error)
             .context("cannot delete the service; close services.msc and try again")?;
     }
+    // Windows cannot delete the current directory of a process.
+    folders::system().and_then(std::env::set_current_dir).context("cannot change to the system directory")?;
+    let data_dir = layout::data_dir();
+    // The data is deleted first, so that the program is still there to repeat the command after a failure.
+    let data_note = if purge { remove_dir(&data_dir)? } else { None };
     let program_dir = layout::program_dir()?;
     let program = program_dir.join(PROGRAM_NAME);
     if is_this_program(&program) {
@@ -67,13 +74,14 @@ pub(super) fn uninstall(purge: bool) -> Result<String> {
             .and_then(|()| storage::delete_at_restart(&moved))
             .with_context(|| format!("cannot remove {}; delete it yourself", program.display()))?;
     }
-    remove_dir(&program_dir)?;
-    let data_dir = layout::data_dir();
-    if purge {
-        remove_dir(&data_dir)?;
-        return Ok("Removed the service, the program and its data.".to_owned());
-    }
-    Ok(format!("Removed the service and the program. Add --purge to delete {} too.", data_dir.display()))
+    let program_note = remove_dir(&program_dir)?;
+    let summary = match purge {
+        true => "Removed the service, the program and its data.".to_owned(),
+        false => {
+            format!("Removed the service and the program. Add --purge to delete {} too.", data_dir.display())
+        }
+    };
+    Ok([summary].into_iter().chain(data_note).chain(program_note).collect::<Vec<_>>().join("\n"))
 }
 
 fn is_this_program(path: &Path) -> bool {
@@ -94,17 +102,29 @@ fn copy_program() -> Result<PathBuf> {
     Ok(program)
 }
 
-fn remove_dir(dir: &Path) -> Result<()> {
-    retry(|| match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
-    })
-    .with_context(|| {
-        format!("cannot delete {}; close the programs that use it, and delete it", dir.display())
-    })
+/// Deletes a directory with its content. Returns a note for the user if the empty directory has to remain.
+fn remove_dir(dir: &Path) -> Result<Option<String>> {
+    let shown = dir.display();
+    let is_empty = || fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none());
+    let remove = || {
+        match fs::remove_dir_all(dir) {
+        Ok(()) => Ok(None),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        // Windows deletes only an empty directory at its start, so a later installation is safe.
+        Err(error) if is_empty() => storage::delete_at_restart(dir).map(|()| {
+            Some(format!(
+                "The empty directory {shown} remains until Windows restarts, probably because a terminal is open in \
+                 it: {error}"
+            ))
+        }),
+        Err(error) => Err(error),
+    }
+    };
+    retry(remove)
+        .with_context(|| format!("cannot delete {shown}; close the programs that use it, and delete it"))
 }
 
-fn retry(action: impl Fn() -> io::Result<()>) -> io::Result<()> {
+fn retry<T>(action: impl Fn() -> io::Result<T>) -> io::Result<T> {
     let deadline = Instant::now() + FILE_RELEASE_TIME;
     loop {
         match action() {

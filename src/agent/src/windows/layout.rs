@@ -1,6 +1,7 @@
 //! Where the agent's files are, and who may access them.
 
 use anyhow::{Context, Result, ensure};
+use elpis_agent_system::acl;
 use elpis_agent_system::win32::{folders, security};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -45,10 +46,16 @@ pub(super) fn access_list(service_rights: Option<&str>) -> String {
 pub(crate) fn create() -> Result<()> {
     let root = data_dir();
     let create = |dir: &Path, rights| {
-        match security::create_directory(dir, &format!("O:BA{}", access_list(Some(rights)))) {
+        let descriptor = format!("O:BA{}", access_list(Some(rights)));
+        match security::create_directory(dir, &descriptor) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                 require_trusted(dir)?;
-                security::set_access_list(dir, &access_list(Some(rights)))
+                // A directory that an administrator created in ProgramData accepts files from all users.
+                if security::permissions(dir).map_or(true, |permissions| permissions.is_public_dir()) {
+                    require_trusted_content(dir)?;
+                }
+                // The service would refuse an administrator's own account as the owner.
+                security::set_owner_and_access_list(dir, &descriptor)
             }
             result => result,
         }
@@ -73,5 +80,36 @@ pub(super) fn require_trusted(dir: &Path) -> Result<()> {
         "refusing {shown}: it is a link or belongs to another user, who could run commands as the agent; move it \
          away, and run `elpis-agent service install`"
     );
+    Ok(())
+}
+
+/// Fails if a directory contains, at any depth, a link or something that another user owns. A new access control list
+/// would not protect such a file, because its owner can change the list again.
+pub(super) fn require_trusted_content(dir: &Path) -> Result<()> {
+    let user = security::current_user().context("cannot determine the current user")?;
+    let unreadable = |path: &Path| format!("cannot examine {}; delete it, and try again", path.display());
+    let mut pending = vec![dir.to_owned()];
+    while let Some(dir) = pending.pop() {
+        for entry in fs::read_dir(&dir).with_context(|| unreadable(&dir))? {
+            let (path, file_type) = entry
+                .and_then(|entry| Ok((entry.path(), entry.file_type()?)))
+                .with_context(|| unreadable(&dir))?;
+            let shown = path.display();
+            ensure!(
+                !file_type.is_symlink(),
+                "refusing {shown}: it is a link, which another user may have created; delete it, and try again"
+            );
+            let permissions = security::permissions(&path).with_context(|| unreadable(&path))?;
+            ensure!(
+                permissions.has_trusted_owner(&user) || permissions.owner == SERVICE_SID,
+                "refusing {shown}: it belongs to another user, who could run commands as the agent; delete it, or \
+                 check its content and run `icacls \"{shown}\" /setowner *{}` and `icacls \"{shown}\" /reset`",
+                acl::ADMINISTRATORS
+            );
+            if file_type.is_dir() {
+                pending.push(path);
+            }
+        }
+    }
     Ok(())
 }
