@@ -8,6 +8,7 @@ use elpis_monitor::{
     ModuleId, ModuleState, Outcome, RecentSeries, ReportTime, Status, agent_resumed_event,
     effective_interval, normalize_name,
 };
+use elpis_store::credentials::CredentialSet;
 use elpis_store::{LastSamples, LoadedAgent};
 use foldhash::{HashMap, HashMapExt as _};
 use std::num::NonZeroU64;
@@ -113,6 +114,8 @@ pub(crate) struct CachedAgent {
     pub(crate) last_gap: (i64, i64),
     /// The state of the agent's alerts.
     pub(crate) alerts: AgentAlerts,
+    /// The named credentials that the agent's checks refer to.
+    pub(crate) credentials: CredentialSet,
     /// The safe-mode module. While it is critical, the agent's other modules are not evaluated.
     pub(crate) safe_mode_module: Option<ModuleId>,
 }
@@ -127,6 +130,7 @@ impl CachedAgent {
             info,
             overrides,
             alerts,
+            credentials,
         } = loaded;
         // Avoid `collect`, which would reuse the larger allocation of the loaded modules.
         let mut modules = Vec::with_capacity(loaded_modules.len());
@@ -160,6 +164,7 @@ impl CachedAgent {
             no_data_event_at,
             last_gap: (0, 0),
             alerts: AgentAlerts::new(alerts, since),
+            credentials,
             safe_mode_module: None,
         };
         cached.resolve_safe_mode_module();
@@ -428,10 +433,19 @@ mod tests {
         let module = Module::with_defaults(agent.id, "load", ModuleType::GENERIC_DATA);
         let module = Module { id: ModuleId(10 * u32::from(number)), position: number, ..module };
         let modules = vec![(module.clone(), ModuleState::new(&module))];
-        let (last_samples, info, overrides, alerts) = Default::default();
+        let (last_samples, info, overrides, alerts, credentials) = Default::default();
         let ctx = Context { now: 0, local_offset_s: 0, mute: false, settings: &Default::default() };
         cache.upsert(
-            LoadedAgent { agent, modules, last_samples, next_position: 9, info, overrides, alerts },
+            LoadedAgent {
+                agent,
+                modules,
+                last_samples,
+                next_position: 9,
+                info,
+                overrides,
+                alerts,
+                credentials,
+            },
             &ctx,
         );
         module

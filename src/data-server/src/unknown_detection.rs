@@ -158,12 +158,21 @@ mod tests {
         let modules = (1..=3).map(module).collect();
         let (info, overrides) = (AgentInfo::default(), AgentOverrides::default());
         let mut cache = AgentCache::default();
-        let (seen, alerts) = (LastSamples::default(), Default::default());
+        let (seen, (alerts, credentials)) = (LastSamples::default(), Default::default());
         let (settings, mut detector, mut events) =
             (GlobalSettings::default(), UnknownDetector::default(), Vec::new());
         let start = Context { now: 0, local_offset_s: 0, mute: false, settings: &settings };
         cache.upsert(
-            LoadedAgent { agent, modules, last_samples: seen, next_position: 3, info, overrides, alerts },
+            LoadedAgent {
+                agent,
+                modules,
+                last_samples: seen,
+                next_position: 3,
+                info,
+                overrides,
+                alerts,
+                credentials,
+            },
             &start,
         );
         for now in [1100, 1121, 1200, 1601, 1700] {

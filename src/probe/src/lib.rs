@@ -12,6 +12,7 @@
 
 mod batching;
 mod concurrency;
+mod credentials;
 mod icmp;
 mod pattern;
 mod resolve;
@@ -197,6 +198,10 @@ impl Prober {
             (0..batch.len())
                 .for_each(|index| on_result(index, make_result(Err(failure.clone()), Duration::ZERO)));
         };
+        // The checks of a batch have the same community, which holds the refusal.
+        if let Some(reason) = credentials::refusal(check) {
+            return fail(Failure::failed(reason));
+        }
         // Take one permit per check, because the batch may be split into individual requests.
         let permits = concurrency::permit_count(batch.len(), self.limits.in_flight.max(1));
         let Ok(mut permits) = self.permits.clone().acquire_many_owned(permits).await else {
@@ -225,15 +230,16 @@ impl Prober {
             timeout: self.effective_timeout(check, self.limits.snmp_timeout),
             attempts: attempts(check, self.limits.snmp_checks),
         };
-        let mut remaining = batch.len();
+        let (mut remaining, secrets) = (batch.len(), credentials::Secrets::of(check));
         let mut on_snmp_result = |index: usize, fetched| {
             // Release permits as results arrive, so that one slow OID does not hold the permits of the whole
             // batch.
             remaining -= 1;
             concurrency::shrink_to(&mut permits, remaining);
             target_permit.shrink_to(remaining);
-            let value =
-                snmp::to_module_value(fetched, batch[index].kind.kind(), self.limits.snmp_dead_is_zero);
+            let kind = batch[index].kind.kind();
+            let fetched = snmp::redact(fetched, kind, &secrets);
+            let value = snmp::to_module_value(fetched, kind, self.limits.snmp_dead_is_zero);
             on_result(index, make_result(value, start.elapsed()));
         };
         // This future is large and comparatively rare. Box it so that it does not increase the size of every

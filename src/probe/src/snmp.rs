@@ -8,9 +8,9 @@ mod value;
 
 pub(crate) use async_snmp::CommunityVersion as Version;
 pub(crate) use capacity::MAX_OIDS_PER_REQUEST;
-pub(crate) use value::to_module_value;
+pub(crate) use value::{redact, to_module_value};
 
-use crate::{Failure, LeaseGuard};
+use crate::{Failure, LeaseGuard, credentials};
 use async_snmp::{Community, Oid};
 use batch::Batch;
 use capacity::Capacities;
@@ -88,7 +88,7 @@ impl SnmpClient {
         else {
             return;
         };
-        let community = Community::from(first.community.as_str());
+        let community = Community::from(credentials::decode(&first.community).as_str());
         let attempts = job.addresses.len().max(job.attempts as usize);
         for (attempt, address) in job.addresses.iter().cycle().take(attempts).enumerate() {
             if batch.is_done() {

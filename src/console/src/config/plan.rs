@@ -36,7 +36,7 @@ pub(crate) struct Plan {
     pub(crate) dry_run: bool,
     /// The sections that have not been planned yet.
     pub(crate) remaining: Object,
-    /// The groups and agents. They are applied before the steps, in batches if there are many.
+    /// The credentials, groups and agents. They are applied before the steps, in batches if there are many.
     pub(crate) inventory: Config,
     /// The time zone that the file sets for the cluster.
     pub(crate) zone: Option<TimeZone>,

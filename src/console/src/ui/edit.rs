@@ -5,6 +5,7 @@ use super::layout::View;
 use crate::http::error::ApiError;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
+use elpis_store::credentials::is_only_references;
 use maud::{Markup, html};
 
 /// Maximum size of an agent or module settings form, in bytes. Each text may be long and is sent with its
@@ -31,7 +32,9 @@ pub(crate) fn settings_form<T>(
     let fields = |is_basic: bool| {
         html! {
             @for setting in settings.iter().filter(|one| (one.applies_to)(object) && basic.contains(&one.name) == is_basic) {
-                (form.setting_with(setting, &(setting.get)(object), |field| setting_input(setting, field)))
+                @let current = (setting.get)(object);
+                @let is_reference = setting.name == "community" && is_only_references(&current);
+                (form.setting_with(setting, &current, |field| if is_reference { field.text() } else { setting_input(setting, field) }))
             }
         }
     };

@@ -122,7 +122,7 @@ impl Subscriptions {
 
 /// Returns the checks that a source has to run for an agent.
 pub(super) fn agent_checks(cached: &CachedAgent) -> AgentChecks {
-    let CachedAgent { agent, shard, modules, .. } = cached;
+    let CachedAgent { agent, shard, modules, credentials, .. } = cached;
     // In safe mode, only the check that can end safe mode runs.
     let safe = cached.safe_mode_trigger();
     let enabled = modules.iter().filter(|cached| !cached.settings.disabled && !agent.disabled);
@@ -134,7 +134,7 @@ pub(super) fn agent_checks(cached: &CachedAgent) -> AgentChecks {
             module_type: module.module_type,
             interval_s: effective_interval(agent, module),
             last_slot: cached.state.last_slot,
-            check: module.check.clone()?,
+            check: credentials.resolve(module.check.as_ref()?, &agent.address),
         })
     };
     let checks = enabled.filter_map(to_assignment).collect();

@@ -1,6 +1,7 @@
 //! Converts SNMP values to module values. Performs no I/O.
 
 use super::GetResult;
+use crate::credentials::Secrets;
 use crate::{Failure, ProbeValue, pattern};
 use async_snmp::{Oid, Value};
 use elpis_monitor::{ValueKind, parse_number};
@@ -75,6 +76,21 @@ pub(crate) fn to_module_value(
                 text.chars().take(60).collect::<String>()
             ))),
         },
+    }
+}
+
+/// Removes the secrets of named credentials from a value. A number may contain a numeric community by chance, and is
+/// left as it is for a numeric module.
+pub(crate) fn redact(
+    result: Result<GetResult, Failure>,
+    kind: ValueKind,
+    secrets: &Secrets,
+) -> Result<GetResult, Failure> {
+    match result? {
+        GetResult::Value(text) if kind == ValueKind::Text || parse_number(&text).is_none() => {
+            Ok(GetResult::Value(secrets.redact_text(text)))
+        }
+        other => Ok(other),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Applies the groups, agents and modules of a configuration file; [`ApplySteps`] combines them with its other
+//! Applies the credentials, groups, agents and modules of a configuration file; [`ApplySteps`] combines them with its other
 //! sections. Objects that the file does not mention are left unchanged.
 
 mod batches;
@@ -15,6 +15,7 @@ use super::{
 };
 use crate::batch::TxAbort;
 use crate::create::{COUNT_ROWS, add_modules, insert_agent};
+use crate::credentials::SaveCredential;
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
 use elpis_monitor::setting::{MODULE_SETTINGS, apply_changes};
@@ -36,6 +37,8 @@ const MAX_MODULES: usize = 5_000;
 pub struct Config {
     /// Groups, with their settings.
     pub groups: Vec<ConfigGroup>,
+    /// Named credentials, which the checks may refer to.
+    pub credentials: Vec<SaveCredential>,
     /// Agents, with their settings and modules.
     pub agents: Vec<ConfigAgent>,
 }
@@ -102,6 +105,9 @@ impl Command for ApplyConfig<'_> {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let mut affected = Vec::new();
+        for credential in &self.0.credentials {
+            affected.extend(credential.apply(c, now).await?.affected);
+        }
         // Create all groups first, because a group's parent may appear later in the file.
         let mut ids = Vec::new();
         for group in &self.0.groups {

@@ -6,6 +6,7 @@ use crate::StoreError;
 use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::{COUNT_ROW, LOCK, schedule};
+use crate::credentials::usage::forget_checks;
 use crate::statements::statements;
 use elpis_monitor::{AgentId, ModuleId, Status, StatusCounts};
 use sqlx::mysql::MySqlConnection;
@@ -89,6 +90,7 @@ impl Command for DeleteModule {
         }
         if kind == 2 {
             schedule(c, &[(module, now, 0)]).await?;
+            forget_checks(c, &[module.0]).await?;
         }
         Ok(Applied::single(
             (),
@@ -116,6 +118,7 @@ impl Command for DeleteAgent {
         let alias = touch_agent(c, agent).await?;
         let name = super::agents::lock_agent(c, agent).await?.name;
         let checks: Vec<u32> = sqlx::query_scalar(AGENT_CHECKS).bind(agent.0).fetch_all(&mut *c).await?;
+        forget_checks(c, &checks).await?;
         let schedule_ends: Vec<_> = checks.into_iter().map(|id| (ModuleId(id), now, 0)).collect();
         sqlx::query(MARK_MODULES_DELETED).bind(agent.0).execute(&mut *c).await?;
         sqlx::query(DELETE_AGENT).bind(agent.0).execute(&mut *c).await?;

@@ -15,6 +15,7 @@ use elpis_monitor::{
     parse_number, process,
 };
 use elpis_probe::{Limits, Outcome, Prober};
+use elpis_store::credentials::referenced_names;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -40,12 +41,14 @@ pub(super) async fn run(
     })?;
     // The text to send and the SNMP community may be credentials, so they are not recorded.
     let port = if check.port == 0 { String::new() } else { format!(" port {}", check.port) };
-    let description = format!("tested {} on {}{port}", new.module.module_type.name(), check.target);
+    let mut description = format!("tested {} on {}{port}", new.module.module_type.name(), check.target);
+    description.extend(referenced_names(check).iter().map(|name| format!(" with the credential {name}")));
+    let resolved = caller.store(app)?.credentials_of(check).await?.resolve(check, &check.target);
     caller.audit_local_change(app, &description).await?;
 
     // No lease is needed, because the result is not recorded.
     let (prober, started) = (Prober::new(Limits::default(), Arc::new(|| true)), Instant::now());
-    let probe = Box::pin(prober.run(check, new.module.module_type, &check.target));
+    let probe = Box::pin(prober.run(&resolved, new.module.module_type, &check.target));
     let result = match timeout(TEST_TIMEOUT, probe).await.map(|result| (result.outcome, result.note)) {
         Ok((Outcome::Data(raw), note)) => evaluate(&new.module, raw, &note, app.now()),
         Ok((Outcome::Error(why), _)) => without_value(&why),

@@ -14,7 +14,7 @@ impl Config {
     }
 
     /// Splits the configuration into batches that each fit one transaction. Each batch also works on its own,
-    /// as a dry run requires: it contains all groups, and the parents of its agents.
+    /// as a dry run requires: it contains all groups and credentials, and the parents of its agents.
     pub fn batches(&self) -> Vec<Config> {
         if self.fits_one_transaction() {
             return vec![self.clone()];
@@ -32,7 +32,7 @@ impl Config {
             current.push(agent);
         }
         batches.push(current);
-        let batch = |agents| Config { groups: self.groups.clone(), agents: with_parents(agents, &described) };
+        let batch = |agents| self.with_agents(with_parents(agents, &described));
         batches.into_iter().map(batch).collect()
     }
 
@@ -51,7 +51,11 @@ impl Config {
                 ConfigAgent { name: agent.name.clone(), values, modules }
             })
         };
-        Config { groups: self.groups.clone(), agents: self.agents.iter().filter_map(agent).collect() }
+        self.with_agents(self.agents.iter().filter_map(agent).collect())
+    }
+
+    fn with_agents(&self, agents: Vec<ConfigAgent>) -> Config {
+        Config { groups: self.groups.clone(), credentials: self.credentials.clone(), agents }
     }
 }
 

@@ -62,6 +62,7 @@ impl Database {
             info,
             overrides: self.overrides.clone(),
             alerts,
+            credentials: Default::default(),
         }
     }
 }

@@ -1,0 +1,127 @@
+//! The list of credentials, and the deletion of one.
+
+use super::service;
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::auth::sign_in::EmptyForm;
+use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
+use crate::ui::list::{Column, List, ListQuery};
+use crate::ui::{ErrorPage, count_of, flash, labelled_badge};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::credentials::Credential;
+use elpis_store::credentials::DeleteCredential;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// Number of checks that a row of the list names.
+const CHECKS_PER_ROW: usize = 3;
+
+/// Renders links to the first `limit` checks that use a credential.
+fn check_links(credential: &Credential, limit: usize) -> Markup {
+    let others = credential.checks.saturating_sub(credential.used_by.len().min(limit) as u64);
+    html! {
+        @for (index, check) in credential.used_by.iter().take(limit).enumerate() {
+            @if index > 0 { ", " }
+            a href={"/modules/" (check.id)} { (check.name) " on " (check.agent) }
+        }
+        @if others > 0 { " and " (others) " more" }
+    }
+}
+
+fn columns(view: &View) -> Vec<Column<'_, Credential>> {
+    let mut columns = vec![
+        Column::new("name", "Credential", |one: &Credential| one.name.clone()).primary().markup(|one| {
+            html! {
+                (one.name)
+                @if one.state != "ok" { " " (labelled_badge("critical", "cannot be decrypted")) }
+                @if !one.description.is_empty() { span.under-line { (one.description) } }
+            }
+        }),
+        Column::new("user", "User name", |one: &Credential| one.user.clone()).hide_when_narrow(),
+        Column::new("targets", "Allowed targets", |one: &Credential| one.targets.clone()).markup(|one| {
+            html! { span.phone-label { "Allowed targets " } @if one.targets == "*" { "any" } @else { (one.targets) } }
+        }),
+        Column::new("checks", "Used by", |one: &Credential| one.checks.to_string())
+            .rank(|one| one.checks.cast_signed())
+            .class("reason")
+            .markup(|one| {
+                html! { span.phone-label { "Used by " } @if one.checks == 0 { "no check" } @else { (check_links(one, CHECKS_PER_ROW)) } }
+            }),
+    ];
+    if view.may_change() {
+        columns.push(Column::actions(|one: &Credential| {
+            html! {
+                a.button href={"/credentials/" (one.name) "/edit"} { "Edit" span.vh { " " (one.name) } }
+                a.button href={"/credentials/" (one.name) "/delete"} data-dialog { "Delete…" span.vh { " " (one.name) } }
+            }
+        }));
+    }
+    columns
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let rows = view.caller.store(&app)?.credentials().await?;
+    let list = List::new("credential", columns(&view)).empty(html! {
+        strong { "No credentials" }
+        "Store a password or an SNMP community once, and refer to it in checks as " code { "${credential:NAME}" } "."
+    });
+    let page = list.paginate(&query, rows.iter().map(service::describe).collect());
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { "Credentials" } span.sub { "passwords and SNMP communities for checks" }
+            @if view.may_change() { div.tools.end { a.button.main href="/credentials/new" { "Add credential" } } }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Credentials", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let credential = service::describe(&service::find(&view.caller, &app, &name).await?);
+    let is_used = credential.checks > 0;
+    let title = match is_used {
+        true => format!("The credential {} is in use", credential.name),
+        false => format!("Delete the credential {}?", credential.name),
+    };
+    let body = html! {
+        form.panel.sheet method="post" action={"/credentials/" (credential.name) "/delete"} aria-labelledby="sheet-title" {
+            header { h1 #sheet-title { (title) } }
+            div.pad {
+                (view.csrf())
+                @if is_used {
+                    p { "To delete it, first change or delete " (count_of(credential.checks, "check")) ": " (check_links(&credential, usize::MAX)) "." }
+                } @else {
+                    p { "No check uses it. Its secret will be deleted permanently." }
+                }
+                div.tools {
+                    @if !is_used { button.button.danger disabled[!view.writable] { "Delete credential" } }
+                    a.button.quiet href="/credentials" data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute_delete(&app, &DeleteCredential(name)).await?;
+    Ok(flash::redirect_with("/credentials", "deleted"))
+}

@@ -1,0 +1,39 @@
+//! `elpis credential`.
+
+use super::settings::{AddCredential, SetCredential};
+use super::{PageOptions, Settings};
+use clap::Subcommand;
+use std::path::PathBuf;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CredentialCommand {
+    /// List the credentials and how many checks use each
+    List(PageOptions),
+    /// Add a credential, which checks refer to as `${credential:NAME}`
+    ///
+    /// Example: `elpis credential add switches --targets 10.20.0.0/16`
+    Add {
+        /// A name of letters, digits, dots, hyphens and underscores
+        name: String,
+        /// Host names (with *), IP addresses and ranges to which it may be sent, separated by commas; * = any
+        #[arg(long, value_name = "TEXT")]
+        targets: String,
+        /// Read the password, token or SNMP community from FILE ("-" for standard input)
+        #[arg(long, value_name = "FILE", default_value = "-")]
+        secret_file: PathBuf,
+        #[command(flatten)]
+        settings: Settings<AddCredential>,
+    },
+    /// Change a credential or replace its secret. Allowing more targets requires the secret
+    Set {
+        /// Name of the credential
+        name: String,
+        #[command(flatten)]
+        settings: Settings<SetCredential>,
+    },
+    /// Delete a credential that no check uses
+    Delete {
+        /// Name of the credential
+        name: String,
+    },
+}

@@ -1,0 +1,97 @@
+//! Decodes the named credentials that the data server or the console has put into a check, and removes their secrets
+//! from responses. `elpis-store` (`credentials/references.rs`) writes and describes the format. Performs no I/O.
+
+use elpis_monitor::Check;
+use std::borrow::Cow;
+
+const DELIMITER: char = '\0';
+const REPLACEMENT: &[u8] = b"[redacted]";
+
+/// Returns the reason why the check must not run, if one of its credentials cannot be used.
+pub(crate) fn refusal(check: &Check) -> Option<&str> {
+    check.community.strip_prefix(DELIMITER)?.strip_prefix('e')
+}
+
+/// Returns the pieces of a text, each with whether it is a secret.
+fn pieces(text: &str) -> impl Iterator<Item = (Cow<'_, str>, bool)> {
+    text.split(DELIMITER).enumerate().map(|(index, piece)| {
+        let embedded = piece.strip_prefix(['s', 'u']).filter(|_| index % 2 == 1).and_then(decode_hex);
+        embedded.map_or((piece.into(), false), |decoded| (decoded.into(), piece.starts_with('s')))
+    })
+}
+
+fn decode_hex(hex: &str) -> Option<String> {
+    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    String::from_utf8((0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
+}
+
+/// Returns the text to send.
+pub(crate) fn decode(text: &str) -> String {
+    pieces(text).map(|(piece, _)| piece).collect()
+}
+
+/// The secrets of the credentials that a check sends.
+#[derive(Clone, Default)]
+pub(crate) struct Secrets(Vec<String>);
+
+impl std::fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Secrets(..)")
+    }
+}
+
+impl Secrets {
+    pub(crate) fn of(check: &Check) -> Secrets {
+        let pieces = pieces(&check.send).chain(pieces(&check.community));
+        let secrets = pieces.filter(|(piece, is_secret)| *is_secret && !piece.is_empty());
+        Secrets(secrets.map(|(piece, _)| piece.into_owned()).collect())
+    }
+
+    /// Replaces each secret in a response. Case is ignored, because servers often echo commands in upper case.
+    pub(crate) fn redact<'a>(&self, response: &'a [u8]) -> Cow<'a, [u8]> {
+        if self.0.is_empty() {
+            return response.into();
+        }
+        let (mut redacted, mut hidden_until) = (Vec::with_capacity(response.len()), 0);
+        for (at, byte) in response.iter().enumerate() {
+            let is_here = |secret: &&String| {
+                response
+                    .get(at..at + secret.len())
+                    .is_some_and(|text| text.eq_ignore_ascii_case(secret.as_bytes()))
+            };
+            let length = self.0.iter().filter(is_here).map(String::len).max();
+            match length {
+                _ if at < hidden_until => {}
+                Some(_) => redacted.extend(REPLACEMENT),
+                None => redacted.push(*byte),
+            }
+            hidden_until = hidden_until.max(at + length.unwrap_or(0));
+        }
+        redacted.into()
+    }
+
+    /// Like [`Secrets::redact`] for text.
+    pub(crate) fn redact_text(&self, text: String) -> String {
+        if self.0.is_empty() {
+            text
+        } else {
+            String::from_utf8_lossy(&self.redact(text.as_bytes())).into_owned()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sends_credentials_literally_and_redacts_only_secrets() {
+        // The user "u", and the secrets "ab|" and "b|c".
+        let check = Check { send: "AUTH \0u75\0 \0s61627c\0\0s627c63\0 s61".into(), ..Check::default() };
+        assert_eq!(decode(&check.send), "AUTH u ab|b|c s61");
+        let redacted = Secrets::of(&check).redact_text("u AB| é ab|c ab".to_owned());
+        assert_eq!(redacted, "u [redacted] é [redacted] ab");
+        assert_eq!(refusal(&check), None);
+        assert_eq!(refusal(&Check { community: "\0eno".into(), ..check }), Some("no"));
+    }
+}

@@ -1,0 +1,87 @@
+//! Named credentials: secrets that checks refer to as `${credential:NAME}`, and that are sent only to allowed targets.
+
+mod commands;
+mod read;
+mod references;
+mod targets;
+pub(crate) mod usage;
+
+pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential, SaveMode};
+pub(crate) use read::load_for_agents;
+pub use read::{CredentialRow, CredentialUse, find_credential};
+pub use references::{CredentialSet, is_only_references, referenced_names};
+pub use targets::AllowedTargets;
+
+use crate::agent_info::is_schema_outdated;
+use crate::batch::TxAbort;
+use crate::db_accounts::TablePrivileges;
+use crate::scoped::reads;
+use crate::{ScopedStore, Secret, StoreError};
+
+const MAX_NAME_BYTES: usize = 64;
+
+/// A named credential.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Credential {
+    /// ID; 0 = not stored yet.
+    pub id: u32,
+    /// Unique name, which never changes.
+    pub name: String,
+    /// What the credential is for.
+    pub description: String,
+    /// The user name; empty = none.
+    pub user: String,
+    /// The targets to which it may be sent.
+    pub targets: AllowedTargets,
+    /// `None` = it cannot be decrypted.
+    secret: Option<Secret>,
+}
+
+impl Credential {
+    /// Returns whether the stored secret could be decrypted.
+    pub fn is_decryptable(&self) -> bool {
+        self.secret.is_some()
+    }
+}
+
+/// Returns whether a name fits into a reference, a URL and a word of a check definition.
+fn is_valid_name(name: &str) -> bool {
+    name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+pub(crate) const PRIVILEGES: TablePrivileges =
+    &[("tcredential", ["S", "", "", "SIUD"]), ("tcredential_use", ["", "", "", "SID"])];
+
+/// Returns the name and SQL text of each statement that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let insert_uses = usage::INSERT_USES.sql(2);
+    let lists: &[&[(&str, &str)]] = match role {
+        crate::DbRole::Console => {
+            &[commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS, &[("INSERT_USES", &insert_uses)]]
+        }
+        crate::DbRole::Data => &[&[("CREDENTIALS_BY_NAME", read::CREDENTIALS_BY_NAME)]],
+        crate::DbRole::Network | crate::DbRole::Worker => &[],
+    };
+    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
+}
+
+impl ScopedStore {
+    reads! {
+        Store, |store| store;
+        credentials() -> Result<Vec<CredentialRow>, StoreError>;
+        credentials_of(check: &elpis_monitor::Check) -> Result<CredentialSet, StoreError>;
+    }
+}
+
+fn explain_outdated_schema(error: StoreError) -> TxAbort {
+    const TEXT: &str =
+        "credentials are unavailable until the update has finished and the database is migrated";
+    match error {
+        StoreError::Sql(error) if is_schema_outdated(&error) => StoreError::Conflict(TEXT.to_owned()).into(),
+        StoreError::Sql(error) => error.into(),
+        other => other.into(),
+    }
+}

@@ -1,0 +1,239 @@
+//! Commands that add, change and delete credentials.
+
+use super::read::{self, not_found};
+use super::references::PREFIX;
+use super::{AllowedTargets, Credential, MAX_NAME_BYTES, explain_outdated_schema, is_valid_name, usage};
+use crate::batch::TxAbort;
+use crate::error::{DUPLICATE, number};
+use crate::secrets::Codec;
+use crate::secrets::columns::CREDENTIAL_SECRET;
+use crate::statements::statements;
+use crate::{Applied, AuditAction, AuditChange, Command, Secret, SettingsUpdate, StoreError};
+use elpis_monitor::SettingValues;
+use elpis_monitor::format::count_of;
+use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, check_length, parse_line};
+use sqlx::mysql::MySqlConnection;
+
+const KIND: &str = "credential";
+const MAX_CREDENTIALS: i64 = 5_000;
+const MAX_SECRET_CHARS: usize = 1_000;
+
+statements! {
+    COUNT_CREDENTIALS = "SELECT COUNT(*) FROM tcredential";
+    INSERT_CREDENTIAL = "INSERT INTO tcredential (name) VALUES (?)";
+    /// A secret of NULL keeps the stored one, even if that cannot be decrypted.
+    UPDATE_CREDENTIAL = "UPDATE tcredential SET description=?, user_name=?, targets=?, secret=COALESCE(?, secret) WHERE id=?";
+    DELETE_CREDENTIAL = "DELETE FROM tcredential WHERE id=?";
+}
+
+/// The settings of a credential.
+pub static CREDENTIAL_SETTINGS: &[Setting<Credential>] = &[
+    Setting {
+        name: "description",
+        label: "Description",
+        help: "What the credential is for",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |c| c.description.clone(),
+        set: |c, input| parse_line(input, 255).map(|text| c.description = text),
+    },
+    Setting {
+        name: "user",
+        label: "User name",
+        help: "Optional, and not secret. Checks refer to it as ${credential:NAME:user}",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |c| c.user.clone(),
+        set: |c, input| parse_line(input, 255).map(|text| c.user = text),
+    },
+    Setting {
+        name: "secret",
+        label: "Secret",
+        help: "The password, token or SNMP community. It is never shown again",
+        field_type: FieldType::Secret,
+        applies_to: |_| true,
+        get: |c| c.secret.as_ref().map_or("", Secret::expose).to_owned(),
+        set: |c, input| parse_secret(input).map(|secret| c.secret = Some(secret)),
+    },
+    Setting {
+        name: "targets",
+        label: "Allowed targets",
+        help: "Host names (with *), IP addresses and ranges to which it may be sent, separated by commas; * = any",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |c| c.targets.to_string(),
+        set: |c, input| AllowedTargets::parse(input).map(|targets| c.targets = targets),
+    },
+];
+
+/// Parses a secret. Spaces at either end are part of it.
+fn parse_secret(input: &str) -> Result<Secret, String> {
+    match input {
+        "" => Err("the secret must not be empty".to_owned()),
+        _ if input.contains(char::is_control) => Err("the value must be a single line".to_owned()),
+        _ if input.contains(PREFIX) => Err("a secret cannot refer to another credential".to_owned()),
+        _ => check_length(input, MAX_SECRET_CHARS).map(Secret::new),
+    }
+}
+
+/// Whether a saved credential must be new, or must exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaveMode {
+    /// Fail if the credential exists.
+    Add,
+    /// Fail if it does not exist.
+    Change,
+    /// Accept both.
+    AddOrChange,
+}
+
+/// Adds a credential, or changes an existing one.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SaveCredential {
+    /// The credential's name and the settings to change.
+    pub update: SettingsUpdate<String>,
+    /// Whether it must be new.
+    pub mode: SaveMode,
+}
+
+impl std::fmt::Debug for SaveCredential {
+    /// Omits the values, which include the secret.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "SaveCredential({})", self.update.id)
+    }
+}
+
+impl SaveCredential {
+    /// Creates the command.
+    pub fn new(name: &str, values: SettingValues, mode: SaveMode) -> SaveCredential {
+        SaveCredential { update: SettingsUpdate::new(name.trim().to_owned(), values), mode }
+    }
+
+    /// Returns the credential as it will be saved, and the settings that change. Each line of an error begins with a
+    /// setting's name.
+    fn preview(&self, stored: Option<&Credential>) -> Result<(Credential, Vec<SettingChange>), StoreError> {
+        let name = &self.update.id;
+        let before = match (stored, self.mode) {
+            (Some(_), SaveMode::Add) => return Err(name_conflict(name)),
+            (None, SaveMode::Change) => return Err(not_found(name)),
+            (Some(stored), _) => stored.clone(),
+            (None, _) => Credential { name: name.clone(), ..Credential::default() },
+        };
+        // A conflict's message quotes the current value.
+        let readable = CREDENTIAL_SETTINGS.iter().filter(|one| one.field_type != FieldType::Secret);
+        let current =
+            |setting: &str| readable.clone().find(|one| one.name == setting).map(|one| (one.get)(&before));
+        self.update.ensure_unchanged(&format!("the credential {name}"), current)?;
+        let mut after = before.clone();
+        let changes = apply_changes(CREDENTIAL_SETTINGS, &mut after, &self.update.values);
+        let has_secret = self.update.values.get("secret").is_some_and(|secret| !secret.is_empty());
+        let errors: Vec<String> = [
+            (!is_valid_name(name)).then(|| {
+                format!(
+                    "name: use 1 to {MAX_NAME_BYTES} letters, digits, dots, hyphens and underscores, starting with a \
+                     letter or digit"
+                )
+            }),
+            changes.as_ref().err().cloned(),
+            match stored {
+                _ if has_secret => None,
+                None => Some("secret: enter the password, token or SNMP community".to_owned()),
+                // Otherwise the secret could be read by allowing one's own host.
+                Some(_) => (!before.targets.covers(&after.targets))
+                    .then(|| "secret: enter the secret again to allow more targets".to_owned()),
+            },
+            (changes.is_ok() && after.targets.is_empty())
+                .then(|| "targets: enter the hosts to which the credential may be sent, or * for any".to_owned()),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
+        match changes {
+            Ok(changes) if errors.is_empty() => Ok((after, changes)),
+            _ => Err(StoreError::Invalid(errors.join("\n"))),
+        }
+    }
+}
+
+fn name_conflict(name: &str) -> StoreError {
+    StoreError::Conflict(format!("name: the credential {name} already exists"))
+}
+
+/// Inserts an empty row, because the secret is bound to its ID.
+async fn insert(c: &mut MySqlConnection, name: &str) -> Result<u32, TxAbort> {
+    let count: i64 = sqlx::query_scalar(COUNT_CREDENTIALS).fetch_one(&mut *c).await?;
+    if count >= MAX_CREDENTIALS {
+        let text = format!("a cluster can have at most {MAX_CREDENTIALS} credentials; delete unused ones");
+        return Err(StoreError::Invalid(text).into());
+    }
+    match sqlx::query(INSERT_CREDENTIAL).bind(name).execute(c).await {
+        Err(error) if number(&error) == Some(DUPLICATE) => Err(name_conflict(name).into()),
+        inserted => Ok(u32::try_from(inserted?.last_insert_id()).unwrap_or(0)),
+    }
+}
+
+impl Command for SaveCredential {
+    type Output = ();
+    const DESCRIPTION: &'static str = "saving a credential";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let stored = read::lock(c, &self.update.id).await.map_err(explain_outdated_schema)?;
+        let (mut credential, changes) = self.preview(stored.as_ref()).map_err(|error| match error {
+            // A configuration file has several credentials.
+            StoreError::Invalid(why) if self.mode == SaveMode::AddOrChange => {
+                StoreError::Invalid(format!("credential {}: {why}", self.update.id))
+            }
+            other => other,
+        })?;
+        if changes.is_empty() {
+            return Ok(Applied { output: (), affected: Vec::new() });
+        }
+        if stored.is_none() {
+            credential.id = insert(c, &credential.name).await?;
+        }
+        let is_secret_changed = changes.iter().any(|change| change.name == "secret");
+        let secret = match credential.secret.as_ref().filter(|_| is_secret_changed) {
+            Some(secret) => {
+                let row = credential.id.to_string();
+                Some(Codec::default().encrypt(c, &CREDENTIAL_SECRET, &row, secret.expose()).await?)
+            }
+            None => None,
+        };
+        let query = sqlx::query(UPDATE_CREDENTIAL).bind(&credential.description).bind(&credential.user);
+        query.bind(credential.targets.to_string()).bind(secret).bind(credential.id).execute(&mut *c).await?;
+        usage::announce_change(c, credential.id).await?;
+        let action = if stored.is_none() { AuditAction::Added } else { AuditAction::Changed };
+        Ok(Applied::single(
+            (),
+            AuditChange::new(action, KIND, credential.id, &credential.name).with_changes(changes),
+        ))
+    }
+}
+
+/// Deletes the credential with this name, unless a check uses it.
+#[derive(Clone, Debug)]
+pub struct DeleteCredential(pub String);
+
+impl Command for DeleteCredential {
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting a credential";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        // A command that saves a check holds a shared lock on its credentials, so no use is missed.
+        let stored = read::lock(c, &self.0).await.map_err(explain_outdated_schema)?;
+        let Credential { id, name, .. } = stored.ok_or_else(|| not_found(&self.0))?;
+        if let Some((count, checks)) = read::uses(c, Some(id)).await?.remove(&id) {
+            let names: Vec<String> =
+                checks.iter().map(|one| format!("{} on {}", one.name, one.agent)).collect();
+            let more = if count > names.len() as u64 { ", …" } else { "" };
+            return Err(StoreError::Conflict(format!(
+                "the credential {name} was not deleted, because it is in use; first change or delete {}: {}{more}",
+                count_of(count, "check"),
+                names.join(", ")
+            ))
+            .into());
+        }
+        sqlx::query(DELETE_CREDENTIAL).bind(id).execute(&mut *c).await?;
+        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, id, &name)))
+    }
+}
