@@ -28,7 +28,7 @@ pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
 }
 
 /// Returns the text, and whether its encoding had to be guessed.
-fn decode(bytes: &[u8]) -> Result<(String, bool)> {
+pub(super) fn decode(bytes: &[u8]) -> Result<(String, bool)> {
     // Without a byte order mark, the zero bytes of the first ASCII character reveal the encoding, as in YAML.
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => decode_utf32(bytes, u32::from_le_bytes),
