@@ -107,6 +107,9 @@ impl ServerContext {
             match Store::connect(&endpoint(database), connections, gate).await {
                 Ok(store) => {
                     health.succeeded("connect");
+                    if let Some(key) = map.wrapping_key {
+                        store.set_wrapping_key(key.0);
+                    }
                     let name = writer_name(&link.welcome().name, role);
                     let database_epoch = AtomicU64::new(database.epoch);
                     return ServerContext {

@@ -122,7 +122,15 @@ impl DataKey {
     /// # Errors
     /// If the system's random number generator fails.
     pub fn encrypt(&self, location: Location<'_>, text: &str) -> Result<String, SecretError> {
-        let body = encrypt(&self.bytes, &location.associated_data(), text.as_bytes())?;
+        self.encrypt_bytes(location, text.as_bytes())
+    }
+
+    /// Like [`DataKey::encrypt`] for binary data.
+    ///
+    /// # Errors
+    /// If the system's random number generator fails.
+    pub fn encrypt_bytes(&self, location: Location<'_>, bytes: &[u8]) -> Result<String, SecretError> {
+        let body = encrypt(&self.bytes, &location.associated_data(), bytes)?;
         Ok(format!("{ENCRYPTED_PREFIX}{}${body}", self.id))
     }
 
@@ -131,11 +139,17 @@ impl DataKey {
     /// # Errors
     /// If the value was not encrypted with this key for this location, or has been modified.
     pub fn decrypt(&self, location: Location<'_>, stored: &str) -> Result<String, SecretError> {
+        String::from_utf8(self.decrypt_bytes(location, stored)?).map_err(|_| SecretError::InvalidValue)
+    }
+
+    /// Like [`DataKey::decrypt`] for binary data.
+    ///
+    /// # Errors
+    /// If the value was not encrypted with this key for this location, or has been modified.
+    pub fn decrypt_bytes(&self, location: Location<'_>, stored: &str) -> Result<Vec<u8>, SecretError> {
         let (_, body) =
             split_value(stored).filter(|(id, _)| *id == self.id).ok_or(SecretError::InvalidValue)?;
-        let text =
-            decrypt(&self.bytes, &location.associated_data(), body).ok_or(SecretError::InvalidValue)?;
-        String::from_utf8(text).map_err(|_| SecretError::InvalidValue)
+        decrypt(&self.bytes, &location.associated_data(), body).ok_or(SecretError::InvalidValue)
     }
 
     /// Wraps this key with the cluster's key. The result has 80 characters.

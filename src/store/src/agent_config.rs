@@ -3,16 +3,18 @@
 //! Every change publishes the affected files through [`crate::agent_files`] in its own transaction. All changes lock the
 //! single row of `tcollection_policy` first, so the published files always match the committed tables.
 
+mod approval;
 mod collections;
 mod publish;
 mod status;
 mod versions;
 mod zip;
 
+pub use approval::{ApprovalPolicy, SetCollectionApproval};
 pub use collections::{
-    ApprovalPolicy, ApproveCollectionFile, DeleteCollectionFile, SetCollectionApproval, StoredFile,
-    UploadCollectionFile, is_collection_name,
+    ApproveCollectionFile, DeleteCollectionFile, StoredFile, UploadCollectionFile, is_collection_name,
 };
+pub(crate) use publish::enrolled_agents as publish_for_enrolled_agents;
 pub use status::{AgentConfigRow, ConfigState, Recipient};
 pub use versions::{ConfigVersion, EnableAgentConfig, SaveAgentConfig};
 pub(crate) use versions::{delete_agent, identity_changed};
@@ -27,7 +29,7 @@ use sqlx::mysql::MySqlConnection;
 pub(crate) const PRIVILEGES: TablePrivileges = &[
     ("tagent_collection", ["", "", "", "SID"]),
     ("tagent_config", ["", "", "", "SIUD"]),
-    ("tagent_config_version", ["", "", "", "SID"]),
+    ("tagent_config_version", ["", "", "", "SIUD"]),
     ("tcollection_file", ["", "", "", "SIUD"]),
     ("tcollection_policy", ["", "", "", "SU"]),
 ];
@@ -39,8 +41,14 @@ statements! {
 /// Returns the name and SQL text of each statement that a role executes.
 #[cfg(feature = "testdb")]
 pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let all =
-        [STATEMENTS, collections::STATEMENTS, publish::STATEMENTS, status::STATEMENTS, versions::STATEMENTS];
+    let all = [
+        STATEMENTS,
+        approval::STATEMENTS,
+        collections::STATEMENTS,
+        publish::STATEMENTS,
+        status::STATEMENTS,
+        versions::STATEMENTS,
+    ];
     let own = all.into_iter().flatten().filter(|_| role == crate::DbRole::Console);
     own.map(|(name, sql)| (format!("AGENT_CONFIG_{name}"), (*sql).to_owned())).collect()
 }
@@ -51,7 +59,7 @@ async fn lock_if_migrated(c: &mut MySqlConnection) -> Result<Option<ApprovalPoli
     Ok(row.map(ApprovalPolicy::from_row))
 }
 
-async fn lock(c: &mut MySqlConnection) -> Result<ApprovalPolicy, TxAbort> {
+pub(crate) async fn lock(c: &mut MySqlConnection) -> Result<ApprovalPolicy, TxAbort> {
     let text = "the database schema has not been updated yet; finish updating all nodes, then try again";
     Ok(lock_if_migrated(c).await?.ok_or_else(|| StoreError::Conflict(text.to_owned()))?)
 }

@@ -15,6 +15,8 @@ pub use uploads::{MAX_UPLOAD_BYTES, MAX_UPLOADS_PER_BATCH, NewUpload, Upload, Up
 use crate::db_accounts::TablePrivileges;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::PUBLISHED_CONFIG;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use serde_json::json;
@@ -112,27 +114,41 @@ pub fn batches<T>(files: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
 
 /// Tells the mirrors that the files have changed. The revision is random, because a counter would repeat its values
 /// after a restore.
-async fn set_revision(c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+pub(crate) async fn set_revision(c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
     let mut random = [0; 16];
     aws_lc_rs::rand::fill(&mut random)
         .map_err(|_| std::io::Error::other("no random numbers are available"))?;
     sqlx::query(SET_REVISION).bind(sha256_hex(&random)).execute(c).await.map(drop)
 }
 
+/// Returns whether a file is the configuration of a Pandora FMS agent, which may contain passwords.
+fn is_configuration(name: &str) -> bool {
+    name.ends_with(".conf")
+}
+
 /// Adds or replaces files, in the caller's transaction.
-pub(crate) async fn publish(c: &mut MySqlConnection, files: &[NewFile]) -> Result<(), sqlx::Error> {
+pub(crate) async fn publish(c: &mut MySqlConnection, files: &[NewFile]) -> Result<(), StoreError> {
     if files.is_empty() {
         return Ok(());
     }
     set_revision(c).await?;
+    let mut codec = Codec::default();
     for batch in batches(files, |file| file.content.len()) {
+        let mut rows = Vec::new();
+        for file in batch {
+            let stored = match is_configuration(&file.name) {
+                true => Some(codec.encrypt_bytes(c, &PUBLISHED_CONFIG, &file.name, &file.content).await?),
+                false => None,
+            };
+            rows.push((file, stored));
+        }
         let mut query = QueryBuilder::<MySql>::new(INSERT);
-        query.push_values(batch, |mut row, file| {
+        query.push_values(&rows, |mut row, (file, stored)| {
             row.push_bind(file.name.as_str())
                 .push_bind(file.agent.as_str())
                 .push_bind(sha256_hex(&file.content));
             row.push_bind(file.content.len() as u64).push_bind(file.required_files.join("\n"));
-            row.push_bind(file.content.as_slice());
+            row.push_bind(stored.as_ref().unwrap_or(&file.content).as_slice());
         });
         query.push(ON_DUPLICATE).build().persistent(false).execute(&mut *c).await?;
     }
@@ -186,12 +202,23 @@ impl Store {
         })
     }
 
-    /// Returns the name and content of each of these files that is published, in any order. See [`batches`].
+    /// Returns the name and content of each of these files that is published and can be decrypted, in any order. See
+    /// [`batches`].
     pub async fn published_contents(&self, names: &[&str]) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the agents' files", |c| {
             let query = sqlx::query_as::<_, (Vec<u8>, Vec<u8>)>(CONTENTS).bind(json!(names).to_string());
-            Ok(query.fetch_all(c).await?.into_iter().map(|(name, content)| (text(&name), content)).collect())
+            let rows = query.fetch_all(&mut *c).await?;
+            let (mut contents, mut codec) = (Vec::new(), Codec::default());
+            for (name, stored) in rows {
+                let name = text(&name);
+                let content = match is_configuration(&name) {
+                    true => codec.decrypt_bytes(c, &PUBLISHED_CONFIG, &name, stored).await?,
+                    false => Some(stored),
+                };
+                contents.extend(content.map(|content| (name, content)));
+            }
+            Ok(contents)
         })
     }
 }

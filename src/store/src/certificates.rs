@@ -4,32 +4,42 @@
 use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::CERTIFICATE;
 use crate::statements::statements;
 use crate::{CommitError, Secret, Store, StoreError, Writer};
 
 statements! {
     CERTIFICATES = "SELECT SUBSTRING(token, 13), value FROM tdelivery WHERE token LIKE 'certificate:%' AND value<>'' ORDER BY token";
     SAVE_CERTIFICATE = "INSERT INTO tdelivery (token, value) VALUES (CONCAT('certificate:', ?), ?) \
-        ON DUPLICATE KEY UPDATE value=VALUES(value)";
+        ON DUPLICATE KEY UPDATE token=VALUES(token), value=VALUES(value)";
 }
 
 impl Store {
     /// Returns each node's name with the certificate chain and key of its console, as PEM.
     pub async fn certificates(&self) -> Result<Vec<(String, Secret)>, StoreError> {
         let mut conn = self.acquire().await?;
-        let rows: Vec<(String, String)> = run!(conn, "reading certificates", |c| {
-            match sqlx::query_as(CERTIFICATES).fetch_all(&mut *c).await {
-                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
-                rows => Ok(rows?),
+        run!(conn, "reading certificates", |c| {
+            let rows: Vec<(String, String)> = match sqlx::query_as(CERTIFICATES).fetch_all(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Vec::new(),
+                rows => rows?,
+            };
+            let (mut certificates, mut codec) = (Vec::new(), Codec::default());
+            for (node, stored) in rows {
+                let pem = codec.decrypt(c, &CERTIFICATE, &format!("certificate:{node}"), stored).await?;
+                certificates.push((node, Secret::new(pem)));
             }
-        })?;
-        Ok(rows.into_iter().map(|(node, pem)| (node, Secret::new(pem))).collect())
+            Ok(certificates)
+        })
     }
 
     /// Stores a node's certificate. Pass an empty `pem` when the node reverts to its default certificate.
     pub async fn save_certificate(&self, w: &Writer, node: &str, pem: &Secret) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "storing a certificate", |c| {
-            sqlx::query(SAVE_CERTIFICATE).bind(node).bind(pem.expose()).execute(&mut *c).await?;
+            let stored = Codec::default()
+                .encrypt(c, &CERTIFICATE, &format!("certificate:{node}"), pem.expose())
+                .await?;
+            sqlx::query(SAVE_CERTIFICATE).bind(node).bind(stored).execute(&mut *c).await?;
             Ok(())
         })?)
     }

@@ -98,7 +98,7 @@ pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
     Ok((agent, r.take()?))
 }
 
-/// Reads a module.
+/// Reads a module. Its credentials are as stored: see [`crate::secrets::decrypt_modules`].
 pub(crate) fn module(r: &mut Reader<'_>) -> Result<Module, sqlx::Error> {
     let id = ModuleId(r.take()?);
     let agent = AgentId(r.take()?);
@@ -237,8 +237,9 @@ pub(crate) const MODULE_PLACEHOLDERS: &str = concat!("(", module_marks!());
 pub(crate) const MODULE_PLACEHOLDERS_WITH_ID: &str = concat!("(?,", module_marks!());
 
 /// Maximum number of characters stored in a TEXT column, which holds 64 KiB.
-const MAX_TEXT_CHARS: usize = 16_000;
+pub(crate) const MAX_TEXT_CHARS: usize = 16_000;
 
+/// Binds a module whose credentials have passed through [`crate::secrets::encrypt_modules`].
 pub(crate) fn bind_module(q: &mut Binder, m: &Module) {
     let text = |text: &str| truncate(text, MAX_TEXT_CHARS).to_owned();
     let varchar = |text: &str| truncate(text, 255).to_owned();
@@ -286,9 +287,9 @@ pub(crate) fn bind_module(q: &mut Binder, m: &Module) {
     let check = m.check.as_ref().unwrap_or(&empty_check);
     q.add(varchar(&check.target));
     q.add(u32::from(check.port));
-    q.add(text(&check.send));
+    q.add(check.send.as_str());
     q.add(text(&check.expect));
-    q.add(varchar(&check.community));
+    q.add(check.community.as_str());
     q.add(varchar(&check.oid));
     q.add(check.timeout_s);
     q.add(check.retries);

@@ -95,7 +95,7 @@ pub(crate) use jobs::REQUEST_JOB_RUN;
 pub use jobs::{COMPACTION_JOB, HOUSEKEEPING_JOBS, RunHousekeeping, RunJob};
 pub(crate) use lookup::group as find_group;
 pub use module_alerts::{AlertMode, ForceAlert, SetAlertMode};
-pub use modules::SetModules;
+pub use modules::{HIDDEN_VALUE, SetModules, displayed_value};
 pub use notifications::ReviewNotification;
 pub use on_call::{AddOverride, DeleteOverride, SaveRotation};
 pub use problems::{Acknowledge, Unacknowledge};
@@ -120,7 +120,7 @@ pub(crate) use delivery::READ_DELIVERY;
 #[cfg(feature = "testdb")]
 pub(crate) use history::{READ_HISTORY_PASSWORD, READ_HISTORY_SETTINGS};
 #[cfg(feature = "testdb")]
-pub(crate) use restore::{COUNT_RESTORED, HEARTBEAT_IS_PAUSED, NOTIFICATION_ORIGINS};
+pub(crate) use restore::{COUNT_RESTORED, HEARTBEATS, NOTIFICATION_ORIGINS};
 #[cfg(feature = "testdb")]
 pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
     agents::STATEMENTS,
@@ -329,7 +329,7 @@ impl<Id> SettingsUpdate<Id> {
     }
 
     /// Fails if a setting no longer has its expected value, which means that it was changed concurrently.
-    fn ensure_unchanged(
+    pub(crate) fn ensure_unchanged(
         &self,
         subject: &str,
         current: impl Fn(&str) -> Option<String>,

@@ -8,6 +8,7 @@ use crate::columns::{
 use crate::error::{DUPLICATE, number};
 use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
+use crate::secrets::{decrypt_modules, encrypt_modules};
 use crate::statements::statements;
 use crate::{CommitError, LoadedAgent, Store, StoreError, Writer};
 use elpis_monitor::{
@@ -416,6 +417,7 @@ async fn add_modules_to(
         let positions: Vec<(u32, u16)> =
             changed_agents.iter().filter_map(|id| Some((id.0, agents.get(id)?.1))).collect();
         sqlx::query(POSITIONS).bind(serde_json::json!(positions).to_string()).execute(&mut *c).await?;
+        encrypt_modules(c, &mut new).await?;
         for part in new.chunks(MODULES_PER_INSERT) {
             MODULES.run(c, part, module_bytes, bind_module).await?;
         }
@@ -423,7 +425,9 @@ async fn add_modules_to(
         let new = new.iter().filter_map(|module| {
             Some((&agents.get(&module.agent)?.0, all.get(&module.agent)?.find(&module.name)?))
         });
-        init_modules(c, &new.collect::<Vec<_>>(), now).await?;
+        let new: Vec<_> = new.collect();
+        crate::credentials::usage::record_new(c, &new).await?;
+        init_modules(c, &new, now).await?;
     }
     let mut new: HashSet<(AgentId, String)> =
         new.into_iter().map(|module| (module.agent, module.name)).collect();
@@ -514,8 +518,12 @@ impl ExistingModules {
             for id in pad_keys(part, keys) {
                 query = query.bind(id.0);
             }
+            let mut modules = Vec::new();
             for row in query.fetch_all(&mut *c).await? {
-                let module = columns::module(&mut Reader::new(&row))?;
+                modules.push(columns::module(&mut Reader::new(&row))?);
+            }
+            decrypt_modules(c, modules.iter_mut().collect()).await?;
+            for module in modules {
                 all.entry(module.agent).or_default().add(module);
             }
         }
@@ -538,5 +546,6 @@ impl ExistingModules {
 
 pub(crate) fn module_bytes(m: &Module) -> usize {
     let texts = [&m.description, &m.extended_info, &m.critical_instructions, &m.warning_instructions];
-    texts.iter().map(|t| t.len()).sum::<usize>() + m.unknown_instructions.len() + m.name.len() + 1000
+    let check = m.check.as_ref().map_or(0, |check| check.send.len() + check.community.len());
+    texts.iter().map(|t| t.len()).sum::<usize>() + check + m.unknown_instructions.len() + m.name.len() + 1000
 }

@@ -29,10 +29,12 @@ mod changes;
 mod columns;
 mod command;
 mod create;
+pub mod credentials;
 mod db_accounts;
 mod diagnostics;
 mod downgrade;
 mod downsample;
+mod encryption_report;
 mod endpoint;
 pub mod enrollment;
 mod error;
@@ -51,6 +53,7 @@ mod retention;
 mod run_history;
 mod samples;
 mod scoped;
+pub mod secrets;
 mod self_monitoring;
 mod server_list;
 #[cfg(feature = "testdb")]
@@ -70,9 +73,10 @@ pub use alerts::scope_coverage::ScopeCoverage;
 pub use alerts::{
     AlertChanges, AlertingConfig, CompoundAlert, DeliveryResult, DeliveryState, MAX_AGGREGATE_MODULES,
     NewNotification, NotificationChannel, NotificationFilter, NotificationKind, NotificationRow, OnCallShift,
-    QueuedNotification, UndeliveredSummary,
+    QueuedNotification, UndeliveredSummary, without_command_output,
 };
 pub use alerts::{OnCallOverride, OnCallPeriod};
+pub use audit::erase::{AuditSearch, ErasedAuditEntry};
 pub use audit::{AuditContext, AuditFilter, AuditRow};
 pub use batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
 pub use changes::Changes;
@@ -83,6 +87,7 @@ pub use db_accounts::{
 };
 pub use diagnostics::{DatabaseDiagnostics, TableSize};
 pub use downsample::{CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction};
+pub use encryption_report::{EncryptionSummary, WithEvent};
 pub use endpoint::{Endpoint, Secret};
 pub use error::{CommitError, StoreError};
 pub use fence::Writer;
@@ -161,4 +166,6 @@ pub struct LoadedAgent {
     pub overrides: AgentOverrides,
     /// The stored alert states of the agent's modules.
     pub alerts: elpis_monitor::alert::StoredAlerts,
+    /// The named credentials that the agent's checks refer to.
+    pub credentials: credentials::CredentialSet,
 }

@@ -186,8 +186,9 @@ async fn load_chunk(
         let (agent, next_position) = columns::agent(&mut Reader::new(&row))?;
         let (modules, last_samples, info, overrides) =
             (Vec::new(), LastSamples::default(), AgentInfo::default(), AgentOverrides::default());
-        let alerts = Default::default();
-        let loaded = LoadedAgent { agent, modules, last_samples, next_position, info, overrides, alerts };
+        let (alerts, credentials) = Default::default();
+        let loaded =
+            LoadedAgent { agent, modules, last_samples, next_position, info, overrides, alerts, credentials };
         agents.insert(loaded.agent.id, loaded);
     }
     for (agent, info) in crate::agent_info::load(c, column, keys).await? {
@@ -234,10 +235,14 @@ async fn load_chunk(
     }
     drop(rows);
     let mut agents: Vec<LoadedAgent> = agents.into_values().collect();
+    let modules = agents.iter_mut().flat_map(|agent| &mut agent.modules).map(|(module, _)| module);
+    let checks = modules.filter(|module| module.is_check()).collect();
+    crate::secrets::decrypt_modules(c, checks).await?;
     for agent in &mut agents {
         agent.modules.shrink_to_fit();
         agent.modules.sort_by_key(|(module, _)| module.id);
     }
+    crate::credentials::load_for_agents(c, &mut agents).await?;
     Ok(agents)
 }
 

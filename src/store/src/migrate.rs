@@ -54,6 +54,10 @@ const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[
 const ENABLE_DOWNSAMPLING: &str =
     "INSERT IGNORE INTO tconfig (token, value) VALUES ('days_compact', '30'), ('step_compact', '1')";
 
+/// A new database has no older version to roll back to, so its credentials are encrypted from the start.
+const SCHEDULE_ENCRYPTION: &str =
+    "INSERT IGNORE INTO tconfig (token, value) VALUES ('secrets_encrypt_at', '0')";
+
 /// Seconds to wait for a concurrent migration to finish.
 const LOCK_WAIT_S: u32 = 60;
 
@@ -161,6 +165,7 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     if from.is_none() {
         // An existing database is not downsampled until an operator enables it.
         sqlx::query(ENABLE_DOWNSAMPLING).execute(&mut *conn).await?;
+        sqlx::query(SCHEDULE_ENCRYPTION).execute(&mut *conn).await?;
     }
     Ok(Migrated { from, to })
 }
@@ -192,6 +197,8 @@ mod tests {
         (17, "09a34124ce5bde7d355f4309"),
         (18, "70be55ded5628fb7846adb04"),
         (19, "4e6a35645aee6ed486619f3d"),
+        (20, "aadc394dd67e9999a27e3ad1"),
+        (21, "5ecc63f767819fc5fba8382b"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -2,13 +2,14 @@
 //! failure.
 
 use crate::error::{self, NO_VARIABLE};
+use crate::secrets::{ConversionPosition, KeyCache};
 use crate::{Endpoint, StoreError};
 use sqlx::mysql::{MySqlConnection, MySqlPool, MySqlPoolOptions};
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Executor, MySql};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -42,6 +43,8 @@ pub(crate) struct Inner {
     packing_supported: [AtomicBool; 2],
     pub(crate) missed_infos: crate::agent_info::MissedInfos,
     pub(crate) history: crate::history::HistoryClient,
+    pub(crate) key_cache: Arc<KeyCache>,
+    pub(crate) conversion: Mutex<ConversionPosition>,
 }
 
 impl std::fmt::Debug for Store {
@@ -56,6 +59,7 @@ pub(crate) struct Conn {
     conn: Option<PoolConnection<MySql>>,
     epoch: watch::Receiver<u64>,
     busy: bool,
+    pub(crate) key_cache: Arc<KeyCache>,
     /// A permit from a concurrency limit, released together with the connection.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// The pool and the server's id for this connection, if an abandoned query should be cancelled.
@@ -79,6 +83,8 @@ impl Store {
             packing_supported: Default::default(),
             missed_infos: crate::agent_info::MissedInfos::default(),
             history: crate::history::HistoryClient::default(),
+            key_cache: Arc::default(),
+            conversion: Mutex::default(),
         };
         let store = Store(Arc::new(inner));
         store.ping().await?;
@@ -158,7 +164,8 @@ impl Store {
             sqlx::Error::PoolClosed => StoreError::Moved,
             error => StoreError::Sql(error),
         })?;
-        let mut conn = Conn { conn: Some(conn), epoch, busy: false, permit: None, cancel: None };
+        let key_cache = self.0.key_cache.clone();
+        let mut conn = Conn { conn: Some(conn), epoch, busy: false, key_cache, permit: None, cancel: None };
         if CANCEL_ON_DROP.try_with(|()| ()).is_ok() {
             conn.cancel = Some((pool, Box::pin(conn.server_id()).await?));
         }
@@ -242,19 +249,21 @@ pub(crate) async fn limit<T>(
 /// than a function that takes a closure, because the compiler cannot prove that the futures of borrowing
 /// closures are `Send`.
 macro_rules! run {
-    ($conn:expr, $doing:expr, |$c:ident| $body:expr) => {
+    ($conn:expr, $doing:expr, |$c:ident| $body:expr) => {{
+        let key_cache = std::sync::Arc::clone(&$conn.key_cache);
         match $conn.parts() {
             Ok((conn, epoch)) => {
                 let work = async {
                     let $c: &mut sqlx::mysql::MySqlConnection = conn;
                     $body
                 };
-                let result = crate::pool::limit(epoch, $doing, work).await;
+                let result =
+                    crate::secrets::KEY_CACHE.scope(key_cache, crate::pool::limit(epoch, $doing, work)).await;
                 $conn.done(result)
             }
             Err(error) => Err(error),
         }
-    };
+    }};
 }
 pub(crate) use run;
 

@@ -2,6 +2,8 @@
 
 use crate::columns::{self, Reader, agent_columns, module_columns, state_columns};
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
 use elpis_monitor::{
@@ -295,14 +297,19 @@ impl Store {
     pub async fn groups(&self) -> Result<Vec<Group>, StoreError> {
         read!(self, "reading groups", |c| {
             let rows: Vec<(u32, String, u32, String, u8)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
-            let group = |(id, name, parent, password, disabled): (u32, String, u32, String, u8)| Group {
-                id: GroupId(id),
-                name,
-                parent: GroupId(parent),
-                password: Secret::new(password),
-                disabled: disabled != 0,
-            };
-            Ok(rows.into_iter().map(group).collect())
+            let (mut groups, mut codec) = (Vec::new(), Codec::default());
+            for (id, name, parent, password, disabled) in rows {
+                let password =
+                    Secret::new(codec.decrypt(c, &GROUP_PASSWORD, &id.to_string(), password).await?);
+                groups.push(Group {
+                    id: GroupId(id),
+                    name,
+                    parent: GroupId(parent),
+                    password,
+                    disabled: disabled != 0,
+                });
+            }
+            Ok(groups)
         })
     }
 

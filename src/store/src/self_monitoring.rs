@@ -27,7 +27,7 @@ statements! {
     NODE_MODULES = concat!("SELECT ", module_columns!(), " FROM tagent_module m WHERE m.id_agent=? AND m.delete_pending=0 \
         AND m.name LIKE 'Node %' AND m.name NOT LIKE '%: %'");
     UNDELIVERED_COUNTS = "SELECT a.id, a.name, IF(m.state IN ('failed', 'held'), m.state, 'overdue'), COUNT(*), MAX(m.id), \
-        MAX(m.result) FROM tmessage m JOIN talert_actions a ON a.id=m.id_alert_action AND a.disabled=0 \
+        SUBSTRING_INDEX(MAX(m.result), '; output: ', 1) FROM tmessage m JOIN talert_actions a ON a.id=m.id_alert_action AND a.disabled=0 \
         WHERE m.kind<>'test' AND (m.state='held' OR (m.state='failed' AND m.due_ms>?) \
         OR (m.state IN ('queued', 'claimed', 'handing') AND IF(m.tried_ms=0, m.due_ms, m.tried_ms)<?)) GROUP BY 1, 2, 3 ORDER BY 2";
     LATEST_SENT = "SELECT id_alert_action, MAX(id) FROM tmessage WHERE id>? AND state='sent' GROUP BY id_alert_action";
@@ -142,7 +142,9 @@ impl Store {
             let (agent, _) = columns::agent(&mut Reader::new(&row))?;
             let rows = sqlx::query(NODE_MODULES).bind(agent.id.0).fetch_all(&mut *c).await?;
             let modules = rows.iter().map(|row| columns::module(&mut Reader::new(row)));
-            Ok(Some((agent, modules.collect::<Result<_, _>>()?)))
+            let mut modules: Vec<_> = modules.collect::<Result<_, _>>()?;
+            crate::secrets::decrypt_modules(c, modules.iter_mut().collect()).await?;
+            Ok(Some((agent, modules)))
         })
     }
 

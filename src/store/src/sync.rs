@@ -5,6 +5,8 @@ use crate::batch::fenced;
 use crate::columns::Reader;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::{SYNC_KEY, SYNC_PASSWORD};
 use crate::statements::statements;
 use crate::{CommitError, Secret, Store, StoreError, Writer};
 use serde::{Deserialize, Serialize};
@@ -89,6 +91,16 @@ impl Default for SyncRemote {
 }
 
 impl SyncRemote {
+    /// Checks the credentials before they are used.
+    ///
+    /// # Errors
+    /// If one that a connection needs cannot be decrypted.
+    pub fn require_readable(&self) -> Result<(), String> {
+        crate::secrets::require_readable("the remote's password", self.password.expose())?;
+        let key = if self.uses_tls() { self.key.expose() } else { "" };
+        crate::secrets::require_readable("the remote's private key", key)
+    }
+
     /// Returns `host:port`, with an IPv6 address in brackets.
     pub fn socket_address(&self) -> String {
         match self.address.contains(':') {
@@ -216,7 +228,16 @@ fn remote_row(row: &MySqlRow) -> Result<SyncRemoteRow, sqlx::Error> {
 }
 
 pub(crate) async fn read(c: &mut MySqlConnection) -> Result<Vec<SyncRemoteRow>, sqlx::Error> {
-    or_default_before_migration(sqlx::query(REMOTES).fetch_all(c).await)?.iter().map(remote_row).collect()
+    let rows = or_default_before_migration(sqlx::query(REMOTES).fetch_all(&mut *c).await)?;
+    let mut rows: Vec<SyncRemoteRow> = rows.iter().map(remote_row).collect::<Result<_, _>>()?;
+    let mut codec = Codec::default();
+    for SyncRemoteRow { remote, .. } in &mut rows {
+        let (row, password, key) =
+            (remote.id.to_string(), remote.password.expose().to_owned(), remote.key.expose().to_owned());
+        remote.password = Secret::new(codec.decrypt(c, &SYNC_PASSWORD, &row, password).await?);
+        remote.key = Secret::new(codec.decrypt(c, &SYNC_KEY, &row, key).await?);
+    }
+    Ok(rows)
 }
 
 impl Store {

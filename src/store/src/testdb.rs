@@ -6,6 +6,7 @@ use crate::{
     StoreError, Writer, migrate,
 };
 use elpis_monitor::{Agent, AgentId, Module, ModuleId};
+use elpis_secrets::{DataKey, WrappingKey};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Connection, Executor, Row, ValueRef};
 use std::os::unix::fs::MetadataExt;
@@ -72,6 +73,9 @@ pid=$!
 read -r line
 { kill -9 $pid; wait $pid; } 2>/dev/null; rm -rf "$dir""#;
 
+/// The wrapping key of test databases and their stores. Fake nodes put it into the cluster map.
+pub const WRAPPING_KEY: [u8; 32] = [0x57; 32];
+
 /// A database that is private to one test.
 #[derive(Debug)]
 pub struct TestDb {
@@ -81,18 +85,33 @@ pub struct TestDb {
 }
 
 impl TestDb {
-    /// Creates a migrated database, starting the server if necessary.
+    /// Creates a migrated database that encrypts credentials, starting the server if necessary.
     pub async fn fresh() -> Result<TestDb, String> {
+        TestDb::empty().await?.migrate_and_encrypt().await
+    }
+
+    /// Creates a migrated database as it is after an upgrade: encryption is neither on nor scheduled.
+    pub async fn unencrypted() -> Result<TestDb, String> {
         let db = TestDb::empty().await?;
         migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
+        db.execute("DELETE FROM tconfig WHERE token='secrets_encrypt_at'").await?;
         Ok(db)
+    }
+
+    async fn migrate_and_encrypt(self) -> Result<TestDb, String> {
+        migrate(&self.endpoint()).await.map_err(|e| e.to_string())?;
+        let (key, wrapping_key) = (DataKey::from_bytes([0x44; 32]), WrappingKey::from_bytes(WRAPPING_KEY));
+        let mut conn = self.connection().await?;
+        crate::secrets::insert_key(&mut conn, &key, &wrapping_key, false, 1)
+            .await
+            .map_err(|e| e.to_string())?;
+        conn.close().await.map_err(|e| e.to_string())?;
+        Ok(self)
     }
 
     /// Creates a migrated database on a server with durable settings and a 1 GiB buffer pool, for benchmarks.
     pub async fn durable() -> Result<TestDb, String> {
-        let db = TestDb::on_server(&DURABLE, DURABLE_SETTINGS).await?;
-        migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
-        Ok(db)
+        TestDb::on_server(&DURABLE, DURABLE_SETTINGS).await?.migrate_and_encrypt().await
     }
 
     /// Like [`TestDb::fresh`], but does not create the database.
@@ -133,7 +152,9 @@ impl TestDb {
 
     /// Returns a store with a custom lease check.
     pub async fn store_with(&self, lease_check: LeaseCheck) -> Result<Store, String> {
-        Store::connect(&self.endpoint(), 8, lease_check).await.map_err(|e| e.to_string())
+        let store = Store::connect(&self.endpoint(), 8, lease_check).await.map_err(|e| e.to_string())?;
+        store.set_wrapping_key(WRAPPING_KEY);
+        Ok(store)
     }
 
     /// Opens a raw connection, for inspecting the database and for operations that the product never
@@ -155,6 +176,26 @@ impl TestDb {
         let mut conn = self.connection().await?;
         conn.execute(AssertSqlSafe(sql)).await.map_err(|e| format!("{sql}: {e}"))?;
         conn.close().await.map_err(|e| e.to_string())
+    }
+
+    /// Returns each `table.column` that contains this text in any row.
+    pub async fn columns_containing(&self, text: &str) -> Result<Vec<String>, String> {
+        let columns = "SELECT c.table_name, c.column_name FROM information_schema.columns c WHERE c.table_schema=DATABASE() \
+            AND c.data_type REGEXP 'char|text|binary|blob'";
+        let needle = hex(text.as_bytes());
+        let search = |column: &String| {
+            let (table, column) = column.split_once('|')?;
+            Some(format!(
+                "SELECT '{table}.{column}' FROM `{table}` WHERE LOCATE(x'{needle}', CAST(`{column}` AS BINARY))>0"
+            ))
+        };
+        let searches: Vec<String> = self.rows(columns).await?.iter().filter_map(search).collect();
+        self.rows(&format!("{} ORDER BY 1", searches.join(" UNION "))).await
+    }
+
+    /// Returns the clear text of every stored credential that can be decrypted, sorted.
+    pub async fn credentials(&self) -> Result<Vec<String>, String> {
+        crate::secrets::all_clear_texts(&self.store().await?).await.map_err(|e| e.to_string())
     }
 
     /// Returns the rows of a query as text, with columns separated by `|` and NULL as `-`.

@@ -65,7 +65,11 @@ async fn connect_or_switch(
         None => {
             let gate = link.lease_guard();
             let gate: elpis_store::LeaseCheck = Arc::new(move || gate.session_if_valid());
-            store_tx.send_replace(Some(Store::connect(endpoint, connections, gate).await?));
+            let store = Store::connect(endpoint, connections, gate).await?;
+            if let Some(key) = link.map().borrow().wrapping_key {
+                store.set_wrapping_key(key.0);
+            }
+            store_tx.send_replace(Some(store));
             Ok(())
         }
     }

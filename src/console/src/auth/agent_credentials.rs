@@ -1,10 +1,10 @@
 //! Copies the cluster-wide agent password and certificate authorities to files, because the node's Tentacle server has no
 //! database access.
 
+use super::secret_file::write_if_changed;
 use crate::app::App;
-use elpis_node_api::atomic_file::{remove, write_atomic};
-use elpis_tls::custom_cert::{AGENT_CA_FILE, AGENT_PASSWORD_FILE, FILE_MODE};
-use std::io::ErrorKind;
+use elpis_store::{Store, StoreError};
+use elpis_tls::custom_cert::{AGENT_CA_FILE, AGENT_PASSWORD_FILE};
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,42 +16,44 @@ pub(crate) async fn copy_agent_credentials(app: &App, dir: &Path) {
         loop {
             tokio::time::sleep(SYNC_INTERVAL).await;
             let Ok(store) = app.db.store() else { continue };
-            let Ok(general) = store.general_settings().await else { continue };
-            // Enrolled agents present a certificate from the cluster's own authority. Adding it to an empty setting
-            // would require a certificate from every agent.
-            let mut authorities = general.agents_ca;
-            if !authorities.is_empty() {
-                let Ok(own) = store.agent_authority().await else { continue };
-                authorities.extend(own.map(|own| format!("\n{}", own.ca_certificate)));
-            }
-            let dir = dir.to_owned();
-            let result = tokio::task::spawn_blocking(move || {
-                let password =
-                    write_if_changed(&dir.join(AGENT_PASSWORD_FILE), general.agents_password.expose());
-                password.and(write_if_changed(&dir.join(AGENT_CA_FILE), &authorities))
-            })
-            .await;
-            if let Ok(Err(error)) = result {
-                tracing::warn!(%error, "cannot write the agent password or certificate authorities for the Tentacle server");
-            }
+            let result = Box::pin(sync_files(&store, dir)).await.map_err(|why| {
+                format!("the agent password and certificate authorities may be outdated, because {why}")
+            });
+            app.faults.record("agent credentials", result);
         }
     };
     app.stop.run_until_cancelled(work).await;
 }
 
-fn write_if_changed(file: &Path, content: &str) -> std::io::Result<()> {
-    let current = match std::fs::read_to_string(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        current => current?,
-    };
-    match content {
-        _ if current == content => Ok(()),
-        "" => remove(file),
-        _ => {
-            if let Some(dir) = file.parent() {
-                std::fs::create_dir_all(dir)?;
-            }
-            write_atomic(file, content.as_bytes(), FILE_MODE)
+async fn sync_files(store: &Store, dir: &Path) -> Result<(), String> {
+    let unreadable =
+        |error: StoreError| format!("they cannot be read: {error}; check `elpis cluster status`");
+    let general = store.general_settings().await.map_err(unreadable)?;
+    // Enrolled agents present a certificate from the cluster's own authority. Adding it to an empty setting
+    // would require a certificate from every agent.
+    let mut authorities = general.agents_ca;
+    // What cannot be decrypted is reported only after the files are written, because without them any agent is accepted.
+    let mut outcome = Ok(());
+    if !authorities.is_empty() {
+        match store.agent_authority().await {
+            Ok(own) => authorities.extend(own.map(|own| format!("\n{}", own.ca_certificate))),
+            Err(StoreError::Conflict(reason)) => outcome = Err(reason),
+            Err(error) => return Err(unreadable(error)),
         }
+    }
+    if elpis_store::secrets::is_unreadable(general.agents_password.expose()) {
+        outcome = Err(
+            "the password cannot be decrypted, so no agent can sign in with it; see `elpis secret status`"
+                .to_owned(),
+        );
+    }
+    let (password_file, ca_file) = (dir.join(AGENT_PASSWORD_FILE), dir.join(AGENT_CA_FILE));
+    let write = move || {
+        let password = write_if_changed(&password_file, general.agents_password.expose());
+        password.and(write_if_changed(&ca_file, &authorities))
+    };
+    match tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into())) {
+        Ok(_) => outcome,
+        Err(error) => Err(format!("{} cannot be written: {error}; check its disk", dir.display())),
     }
 }

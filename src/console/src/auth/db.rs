@@ -177,6 +177,9 @@ impl Db {
                 match Store::connect(endpoint, MAX_CONNECTIONS, gate).await {
                     Ok(store) => {
                         tracing::info!(epoch = endpoint.epoch, "database connected");
+                        if let Some(key) = link.map().borrow().wrapping_key {
+                            store.set_wrapping_key(key.0);
+                        }
                         self.update_state(|state| state.store = Some(store.clone()));
                         store
                     }

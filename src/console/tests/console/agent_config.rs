@@ -1,6 +1,7 @@
 //! Tests of remote configurations and collections: what users can do, and what agents then receive.
 
 use crate::alerts::sign_in_viewer;
+use crate::browser::start_browser;
 use crate::downtimes::{call, input_value, ok};
 use crate::support::node::World;
 use crate::support::web::{Response, WebClient};
@@ -199,11 +200,17 @@ async fn an_upload_needs_approval_and_clear_text_ends_with_enrollment() {
 
     upload(&world, "mail/files/queue.sh", "echo 1").await;
     upload(&world, "mail/files/README", "text").await;
-    let matching = "SELECT COUNT(*) FROM tagent_file f JOIN tagent_file m ON m.content=CAST(MD5(f.content) AS BINARY) \
-        WHERE (f.name, m.name) IN (('mail.zip', 'mail.md5'), (CONCAT(MD5('old'), '.conf'), CONCAT(MD5('old'), '.md5')))";
-    assert_eq!(world.db.rows(matching).await.unwrap(), ["2"]);
-    let archive =
-        world.db.store().await.unwrap().published_contents(&["mail.zip"]).await.unwrap().remove(0).1;
+    let store = world.db.store().await.unwrap();
+    let stem = world.db.rows("SELECT MD5('old')").await.unwrap().concat();
+    for (stem, extension) in [("mail", "zip"), (stem.as_str(), "conf")] {
+        let content = store.published_contents(&[&format!("{stem}.{extension}")]).await.unwrap().remove(0).1;
+        let hex: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
+        let matching = format!(
+            "SELECT COUNT(*) FROM tagent_file WHERE name='{stem}.md5' AND content=CAST(MD5(x'{hex}') AS BINARY)"
+        );
+        assert_eq!(world.db.rows(&matching).await.unwrap(), ["1"], "{extension}");
+    }
+    let archive = store.published_contents(&["mail.zip"]).await.unwrap().remove(0).1;
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("mail.zip"), archive).unwrap();
     let mut extract = std::process::Command::new("python3");
@@ -283,7 +290,10 @@ async fn agents_get_only_approved_files_of_their_own_collections() {
     assert_eq!(web.post("/collections/approval", &format!("csrf={csrf}&required=no")).await.status, 303);
     assert_eq!(ok(&world, "GET", "collections/approval", Value::Null).await["required"], false);
 
-    ok(&world, "DELETE", "collections/mail/files/queue.sh", Value::Null).await;
+    let confirmation = web.get("/collections/mail/files/queue.sh/delete").await.text;
+    assert!(confirmation.contains("used by 1 agent (web)."), "{confirmation}");
+    let deleted = ok(&world, "DELETE", "collections/mail/files/queue.sh", Value::Null).await;
+    assert_eq!(deleted["used_by"], json!({ "agents": 1, "agent_names": ["web"] }));
     assert_eq!(agent.offered(&world).await.files, []);
     assert_eq!(published_extensions(&world).await, ["econf", "efile", "efile"]);
 }
@@ -329,4 +339,83 @@ async fn the_forms_keep_a_rejected_text_and_accept_files() {
         );
     }
     assert_eq!(web.get("/collections/web/files/check.sh?pending=true").await.text, "echo 3");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_usage_of_a_file_counts_all_agents_and_names_ten() {
+    let world = World::start().await;
+    upload(&world, "mail/files/queue.sh", "echo 1").await;
+    let (mut web, confirmation) =
+        (WebClient::signed_in(&world).await, "/collections/mail/files/queue.sh/delete");
+    assert!(web.get(confirmation).await.text.contains("used by no agent."));
+    for number in 10..22 {
+        add_agent(&world, &format!("a{number}")).await;
+        save(&world, &format!("a{number}"), STOCK).await;
+    }
+    let page = web.get(confirmation).await.text;
+    assert!(page.contains("12 agents (a10, a11, ") && page.contains("a19 and 2 more)"), "{page}");
+    assert_eq!(call(&world, "GET", "collections/mail/files/other.sh/usage", Value::Null).await.0, 404);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_confirmation_is_stale_while_the_agent_has_no_contact() {
+    let world = World::start().await;
+    add_agent(&world, "web").await;
+    let agent = Agent::enroll(&world, "web").await;
+    save(&world, "web", MODULE).await;
+    let hash = agent.poll(&world, json!({})).await.unwrap().1;
+    agent.poll(&world, json!({ "running_version": 1, "received_sha256": hash })).await;
+    let mut web = WebClient::signed_in(&world).await;
+    for (report_age, check_in_age, state, text) in [
+        (0, 3000, "running", "runs version 1"),
+        (1810, 3000, "stale", "its last contact was 30 min ago"),
+        (0, 90_010, "stale", "it last reached a console 1 d 1 h ago"),
+    ] {
+        let now = world.now();
+        for sql in [
+            format!("UPDATE tagent_config SET status_utimestamp={}", now - 900_000),
+            format!("UPDATE tagent SET `interval`=300, last_contact={}", now - report_age),
+            format!("UPDATE tagent_identity SET last_check_in={}", now - check_in_age),
+        ] {
+            world.db.execute(&sql).await.unwrap();
+        }
+        assert_eq!(show(&world, "web").await["state"], state);
+        let page = web.get("/agents/web/config").await.text;
+        assert!(page.contains(text) && page.contains(">running<") == (state == "running"), "{page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_tab_updates_its_status_without_touching_the_editor() {
+    let Some(driver) = start_browser("agent-config").await else { return };
+    let world = World::start().await;
+    add_agent(&world, "web").await;
+    let agent = Agent::enroll(&world, "web").await;
+    save(&world, "web", MODULE).await;
+    driver.goto(&format!("https://{}/agents/web/config", world.listen)).await;
+    driver.sign_in(&world.password().await).await;
+    driver.wait_in("#config-status", "not confirmed").await;
+    let typed = format!("{}module_begin", "#\n".repeat(30));
+    driver.fill("#config-text", &typed).await;
+    let numbers = "const numbers = document.querySelector('.line-numbers'), text = document.getElementById('config-text'); \
+        return [numbers.textContent.split('\\n').pop(), text.scrollTop > 0 && numbers.scrollTop === text.scrollTop]";
+    let timeout = std::time::Duration::from_secs(20);
+    driver
+        .wait_until("the numbers follow the text", timeout, numbers, |shown| *shown == json!(["36", true]))
+        .await;
+
+    let hash = agent.poll(&world, json!({})).await.unwrap().1;
+    agent.poll(&world, json!({ "running_version": 1, "received_sha256": hash })).await;
+    driver.wait_in("#config-status", "runs version 1").await;
+    let expected = format!("{MODULE}{typed}");
+    assert_eq!(driver.run("return document.activeElement.value").await, expected);
+
+    // A rejected text is the field's initial value, and must survive an update too.
+    driver.click("button[name=dry_run]").await;
+    driver.wait_text("Nothing was saved").await;
+    save(&world, "web", "interval 60\n").await;
+    driver.wait_in("#config-versions", "Version 2").await;
+    let form = "return [...document.querySelectorAll('#config-text, [name=base_version]')].map(field => field.value)";
+    assert_eq!(driver.run(form).await, json!(["1", expected]));
+    driver.quit().await;
 }

@@ -7,6 +7,7 @@ use elpis_store::agent_files::{MAX_UPLOAD_BYTES, NewUpload, UploadOutcome};
 use elpis_store::{SyncStatus, SyncUpdate, Writer};
 use elpis_tentacle::agent_files::md5_hex;
 use elpis_tentacle::tls::Authorities;
+use elpis_tls::custom_cert::{AGENT_ENDPOINT_FILE, AGENT_PASSWORD_FILE};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -110,4 +111,67 @@ async fn trusts_the_enrollment_authority_only_while_certificates_are_required() 
     Authorities::from_pem(text.as_bytes()).unwrap();
     ok(&world, "PATCH", "settings", json!({ "agents_ca": "" })).await;
     wait_until("the authorities to be removed", || !file.exists()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn agents_must_authenticate_even_if_the_password_and_keys_cannot_be_decrypted() {
+    let world = World::start().await;
+    ok(&world, "POST", "enrollment/tokens", json!({ "server": "127.0.0.1" })).await;
+    let damage = "UPDATE tagent_authority SET signing_key=LEFT(signing_key, 50); \
+        REPLACE INTO tconfig (token, value) SELECT 'agents_password', signing_key FROM tagent_authority";
+    world.db.execute(damage).await.unwrap();
+    let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem();
+    ok(&world, "PATCH", "settings", json!({ "agents_ca": other })).await;
+    let file = world.dir.path().join("certificate/agents-ca.pem");
+    wait_until("the authorities to be written", || file.exists()).await;
+    let password = std::fs::read_to_string(file.with_file_name(AGENT_PASSWORD_FILE)).unwrap();
+    assert!(elpis_store::secrets::is_unreadable(&password));
+    wait_for_health_error(&world, "the password cannot be decrypted").await;
+}
+
+async fn wait_for_health_error(world: &World, text: &str) {
+    wait_until(text, || world.health_error().contains(text)).await;
+}
+
+async fn wait_until_healthy(world: &World) {
+    wait_until("the console to be healthy", || world.health_error().is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_is_unhealthy_while_it_cannot_mirror_files() {
+    let world = World::start().await;
+    let dir = world.dir.path().join("certificate/agent-files");
+    std::fs::create_dir_all(dir.join("a.zip")).unwrap();
+    let files = [("a.zip", "1")];
+    let repair = async {
+        wait_for_health_error(&world, "outdated configurations").await;
+        std::fs::remove_dir_all(&dir).unwrap();
+    };
+    tokio::join!(assert_mirrored(&world, &files, &files), repair);
+    wait_until_healthy(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_is_unhealthy_while_it_cannot_install_the_certificate_or_password() {
+    let world = World::start().await;
+    for (name, text) in
+        [(AGENT_ENDPOINT_FILE, "agents cannot connect to this node"), (AGENT_PASSWORD_FILE, "agent password")]
+    {
+        ok(&world, "PATCH", "settings", json!({ "agents_password": "secret" })).await;
+        let file = world.dir.path().join("certificate").join(name);
+        wait_until("the file to be written", || file.is_file()).await;
+        wait_until("a directory to replace the file", || {
+            std::fs::remove_file(&file).and_then(|()| std::fs::create_dir(&file)).is_ok()
+        })
+        .await;
+        wait_for_health_error(&world, text).await;
+        std::fs::remove_dir(&file).unwrap();
+        wait_until_healthy(&world).await;
+        assert!(file.is_file());
+    }
+    world.db.execute("ALTER TABLE tagent_authority DROP COLUMN pin").await.unwrap();
+    wait_for_health_error(&world, "cannot load the certificate").await;
+    // A database that is not migrated yet is not a fault.
+    world.db.execute("DROP TABLE tagent_authority, tagent_file").await.unwrap();
+    wait_until_healthy(&world).await;
 }

@@ -92,9 +92,12 @@ async fn creates_a_channel_and_a_rule_without_typing_syntax() {
         driver.run("return document.documentElement.outerHTML.includes('routing-key-1')").await,
         false
     );
-    let stored =
-        world.db.rows("SELECT target, service, secret FROM talert_actions WHERE name='Pager'").await.unwrap();
-    assert_eq!(stored, ["https://events.eu.pagerduty.com/v2/enqueue|pagerduty|routing-key-1"]);
+    let channels = world.db.store().await.unwrap().channels().await.unwrap();
+    let stored = channels.iter().find(|channel| channel.name == "Pager").unwrap();
+    assert_eq!(
+        (stored.target.as_str(), stored.service.as_str(), stored.secret.expose()),
+        ("https://events.eu.pagerduty.com/v2/enqueue", "pagerduty", "routing-key-1")
+    );
 
     open(&driver, &world, "/settings/rule").await;
     driver.wait_in("#coverage", "240 modules on 12 agents").await;
@@ -200,9 +203,12 @@ async fn untouched_forms_change_nothing_and_contain_no_secrets() {
     choose(&driver, "privacy", "aes256").await;
     driver.click("main form button.main").await;
     driver.wait_text("Saved").await;
-    let stored =
-        world.db.rows("SELECT target, secret, disabled FROM talert_actions WHERE name='Trap'").await.unwrap();
-    assert_eq!(stored, ["snmp://elpis@nms.example.org?auth=sha512&priv=aes256|s3cret-one s3cret-two|1"]);
+    let channels = world.db.store().await.unwrap().channels().await.unwrap();
+    let stored = channels.iter().find(|channel| channel.name == "Trap").unwrap();
+    assert_eq!(
+        (stored.target.as_str(), stored.secret.expose(), stored.disabled),
+        ("snmp://elpis@nms.example.org?auth=sha512&priv=aes256", "s3cret-one s3cret-two", true)
+    );
     driver.quit().await;
 }
 

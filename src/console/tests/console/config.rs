@@ -76,10 +76,8 @@ fn resolve(value: &mut Value) {
 }
 
 async fn stored_secrets(world: &World) -> Vec<String> {
-    let sql = "SELECT v FROM (SELECT value v FROM tconfig UNION ALL SELECT value FROM tdelivery UNION ALL SELECT password \
-        FROM tgroup UNION ALL SELECT target FROM talert_actions UNION ALL SELECT secret FROM talert_actions UNION ALL \
-        SELECT snmp_community FROM tagent_module) t WHERE v LIKE '%hush%' ORDER BY v";
-    world.db.rows(sql).await.unwrap()
+    assert_eq!(world.db.columns_containing("hush").await.unwrap(), [""; 0], "secrets are stored encrypted");
+    world.db.credentials().await.unwrap().into_iter().filter(|value| value.contains("hush")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

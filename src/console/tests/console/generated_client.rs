@@ -46,8 +46,9 @@ async fn generated_client_lists_agents_adds_checks_and_applies_a_configuration()
     ];
     let result: Value = serde_json::from_str(&node(dir.path(), "client.mjs", &environment)).unwrap();
     assert_eq!(result, json!({ "added": 3, "applied": 5, "agents": ["db-1", "web-1"], "reapplied": 0 }));
+    let channels = world.db.store().await.unwrap().channels().await.unwrap();
     assert_eq!(
-        world.db.rows("SELECT target FROM talert_actions").await.unwrap(),
+        Vec::from_iter(channels.into_iter().map(|channel| channel.target)),
         ["http://127.0.0.1:1/hook"]
     );
 }

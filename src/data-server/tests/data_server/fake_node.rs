@@ -85,6 +85,7 @@ impl FakeNodeDaemon {
                 ready: true,
                 primary: 0,
             }),
+            wrapping_key: Some(elpis_node_api::KeyBytes(elpis_store::testdb::WRAPPING_KEY)),
             ..ClusterMap::default()
         };
         let lease = Lease {

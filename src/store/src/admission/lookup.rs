@@ -2,10 +2,14 @@
 
 use super::{HeldReport, HeldUsage};
 use crate::agent_info::is_schema_outdated;
+use crate::load::{KEYS_PER_QUERY, in_list_sql};
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
 use elpis_monitor::{GroupId, NewAgentPolicy};
+use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,10 +17,18 @@ use std::collections::{BTreeSet, HashMap};
 const MAX_RELEASED_REPORTS: u32 = 500;
 const MAX_RELEASED_BYTES: u64 = 8 << 20;
 
+/// Extends the duplicate lookup by a row without a key, which tells which of the other queries are needed. A cluster
+/// thus pays only for the features that it uses.
+const IN_USE: &str = "SELECT NULL, 0, EXISTS (SELECT 1 FROM tagent_identity), EXISTS (SELECT 1 FROM tagent_pending), \
+    EXISTS (SELECT 1 FROM tgroup_password_required) \
+    UNION ALL SELECT report_key, utimestamp, 0, 0, 0 FROM treport_done WHERE report_key IN (";
+
+#[cfg(feature = "testdb")]
+pub(super) fn sql_texts() -> Vec<String> {
+    vec![in_list_sql(IN_USE, "", 32)]
+}
+
 statements! {
-    /// Tells which of the other queries are needed, so that a cluster pays only for the features that it uses.
-    IN_USE = "SELECT EXISTS (SELECT 1 FROM tagent_identity), EXISTS (SELECT 1 FROM tagent_pending), \
-        EXISTS (SELECT 1 FROM tgroup_password_required)";
     IDENTITIES = "SELECT i.agent_name, i.public_key, i.revoked<>0, i.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
         STRAIGHT_JOIN tagent_identity i ON i.agent_name=v.name";
@@ -94,6 +106,17 @@ pub struct AdmissionFacts {
     pub held: HeldUsage,
 }
 
+/// The time at which each committed report was recorded, in Unix seconds, by its key.
+type RecordedTimes = HashMap<[u8; 32], i64>;
+
+/// Which admission tables have rows.
+#[derive(Clone, Copy, Default)]
+struct FeaturesInUse {
+    has_identities: bool,
+    has_pending: bool,
+    has_required: bool,
+}
+
 /// Treats a table that a rolling update has not created yet as empty.
 fn or_empty<T: Default>(result: Result<T, sqlx::Error>) -> Result<T, sqlx::Error> {
     match result {
@@ -103,14 +126,24 @@ fn or_empty<T: Default>(result: Result<T, sqlx::Error>) -> Result<T, sqlx::Error
 }
 
 impl Store {
-    /// Reads the facts about the agents with these names. `has_new` requests those that only new agents need.
-    pub async fn admission_facts(
+    /// Returns the recorded time (Unix seconds) of those keys that are already committed, and the facts about the agents
+    /// with these names. `has_new` requests the facts that only new agents need.
+    pub async fn look_up_reports(
         &self,
+        keys: &[[u8; 32]],
         names: &BTreeSet<String>,
         has_new: bool,
-    ) -> Result<AdmissionFacts, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading agent identities", |c| Ok(read_facts(c, names, has_new).await?))
+    ) -> Result<(HashMap<[u8; 32], i64>, AdmissionFacts), StoreError> {
+        let (first, rest) = keys.split_at(keys.len().min(KEYS_PER_QUERY));
+        let (mut recorded, is_migrated, facts) = {
+            let mut conn = self.acquire().await?;
+            run!(conn, "reading recorded reports and agent identities", |c| {
+                let (recorded, in_use) = or_empty(read_recorded(c, first).await)?;
+                Ok((recorded, in_use.is_some(), read_facts(c, in_use, names, has_new).await?))
+            })?
+        };
+        recorded.extend(self.recorded_report_times(if is_migrated { rest } else { keys }).await?);
+        Ok((recorded, facts))
     }
 
     /// Returns the oldest held reports that no longer need approval, with their IDs and in order of arrival.
@@ -124,13 +157,39 @@ impl Store {
     }
 }
 
+/// Looks up at most [`KEYS_PER_QUERY`] keys, and reads in the same statement which features are in use.
+async fn read_recorded(
+    c: &mut MySqlConnection,
+    keys: &[[u8; 32]],
+) -> Result<(RecordedTimes, Option<FeaturesInUse>), sqlx::Error> {
+    type Row = (Option<Vec<u8>>, i64, bool, bool, bool);
+    // Padding limits the number of distinct prepared statements.
+    let padded = keys.len().next_power_of_two();
+    let mut query = sqlx::query_as::<_, Row>(AssertSqlSafe(in_list_sql(IN_USE, "", padded)));
+    for index in 0..padded {
+        query = query.bind(keys.get(index).or(keys.last()).map(<[u8; 32]>::as_slice));
+    }
+    let (mut recorded, mut in_use) = (RecordedTimes::new(), None);
+    for (key, time, has_identities, has_pending, has_required) in query.fetch_all(&mut *c).await? {
+        match key {
+            Some(key) => {
+                let key = key.as_slice().try_into().map_err(|error| sqlx::Error::Decode(Box::new(error)))?;
+                recorded.insert(key, time);
+            }
+            None => in_use = Some(FeaturesInUse { has_identities, has_pending, has_required }),
+        }
+    }
+    Ok((recorded, in_use))
+}
+
+/// `in_use` is `None` until a rolling update has created the tables.
 async fn read_facts(
     c: &mut MySqlConnection,
+    in_use: Option<FeaturesInUse>,
     names: &BTreeSet<String>,
     has_new: bool,
 ) -> Result<AdmissionFacts, sqlx::Error> {
-    let in_use: Option<(bool, bool, bool)> = or_empty(sqlx::query_as(IN_USE).fetch_optional(&mut *c).await)?;
-    let (has_identities, has_pending, has_required) = in_use.unwrap_or_default();
+    let FeaturesInUse { has_identities, has_pending, has_required } = in_use.unwrap_or_default();
     let names = || serde_json::json!(names).to_string();
     let mut facts = AdmissionFacts::default();
     if has_identities {
@@ -158,13 +217,12 @@ async fn read_facts(
             false => Vec::new(),
         };
         let rows: Vec<(u32, String, String)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
-        let group = |(id, name, password): (u32, String, String)| GroupAccess {
-            id: GroupId(id),
-            name,
-            is_password_required: !password.is_empty() && required.contains(&id),
-            password: Secret::new(password),
-        };
-        facts.groups = rows.into_iter().map(group).collect();
+        let mut codec = Codec::default();
+        for (id, name, password) in rows {
+            let is_password_required = !password.is_empty() && required.contains(&id);
+            let password = Secret::new(codec.decrypt(c, &GROUP_PASSWORD, &id.to_string(), password).await?);
+            facts.groups.push(GroupAccess { id: GroupId(id), name, password, is_password_required });
+        }
     }
     if has_new {
         let name: Option<String> = sqlx::query_scalar(POLICY).fetch_optional(&mut *c).await?;

@@ -5,6 +5,8 @@ use super::zip;
 use crate::StoreError;
 use crate::agent_files::{self, NewFile};
 use crate::batch::TxAbort;
+use crate::secrets::columns::{AGENT_CONFIG, config_row};
+use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
 use elpis_agent_protocol::remote_config::{self, CollectionFile, MAX_ENCRYPTED_BYTES, RemoteConfig};
 use elpis_agent_protocol::{EncryptionKey, SigningKey, sha256_hex};
@@ -33,6 +35,8 @@ statements! {
     SET_OFFERS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin \
         PATH '$[0]', issued BIGINT PATH '$[1]', sha256 VARCHAR(64) PATH '$[2]')) n \
         JOIN tagent_config c ON c.agent_name=n.name SET c.issued_ms=n.issued, c.offer_sha256=n.sha256";
+    ENROLLED_AGENTS = "SELECT CAST(c.agent_name AS CHAR) FROM tagent_config c \
+        JOIN tagent_identity i ON i.agent_name=c.agent_name WHERE i.revoked=0 ORDER BY c.agent_name";
     COLLECTION_USERS = "SELECT CAST(agent_name AS CHAR) FROM tagent_collection WHERE collection=? ORDER BY agent_name";
     STOCK_COLLECTIONS = concat!("SELECT CAST(n.name AS CHAR) FROM ", names!(), " WHERE EXISTS (SELECT 1 \
         FROM tagent_collection a JOIN tagent_config c ON c.agent_name=a.agent_name \
@@ -104,24 +108,62 @@ async fn files_by_agent(
     Ok(files)
 }
 
+/// What happens to the published files of an agent whose configuration cannot be decrypted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnUnreadable {
+    /// They may be meant for another identity, or signed with another key.
+    Withdraw,
+    /// They can be served again once the data key is recovered.
+    Preserve,
+}
+
 /// Replaces the published files of these agents. Clear text is published only for an agent without an identity whose
 /// configuration was saved while it had none.
 pub(super) async fn agents(c: &mut MySqlConnection, agents: &[&str], now: i64) -> Result<(), TxAbort> {
-    let authority = crate::enrollment::read_authority(c).await?.map(|authority| authority.signing_key);
+    replace_files(c, agents, OnUnreadable::Withdraw, now).await
+}
+
+/// Signs the configurations of all enrolled agents with the current key. The caller holds the lock.
+pub(crate) async fn enrolled_agents(c: &mut MySqlConnection, now: i64) -> Result<(), TxAbort> {
+    let names: Vec<String> = sqlx::query_scalar(ENROLLED_AGENTS).fetch_all(&mut *c).await?;
+    agents(c, &names.iter().map(String::as_str).collect::<Vec<_>>(), now).await
+}
+
+async fn replace_files(
+    c: &mut MySqlConnection,
+    agents: &[&str],
+    on_unreadable: OnUnreadable,
+    now: i64,
+) -> Result<(), TxAbort> {
+    // Read on first use, so that unreadable keys affect only enrolled agents.
+    let mut authority = None;
     for batch in agents.chunks(BATCH_AGENTS) {
         let names = json!(batch).to_string();
         let sources: Vec<SourceRow> = sqlx::query_as(SOURCES).bind(&names).fetch_all(&mut *c).await?;
         let mut collection_files = files_by_agent(c, &names).await?;
         let (mut published, mut offers) = (Vec::new(), Vec::new());
-        for (agent, version, stock, last_issued_ms, text, key, revoked) in sources {
+        let (mut codec, mut replaced) = (Codec::default(), batch.to_vec());
+        for (agent, version, stock, last_issued_ms, mut text, key, revoked) in sources {
+            if let Some(stored) = text {
+                text = Some(codec.decrypt(c, &AGENT_CONFIG, &config_row(&agent, version), stored).await?);
+            }
+            if on_unreadable == OnUnreadable::Preserve && text.as_deref().is_some_and(is_unreadable) {
+                replaced.retain(|name| *name != agent);
+                continue;
+            }
             let files = collection_files.remove(&agent).filter(|_| text.is_some()).unwrap_or_default();
             let mut offer = json!([agent, last_issued_ms, ""]);
             match (Recipient::from_revoked(revoked), text) {
+                // Without an offer, the agent keeps the configuration that it has.
+                (_, Some(text)) if is_unreadable(&text) => {}
                 (Recipient::NotEnrolled, Some(text)) if stock != 0 => {
                     published.extend(stock_files(&agent, text, &files));
                 }
                 // An agent that may be running an earlier configuration must be told to drop it.
                 (Recipient::Enrolled, text) if text.is_some() || last_issued_ms > 0 => {
+                    if authority.is_none() {
+                        authority = crate::enrollment::read_authority(c).await?.map(|keys| keys.signing_key);
+                    }
                     let authority = authority.as_ref().ok_or_else(|| {
                         StoreError::NotFound("signing key for agents; create an enrollment token".to_owned())
                     })?;
@@ -135,7 +177,7 @@ pub(super) async fn agents(c: &mut MySqlConnection, agents: &[&str], now: i64) -
             }
             offers.push(offer);
         }
-        agent_files::unpublish_agents(c, batch).await?;
+        agent_files::unpublish_agents(c, &replaced).await?;
         agent_files::publish(c, &published).await?;
         sqlx::query(SET_OFFERS).bind(json!(offers).to_string()).execute(&mut *c).await?;
     }
@@ -167,5 +209,5 @@ pub(super) async fn archives(c: &mut MySqlConnection, collections: &[String]) ->
 pub(super) async fn collection(c: &mut MySqlConnection, name: &str, now: i64) -> Result<(), TxAbort> {
     archives(c, &[name.to_owned()]).await?;
     let users: Vec<String> = sqlx::query_scalar(COLLECTION_USERS).bind(name).fetch_all(&mut *c).await?;
-    agents(c, &users.iter().map(String::as_str).collect::<Vec<_>>(), now).await
+    replace_files(c, &users.iter().map(String::as_str).collect::<Vec<_>>(), OnUnreadable::Preserve, now).await
 }

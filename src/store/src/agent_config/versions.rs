@@ -6,6 +6,8 @@ use crate::batch::TxAbort;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::scoped::reads;
+use crate::secrets::Codec;
+use crate::secrets::columns::{AGENT_CONFIG, config_row};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, agent_files};
 use elpis_agent_protocol::remote_config::MAX_TEXT_BYTES;
@@ -19,7 +21,7 @@ const KIND: &str = "remote configuration";
 
 statements! {
     AGENT_EXISTS = "SELECT id_agent FROM tagent WHERE name=?";
-    VERSIONS = "SELECT version, author, comment, utimestamp, CAST(SHA2(content, 256) AS CHAR) \
+    VERSIONS = "SELECT version, author, comment, utimestamp, content \
         FROM tagent_config_version WHERE agent_name=? ORDER BY version DESC";
     TEXT = "SELECT content FROM tagent_config_version WHERE agent_name=? AND version=?";
     ADD_VERSION = "INSERT INTO tagent_config_version (agent_name, version, author, comment, utimestamp, content) \
@@ -55,7 +57,9 @@ async fn read_text(
     agent: &str,
     version: u32,
 ) -> Result<Option<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(TEXT).bind(agent).bind(version).fetch_optional(c).await)
+    let stored = sqlx::query_scalar(TEXT).bind(agent).bind(version).fetch_optional(&mut *c).await;
+    let Some(stored) = or_default_before_migration(stored)? else { return Ok(None) };
+    Codec::default().decrypt(c, &AGENT_CONFIG, &config_row(agent, version), stored).await.map(Some)
 }
 
 async fn used_collections(c: &mut MySqlConnection, agent: &str) -> Result<Vec<String>, sqlx::Error> {
@@ -164,8 +168,10 @@ impl Command for SaveAgentConfig {
             return Err(StoreError::Conflict(text).into());
         }
         let version = current.version + 1;
+        let text =
+            Codec::default().encrypt(c, &AGENT_CONFIG, &config_row(agent, version), &self.text).await?;
         let add = sqlx::query(ADD_VERSION).bind(agent).bind(version).bind(&self.author).bind(&self.comment);
-        add.bind(now).bind(&self.text).execute(&mut *c).await?;
+        add.bind(now).bind(text).execute(&mut *c).await?;
         let expired = version.saturating_sub(MAX_VERSIONS);
         sqlx::query(DELETE_VERSIONS).bind(agent).bind(expired).execute(&mut *c).await?;
         set_config(c, agent, version, (current.is_disabled, self.is_stock)).await?;
@@ -235,7 +241,7 @@ pub(crate) async fn identity_changed(c: &mut MySqlConnection, agent: &str, now: 
     Ok(())
 }
 
-/// Deletes an agent's configuration. An enrolled agent is told to return to its own file.
+/// Deletes an agent's configuration. An enrolled agent then returns to its own file.
 pub(crate) async fn delete_agent(c: &mut MySqlConnection, agent: &str, now: i64) -> Result<(), TxAbort> {
     if lock_if_migrated(c).await?.is_none() {
         return Ok(());
@@ -260,15 +266,14 @@ impl Store {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the versions of a remote configuration", |c| {
             let rows: Vec<(u32, String, String, i64, String)> =
-                or_default_before_migration(sqlx::query_as(VERSIONS).bind(agent).fetch_all(c).await)?;
-            let version = |(version, author, comment, saved_at, sha256)| ConfigVersion {
-                version,
-                author,
-                comment,
-                saved_at,
-                sha256,
-            };
-            Ok(rows.into_iter().map(version).collect())
+                or_default_before_migration(sqlx::query_as(VERSIONS).bind(agent).fetch_all(&mut *c).await)?;
+            let (mut versions, mut codec) = (Vec::new(), Codec::default());
+            for (version, author, comment, saved_at, stored) in rows {
+                let text = codec.decrypt(c, &AGENT_CONFIG, &config_row(agent, version), stored).await?;
+                let sha256 = agent_files::sha256_hex(text.as_bytes());
+                versions.push(ConfigVersion { version, author, comment, saved_at, sha256 });
+            }
+            Ok(versions)
         })
     }
 

@@ -5,6 +5,8 @@ use crate::batch::fenced;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::scoped::reads;
+use crate::secrets::Codec;
+use crate::secrets::columns::{UPLOADED_CONFIG, upload_row};
 use crate::statements::statements;
 use crate::{CommitError, ScopedStore, Store, StoreError, Writer};
 use elpis_agent_protocol::sha256_hex;
@@ -16,7 +18,7 @@ use sqlx::{MySql, QueryBuilder};
 pub const MAX_UPLOAD_BYTES: usize = elpis_agent_protocol::remote_config::MAX_TEXT_BYTES;
 /// Maximum size of all stored uploads, in bytes.
 const MAX_TOTAL_BYTES: u64 = 256 << 20;
-/// Maximum number of uploads in one call of [`Store::save_agent_uploads`], which keeps its statement below 8 MiB.
+/// Maximum number of uploads in one call of [`Store::save_agent_uploads`], which keeps its statement below 12 MiB.
 pub const MAX_UPLOADS_PER_BATCH: usize = 32;
 
 const INSERT: &str = "INSERT INTO tagent_upload (agent_name, sha256, size, source, utimestamp, content) ";
@@ -73,14 +75,16 @@ pub enum UploadOutcome {
     Stored,
     /// No agent has that name.
     UnknownAgent,
-    /// It exceeds the limit for one upload, one batch or all uploads.
+    /// It exceeds the limit for one upload, one batch or all uploads, or has the format of an encrypted value.
     OverLimit,
 }
 
-/// Reads an agent's upload.
+/// Reads an agent's upload. One that cannot be decrypted cannot be approved, so it is omitted.
 async fn read_upload(c: &mut MySqlConnection, agent: &str) -> Result<Option<Upload>, sqlx::Error> {
-    let row = or_default_before_migration(sqlx::query_as(UPLOAD).bind(agent).fetch_optional(c).await)?;
-    Ok(row.map(|(content, sha256, source, received_at)| Upload { content, sha256, source, received_at }))
+    let row = or_default_before_migration(sqlx::query_as(UPLOAD).bind(agent).fetch_optional(&mut *c).await)?;
+    let Some((stored, sha256, source, received_at)) = row else { return Ok(None) };
+    let content = Codec::default().decrypt_bytes(c, &UPLOADED_CONFIG, upload_row(agent), stored).await?;
+    Ok(content.map(|content| Upload { content, sha256, source, received_at }))
 }
 
 /// Deletes the uploads of these agents, in the caller's transaction.
@@ -93,12 +97,12 @@ async fn save(
     c: &mut MySqlConnection,
     uploads: &[NewUpload],
     now: i64,
-) -> Result<Vec<UploadOutcome>, sqlx::Error> {
+) -> Result<Vec<UploadOutcome>, StoreError> {
     let hashes = uploads.iter().map(|upload| upload.name_hash.as_str()).collect::<Vec<_>>().join(",");
     let agents: Vec<(Vec<u8>, Vec<u8>, String, u64)> =
         sqlx::query_as(UPLOADERS).bind(hashes).fetch_all(&mut *c).await?;
     let mut total: u64 = sqlx::query_scalar(TOTAL_BYTES).fetch_one(&mut *c).await?;
-    let (mut outcomes, mut rows) = (Vec::new(), Vec::new());
+    let (mut outcomes, mut rows, mut codec) = (Vec::new(), Vec::new(), Codec::default());
     for upload in uploads {
         let (sha256, size) = (sha256_hex(&upload.content), upload.content.len() as u64);
         outcomes.push(match agents.iter().find(|agent| agent.0 == upload.name_hash.as_bytes()) {
@@ -109,11 +113,15 @@ async fn save(
                 if upload.content.len() > MAX_UPLOAD_BYTES
                     || new_total > MAX_TOTAL_BYTES
                     || rows.len() >= MAX_UPLOADS_PER_BATCH
+                    || !Codec::accepts(&upload.content)
                 {
                     UploadOutcome::OverLimit
                 } else {
                     total = new_total;
-                    rows.push((String::from_utf8_lossy(name).into_owned(), sha256, size, upload));
+                    let name = String::from_utf8_lossy(name).into_owned();
+                    let stored =
+                        codec.encrypt_bytes(c, &UPLOADED_CONFIG, upload_row(&name), &upload.content).await?;
+                    rows.push((name, sha256, size, upload, stored));
                     UploadOutcome::Stored
                 }
             }
@@ -122,10 +130,10 @@ async fn save(
     if !rows.is_empty() {
         rows.sort_by(|a, b| a.0.cmp(&b.0));
         let mut query = QueryBuilder::<MySql>::new(INSERT);
-        query.push_values(rows, |mut row, (name, sha256, size, upload)| {
+        query.push_values(rows, |mut row, (name, sha256, size, upload, stored)| {
             let source: String = upload.source.chars().take(255).collect();
             row.push_bind(name).push_bind(sha256).push_bind(size).push_bind(source).push_bind(now);
-            row.push_bind(upload.content.as_slice());
+            row.push_bind(stored);
         });
         query.push(ON_DUPLICATE).build().persistent(false).execute(c).await?;
     }

@@ -3,12 +3,14 @@
 use crate::agent_info::is_schema_outdated;
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::CHANNEL_TARGET;
 use crate::statements::statements;
 use crate::{NotificationKind, Store, StoreError};
 use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::channel::Target;
 use elpis_monitor::{AgentId, ModuleId};
-use sqlx::mysql::MySqlRow;
+use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::HashMap;
 
 /// Maximum number of rows in one result.
@@ -19,7 +21,7 @@ const MERGE_WINDOW_MS: i64 = 60_000;
 
 macro_rules! notification_columns {
     () => {
-        "m.id, COALESCE(a.name, ''), COALESCE(a.target, ''), m.kind, m.id_agent, m.id_agent_module, m.state, m.queued_ms, m.due_ms, m.sent_ms, \
+        "m.id, COALESCE(a.name, ''), COALESCE(a.target, ''), m.id_alert_action, m.kind, m.id_agent, m.id_agent_module, m.state, m.queued_ms, m.due_ms, m.sent_ms, \
          m.tries, m.repeated, m.result, m.news"
     };
 }
@@ -43,7 +45,7 @@ statements! {
         ON v.id=m.id_agent_module ORDER BY m.id DESC LIMIT ?");
     /// Notifications that have failed, need review, or have been undelivered for long enough to count as a
     /// problem.
-    STUCK = "SELECT COALESCE(a.name, ''), COUNT(*), MAX(m.result) FROM tmessage m \
+    STUCK = "SELECT COALESCE(a.name, ''), COUNT(*), SUBSTRING_INDEX(MAX(m.result), '; output: ', 1) FROM tmessage m \
         LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE (m.state='failed' AND m.queued_ms>?) OR m.state='held' \
         OR (m.state IN ('queued', 'claimed', 'handing') AND IF(m.tried_ms=0, m.due_ms, m.tried_ms)<?) \
         GROUP BY a.name";
@@ -109,12 +111,28 @@ pub struct UndeliveredSummary {
     pub reason: String,
 }
 
-fn parse_row(row: &MySqlRow) -> Result<NotificationRow, sqlx::Error> {
+/// Returns a delivery result without the output of a command. The output may contain keys that only the command knows, so
+/// it is shown to administrators only, and is never logged.
+pub fn without_command_output(result: &str) -> &str {
+    result.split_once("; output: ").map_or(result, |(status, _)| status)
+}
+
+async fn parse_row(
+    c: &mut MySqlConnection,
+    codec: &mut Codec,
+    row: &MySqlRow,
+    with_command_output: bool,
+) -> Result<NotificationRow, sqlx::Error> {
+    let visible = |result: String| {
+        if with_command_output { result } else { without_command_output(&result).to_owned() }
+    };
     let mut r = Reader::new(row);
+    let (id, channel, target, channel_id) = (r.take()?, r.take()?, r.take()?, r.take::<u32>()?);
+    let target = codec.decrypt(c, &CHANNEL_TARGET, &channel_id.to_string(), target).await?;
     Ok(NotificationRow {
-        id: r.take()?,
-        channel: r.take()?,
-        to: Some(r.take()?)
+        id,
+        channel,
+        to: Some(target)
             .filter(|to: &String| matches!(Target::parse(to, ""), Ok(Target::Email(_))))
             .unwrap_or_default(),
         kind: NotificationKind::from_stored(&r.take::<String>()?),
@@ -126,7 +144,7 @@ fn parse_row(row: &MySqlRow) -> Result<NotificationRow, sqlx::Error> {
         sent_ms: r.take()?,
         attempts: r.take()?,
         repeated: r.flag()?,
-        result: r.take()?,
+        result: visible(r.take()?),
         payload: serde_json::from_str(&r.take::<String>()?).unwrap_or_default(),
         module_count: 1,
     })
@@ -208,7 +226,11 @@ impl Store {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
-            Ok(rows.iter().map(parse_row).collect::<Result<_, _>>()?)
+            let (mut notifications, mut codec) = (Vec::new(), Codec::default());
+            for row in &rows {
+                notifications.push(parse_row(c, &mut codec, row, false).await?);
+            }
+            Ok(notifications)
         })
     }
 

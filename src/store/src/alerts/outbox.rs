@@ -11,6 +11,8 @@ use crate::batch::fenced;
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::{CHANNEL_SECRET, CHANNEL_TARGET};
 use crate::statements::statements;
 use crate::{CommitError, NotificationKind, Secret, Store, StoreError, Writer};
 use elpis_monitor::alert::AlertPayload;
@@ -227,25 +229,35 @@ fn parse_queued(row: &MySqlRow) -> Result<QueuedNotification, sqlx::Error> {
     })
 }
 
-pub(crate) fn parse_channel(row: &MySqlRow) -> Result<NotificationChannel, sqlx::Error> {
-    let mut r = Reader::new(row);
-    let (id, name, target, service) = (r.take()?, r.take()?, r.take()?, r.take()?);
-    let secret = Secret::new(r.take::<String>()?);
-    let (fallback, disabled) = (r.take()?, r.flag()?);
-    Ok(NotificationChannel {
-        id,
-        name,
-        target,
-        service,
-        secret,
-        fallback,
-        disabled,
-        ..NotificationChannel::default()
-    })
+/// Reads the channels that a query of `talert_actions` selects, with all their settings.
+pub(crate) async fn read_channels(
+    c: &mut MySqlConnection,
+    sql: &'static str,
+) -> Result<Vec<NotificationChannel>, sqlx::Error> {
+    let rows: Vec<(u32, String, String, String, String, u32, u8)> =
+        sqlx::query_as(sql).fetch_all(&mut *c).await?;
+    let (mut channels, mut codec) = (Vec::new(), Codec::default());
+    for (id, name, target, service, secret, fallback, disabled) in rows {
+        let row = id.to_string();
+        let target = codec.decrypt(c, &CHANNEL_TARGET, &row, target).await?;
+        let secret = Secret::new(codec.decrypt(c, &CHANNEL_SECRET, &row, secret).await?);
+        channels.push(NotificationChannel {
+            id,
+            name,
+            target,
+            service,
+            secret,
+            fallback,
+            disabled: disabled != 0,
+            ..NotificationChannel::default()
+        });
+    }
+    load_channel_options(c, &mut channels).await?;
+    Ok(channels)
 }
 
 /// Reads the channel settings that are stored outside `talert_actions`.
-pub(crate) async fn load_channel_options(
+async fn load_channel_options(
     c: &mut MySqlConnection,
     channels: &mut [NotificationChannel],
 ) -> Result<(), sqlx::Error> {
@@ -277,14 +289,10 @@ impl Store {
     pub async fn channels(&self) -> Result<Vec<NotificationChannel>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading notification channels", |c| {
-            let rows = match sqlx::query(CHANNELS).fetch_all(&mut *c).await {
-                Err(error) if is_schema_outdated(&error) => Vec::new(),
-                rows => rows?,
-            };
-            let mut channels: Vec<NotificationChannel> =
-                rows.iter().map(parse_channel).collect::<Result<_, _>>()?;
-            load_channel_options(c, &mut channels).await?;
-            Ok(channels)
+            match read_channels(c, CHANNELS).await {
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
+                channels => Ok(channels?),
+            }
         })
     }
 

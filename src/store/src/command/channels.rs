@@ -3,14 +3,15 @@
 use super::{Applied, AuditAction, AuditChange, Command, notifications, on_call, rotation, rules};
 use crate::agent_info::is_schema_outdated;
 use crate::alerts::{
-    NotificationChannel, NotificationKind, bump_revision, enqueue_notifications, load_channel_options,
-    parse_channel,
+    NotificationChannel, NotificationKind, bump_revision, enqueue_notifications, read_channels,
 };
 use crate::batch::TxAbort;
+use crate::secrets::columns::{CHANNEL_SECRET, CHANNEL_TARGET};
+use crate::secrets::{Codec, redact_stored_target};
 use crate::statements::statements;
 use crate::{NewNotification, Secret, StoreError};
 use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window};
-use elpis_monitor::channel::{SERVICES, Target, redact_target, validate_channel_name};
+use elpis_monitor::channel::{SERVICES, Target, validate_channel_name};
 use elpis_monitor::setting::{
     FieldType, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
 };
@@ -173,20 +174,13 @@ fn rotation_members(to: &str) -> Vec<String> {
 pub(super) fn redact_changes(changed: Vec<SettingChange>) -> Vec<SettingChange> {
     let redact = |SettingChange { name, values: (before, after) }| SettingChange {
         name,
-        values: (redact_target(&before), redact_target(&after)),
+        values: (redact_stored_target(&before), redact_stored_target(&after)),
     };
     changed.into_iter().map(redact).collect()
 }
 
 pub(super) async fn lock_channels(c: &mut MySqlConnection) -> Result<Vec<NotificationChannel>, sqlx::Error> {
-    let mut channels: Vec<NotificationChannel> = sqlx::query(LOCK_CHANNELS)
-        .fetch_all(&mut *c)
-        .await?
-        .iter()
-        .map(parse_channel)
-        .collect::<Result<_, _>>()?;
-    load_channel_options(c, &mut channels).await?;
-    Ok(channels)
+    read_channels(c, LOCK_CHANNELS).await
 }
 
 /// Finds a channel by name, ignoring case.
@@ -309,9 +303,12 @@ impl Command for PutChannel {
             return Err(StoreError::Invalid(format!("channel {name}: it cannot be its own fallback")).into());
         }
         let NotificationChannel { target: to, service, secret, fallback, disabled, .. } = &after.channel;
+        let (mut codec, row) = (Codec::default(), id.to_string());
+        let to = codec.encrypt(c, &CHANNEL_TARGET, &row, to).await?;
+        let secret = codec.encrypt(c, &CHANNEL_SECRET, &row, secret.expose()).await?;
         let query =
             sqlx::query(UPDATE_CHANNEL).bind(to).bind(if service.is_empty() { "auto" } else { service });
-        let query = query.bind(secret.expose()).bind(fallback).bind(u8::from(*disabled)).bind(id);
+        let query = query.bind(secret).bind(fallback).bind(u8::from(*disabled)).bind(id);
         query.execute(&mut *c).await?;
         let NotificationChannel { per_minute, hours, .. } = &after.channel;
         if changed.iter().any(|one| one.name == "hours" || one.name == "per_minute") {

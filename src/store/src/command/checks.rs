@@ -165,6 +165,7 @@ impl Command for CopyChecks {
         if checks.is_empty() {
             return Err(StoreError::Invalid(format!("agent {} has no checks to copy", from.alias)).into());
         }
+        crate::secrets::decrypt_modules(c, checks.iter_mut().collect()).await?;
         let stored = add_modules(c, to.id, &checks, now).await?;
         let new = stored.iter().filter(|(_, new)| *new);
         let affected: Vec<AuditChange> = new

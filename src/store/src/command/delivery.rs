@@ -6,6 +6,8 @@ use super::{Applied, AuditAction, AuditChange, Command, channels, notifications}
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::pool::run;
+use crate::secrets::columns::DELIVERY;
+use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
 use elpis_monitor::SettingValues;
@@ -58,6 +60,26 @@ pub struct DeliverySettings {
     pub proxy_password: Secret,
     /// Comma-separated hosts, domains and networks that are reached without the proxy.
     pub no_proxy: String,
+}
+
+impl DeliverySettings {
+    /// Sets a setting that is stored encrypted, without validation. Returns `false` for any other setting.
+    fn set_credential(&mut self, name: &str, value: &str) -> bool {
+        match name {
+            "relay_password" => self.password = Secret::new(value),
+            "oauth_client_secret" => self.oauth_client_secret = Secret::new(value),
+            "oauth_refresh_token" => self.oauth_refresh_token = Secret::new(value),
+            "proxy_password" => self.proxy_password = Secret::new(value),
+            "heartbeat" => value.clone_into(&mut self.heartbeat),
+            _ => return false,
+        }
+        true
+    }
+}
+
+/// Returns whether a setting is stored encrypted. The heartbeat URL usually contains a token.
+fn is_credential(setting: &Setting<DeliverySettings>) -> bool {
+    setting.field_type == FieldType::Secret || setting.name == "heartbeat"
 }
 
 /// Parses an optional URL.
@@ -225,11 +247,19 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<DeliverySettings, sq
         Err(error) if is_schema_outdated(&error) => Vec::new(),
         rows => rows?,
     };
-    let mut delivery = DeliverySettings::default();
-    for (token, value) in rows {
-        if let Some(setting) = DELIVERY_SETTINGS.iter().find(|candidate| candidate.name == token)
-            && let Err(why) = (setting.set)(&mut delivery, &value)
-        {
+    let (mut delivery, mut codec) = (DeliverySettings::default(), Codec::default());
+    for (token, mut value) in rows {
+        let Some(setting) = DELIVERY_SETTINGS.iter().find(|candidate| candidate.name == token) else {
+            continue;
+        };
+        if is_credential(setting) {
+            value = codec.decrypt(c, &DELIVERY, &token, value).await?;
+        }
+        // The parser would reject the placeholder, and the setting would appear to be unset.
+        if is_unreadable(&value) && delivery.set_credential(&token, &value) {
+            continue;
+        }
+        if let Err(why) = (setting.set)(&mut delivery, &value) {
             tracing::warn!(%token, %why, "a stored delivery setting is invalid and ignored");
         }
     }
@@ -273,10 +303,16 @@ pub(super) async fn update_delivery(
         return Ok(None);
     }
     validate::changes(&delivery, &changed).map_err(StoreError::Invalid)?;
-    let rows =
-        DELIVERY_SETTINGS.iter().filter(|setting| changed.iter().any(|changed| changed.name == setting.name));
-    let rows: Vec<_> =
-        rows.map(|setting| json!({ "t": setting.name, "v": (setting.get)(&delivery) })).collect();
+    let (mut rows, mut codec) = (Vec::new(), Codec::default());
+    for setting in DELIVERY_SETTINGS {
+        if changed.iter().any(|changed| changed.name == setting.name) {
+            let mut value = (setting.get)(&delivery);
+            if is_credential(setting) {
+                value = codec.encrypt(c, &DELIVERY, setting.name, &value).await?;
+            }
+            rows.push(json!({ "t": setting.name, "v": value }));
+        }
+    }
     sqlx::query(SET_DELIVERY).bind(serde_json::Value::from(rows).to_string()).execute(&mut *c).await?;
     for SettingChange { values: (before, after), .. } in
         changed.iter_mut().filter(|setting| setting.name == "ca_certificates")

@@ -6,6 +6,8 @@ use crate::agent_info::is_schema_outdated;
 use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
 use crate::error::{DUPLICATE, number, or_default_before_migration};
+use crate::secrets::Codec;
+use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
 use crate::{Group, Secret, StoreError};
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line};
@@ -115,6 +117,7 @@ async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSetting
     let Some((id, name, parent, password, disabled, description)) = row else {
         return Err(StoreError::NotFound(format!("group {id}")).into());
     };
+    let password = Codec::default().decrypt(c, &GROUP_PASSWORD, &id.to_string(), password).await?;
     let group = Group {
         id: GroupId(id),
         name,
@@ -243,8 +246,10 @@ pub(super) async fn update_group(
         };
         ensure_no_cycle(c, lookup::GROUP_PARENT, (id.0, after.group.parent.0), &subject).await?;
     }
+    let password = after.group.password.expose();
+    let password = Codec::default().encrypt(c, &GROUP_PASSWORD, &id.0.to_string(), password).await?;
     let query = sqlx::query(UPDATE_GROUP).bind(&after.group.name).bind(after.group.parent.0);
-    let query = query.bind(after.group.password.expose()).bind(&after.description).bind(id.0);
+    let query = query.bind(password).bind(&after.description).bind(id.0);
     query.execute(&mut *c).await.map_err(map_duplicate_name(&after.group.name))?;
     if after.parent != before.parent {
         // Rules and downtimes for a group also apply to its subgroups.

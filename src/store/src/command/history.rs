@@ -11,6 +11,8 @@ use super::{Applied, AuditAction, AuditChange, Command, delivery, settings};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::DELIVERY;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
 use elpis_monitor::SettingValues;
@@ -20,6 +22,8 @@ use elpis_monitor::setting::{
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 use url::ProxySocket;
+
+const PASSWORD_TOKEN: &str = "history_db_pass";
 
 statements! {
     READ_HISTORY_SETTINGS = "SELECT token, value FROM tconfig WHERE token LIKE 'history\\_db\\_%' OR token LIKE 'history\\_event\\_%'";
@@ -298,7 +302,9 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<HistorySettings, sql
             Err(error) if is_schema_outdated(&error) => None,
             password => password?,
         };
-    Ok(HistorySettings::from_rows(rows, password.unwrap_or_default()))
+    let password =
+        Codec::default().decrypt(c, &DELIVERY, PASSWORD_TOKEN, password.unwrap_or_default()).await?;
+    Ok(HistorySettings::from_rows(rows, password))
 }
 
 impl Store {
@@ -359,7 +365,9 @@ impl SetHistory {
             .bind(serde_json::Value::from(rows).to_string())
             .execute(&mut *c)
             .await?;
-        let password = json!([{ "t": "history_db_pass", "v": history.password.expose() }]);
+        let password =
+            Codec::default().encrypt(c, &DELIVERY, PASSWORD_TOKEN, history.password.expose()).await?;
+        let password = json!([{ "t": PASSWORD_TOKEN, "v": password }]);
         sqlx::query(delivery::SET_DELIVERY).bind(password.to_string()).execute(&mut *c).await?;
         let mut changes: Vec<(String, String, String)> = Vec::new();
         let mut record = |name: &str, is_secret: bool, before: String, after: String| {

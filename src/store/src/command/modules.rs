@@ -7,10 +7,11 @@ use crate::columns::{
     self, MODULE_PLACEHOLDERS_WITH_ID, Reader, agent_columns, bind_module, module_columns, module_names,
 };
 use crate::create::{COUNT_ROWS, module_bytes, run_interval_s, schedule};
+use crate::secrets::{decrypt_modules, encrypt_modules};
 use crate::statements::statements;
 use crate::{StoreError, agent_overrides};
 use elpis_monitor::self_monitoring::is_built_in;
-use elpis_monitor::setting::{MODULE_SETTINGS, REPORTED_SETTINGS, SettingChange, apply_changes};
+use elpis_monitor::setting::{MODULE_SETTINGS, REPORTED_SETTINGS, Setting, SettingChange, apply_changes};
 use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, Status, StatusCounts, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -122,10 +123,20 @@ impl LockedRows {
         let agents = agents.collect::<Result<_, _>>()?;
         let modules = sqlx::query(MODULES).bind(&ids).fetch_all(&mut *c).await?;
         let modules = modules.iter().map(|row| columns::module(&mut Reader::new(row)));
-        let modules = modules.collect::<Result<_, _>>()?;
+        let mut modules: Vec<Module> = modules.collect::<Result<_, _>>()?;
+        decrypt_modules(c, modules.iter_mut().collect()).await?;
         let overrides = agent_overrides::load_by_ids(c, &agents_json).await?;
         Ok(LockedRows { agents, modules, states, overrides })
     }
+}
+
+/// What responses contain in place of a value that may be a secret. Submitting it leaves the value unchanged.
+pub const HIDDEN_VALUE: &str = "(hidden)";
+
+/// Returns the value of a module's setting as users may see it.
+pub fn displayed_value(setting: &Setting<Module>, module: &Module) -> String {
+    let value = (setting.get)(module);
+    if setting.field_type.hides(&value) { HIDDEN_VALUE.to_owned() } else { value }
 }
 
 /// Applies the updates and returns the modules that changed.
@@ -152,10 +163,14 @@ pub(super) async fn update_modules(
             continue;
         };
         let subject = format!("module {} of {}", before.name, agent.alias);
-        let value =
-            |name: &str| MODULE_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(before));
+        // A conflict's message quotes the current value.
+        let value = |name: &str| {
+            MODULE_SETTINGS.iter().find(|one| one.name == name).map(|one| displayed_value(one, before))
+        };
         update.ensure_unchanged(&subject, value)?;
-        let (cleared, values) = update.split(&REPORTED_SETTINGS);
+        let (cleared, mut values) = update.split(&REPORTED_SETTINGS);
+        // A client may submit the settings that it has read.
+        values.retain(|name, input| *input != HIDDEN_VALUE || value(name).as_deref() != Some(HIDDEN_VALUE));
         let mut module = before.clone();
         let changed = apply_changes(MODULE_SETTINGS, &mut module, &values)
             .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
@@ -238,6 +253,14 @@ pub(super) async fn update_modules(
         q.add(module.id.0);
         bind_module(q, module);
     };
+    let previous: HashMap<ModuleId, &Module> =
+        locked.modules.iter().map(|module| (module.id, module)).collect();
+    let versions: Vec<_> = rows
+        .iter()
+        .filter_map(|module| Some((locked.agents.get(&module.agent)?, *previous.get(&module.id)?, module)))
+        .collect();
+    crate::credentials::usage::record_changed(c, &versions).await?;
+    encrypt_modules(c, &mut rows).await?;
     UPDATE.run(c, &rows, module_bytes, bind).await?;
     schedule(c, &due).await?;
     let overrides: Vec<(AgentId, AgentOverrides)> = overrides_changed_for

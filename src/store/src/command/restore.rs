@@ -3,14 +3,17 @@
 use super::{Applied, AuditAction, AuditChange, Command};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
+use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::secrets::Codec;
+use crate::secrets::columns::DELIVERY;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use serde::Deserialize;
 use sqlx::mysql::MySqlConnection;
 
 statements! {
-    HEARTBEAT_IS_PAUSED = "SELECT COUNT(*) FROM tdelivery h JOIN tdelivery p ON p.token='paused_heartbeat' AND p.value=h.value \
+    HEARTBEATS = "SELECT h.value, p.value FROM tdelivery h JOIN tdelivery p ON p.token='paused_heartbeat' AND p.value<>'' \
         WHERE h.token='heartbeat' AND h.value<>''";
     NOTIFICATION_ORIGINS = "SELECT token, value FROM tconfig WHERE token LIKE 'notification\\_origin:%'";
     RESUME_HEARTBEAT = "UPDATE tdelivery SET value='' WHERE token='paused_heartbeat'";
@@ -63,9 +66,19 @@ async fn count(c: &mut MySqlConnection, sql: &'static str) -> Result<i64, sqlx::
     }
 }
 
+/// Returns whether the heartbeat URL is the one that a restore has paused. `paused_heartbeat` begins as a copy of the
+/// stored `heartbeat`, but the two differ once either is encrypted again, so their clear texts are compared.
+async fn is_heartbeat_paused(c: &mut MySqlConnection) -> Result<bool, sqlx::Error> {
+    let row = or_default_before_migration(sqlx::query_as(HEARTBEATS).fetch_optional(&mut *c).await)?;
+    let Some((current, paused)) = row else { return Ok(false) };
+    let mut codec = Codec::default();
+    let current = codec.decrypt(c, &DELIVERY, "heartbeat", current).await?;
+    Ok(current == codec.decrypt(c, &DELIVERY, "heartbeat", paused).await?)
+}
+
 async fn read(c: &mut MySqlConnection) -> Result<RestorePause, sqlx::Error> {
     Ok(RestorePause {
-        heartbeat: count(c, HEARTBEAT_IS_PAUSED).await? > 0,
+        heartbeat: is_heartbeat_paused(c).await?,
         notifications: count(c, COUNT_RESTORED).await?,
     })
 }

@@ -6,6 +6,8 @@ use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
+use crate::secrets::columns::{AGENT_PASSWORD, DELIVERY};
+use crate::secrets::{Codec, lock_keys, rewrap_for_backup};
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
 use elpis_monitor::alert::{format_calendar, parse_calendar};
@@ -413,16 +415,19 @@ async fn read(c: &mut MySqlConnection) -> Result<GeneralSettings, sqlx::Error> {
         Err(error) if is_schema_outdated(&error) => Vec::new(),
         secrets => secrets?,
     };
-    let secret = |name: &str| {
-        Secret::new(secrets.iter().find(|(token, _)| token == name).map_or("", |(_, value)| value.as_str()))
-    };
+    let [s3_secret_key, sftp_key] = [S3_SECRET_KEY, SFTP_KEY].map(|name| {
+        secrets.iter().find(|(token, _)| token == name).map(|(_, value)| value.clone()).unwrap_or_default()
+    });
+    let mut codec = Codec::default();
     Ok(GeneralSettings {
         monitoring,
-        agents_password: Secret::new(password.unwrap_or_default()),
+        agents_password: Secret::new(
+            codec.decrypt(c, &AGENT_PASSWORD, PASSWORD, password.unwrap_or_default()).await?,
+        ),
         agents_ca: sqlx::query_scalar(AGENTS_CA).fetch_optional(&mut *c).await?.unwrap_or_default(),
         backups: backups(c).await?,
-        s3_secret_key: secret(S3_SECRET_KEY),
-        sftp_key: secret(SFTP_KEY),
+        s3_secret_key: Secret::new(codec.decrypt(c, &DELIVERY, S3_SECRET_KEY, s3_secret_key).await?),
+        sftp_key: Secret::new(codec.decrypt(c, &DELIVERY, SFTP_KEY, sftp_key).await?),
         graph_resolution: graph_resolution(c).await?,
     })
 }
@@ -499,12 +504,28 @@ impl Command for SetGeneral {
             .iter()
             .filter(is_changed)
             .partition(|one| [S3_SECRET_KEY, SFTP_KEY].contains(&one.name));
-        for secret in secrets {
-            let query = sqlx::query(SET_BACKUP_SECRET).bind(secret.name).bind((secret.get)(&after));
-            query.execute(&mut *c).await?;
+        let has_new_backup_key = after.backups.public_key != before.backups.public_key;
+        if has_new_backup_key {
+            lock_keys(c).await?;
         }
-        let rows: Vec<_> = rows.into_iter().map(|one| json!({ "t": one.name, "v": stored(one) })).collect();
-        sqlx::query(SET_GENERAL).bind(serde_json::Value::from(rows).to_string()).execute(&mut *c).await?;
+        let mut codec = Codec::default();
+        for secret in secrets {
+            let value = codec.encrypt(c, &DELIVERY, secret.name, &(secret.get)(&after)).await?;
+            sqlx::query(SET_BACKUP_SECRET).bind(secret.name).bind(value).execute(&mut *c).await?;
+        }
+        let mut values = Vec::new();
+        for setting in rows {
+            let mut value = stored(setting);
+            if setting.name == PASSWORD {
+                value = codec.encrypt(c, &AGENT_PASSWORD, PASSWORD, &value).await?;
+            }
+            values.push(json!({ "t": setting.name, "v": value }));
+        }
+        sqlx::query(SET_GENERAL).bind(serde_json::Value::from(values).to_string()).execute(&mut *c).await?;
+        if has_new_backup_key {
+            // In the same transaction, so that every backup encrypted to this key contains usable data keys.
+            rewrap_for_backup(c).await?;
+        }
         Ok(Applied::single(
             (),
             AuditChange::new(AuditAction::Changed, "settings", 0, "of all agents").with_changes(changed),

@@ -3,6 +3,8 @@
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
+use crate::secrets::Codec;
+use crate::secrets::columns::{SYNC_KEY, SYNC_PASSWORD};
 use crate::statements::statements;
 use crate::{Secret, StoreError, SyncRemote, SyncRemoteRow};
 use elpis_monitor::setting::{
@@ -257,9 +259,11 @@ impl Command for SaveSyncRemote {
             };
             remote.id = u32::try_from(inserted.last_insert_id()).unwrap_or(0);
         }
-        let query =
-            sqlx::query(UPDATE_REMOTE).bind(&remote.address).bind(remote.port).bind(remote.password.expose());
-        let query = query.bind(remote.tls).bind(&remote.ca).bind(&remote.cert).bind(remote.key.expose());
+        let (mut codec, row) = (Codec::default(), remote.id.to_string());
+        let password = codec.encrypt(c, &SYNC_PASSWORD, &row, remote.password.expose()).await?;
+        let key = codec.encrypt(c, &SYNC_KEY, &row, remote.key.expose()).await?;
+        let query = sqlx::query(UPDATE_REMOTE).bind(&remote.address).bind(remote.port).bind(password);
+        let query = query.bind(remote.tls).bind(&remote.ca).bind(&remote.cert).bind(key);
         let query = query
             .bind(&remote.server_name)
             .bind(remote.interval_s)

@@ -13,7 +13,9 @@ const ALL_PRIVILEGES: &[TablePrivileges] = &[
     crate::admission::PRIVILEGES,
     crate::agent_config::PRIVILEGES,
     crate::agent_files::PRIVILEGES,
+    crate::credentials::PRIVILEGES,
     crate::enrollment::PRIVILEGES,
+    crate::secrets::PRIVILEGES,
 ];
 
 const TABLE_PRIVILEGES: TablePrivileges = &[

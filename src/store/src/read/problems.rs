@@ -353,7 +353,7 @@ impl Store {
             let rows = sqlx::query(MODULES_BY_ID).bind(ids).fetch_all(&mut *c).await?;
             let earlier: Vec<(u32, String, u8)> =
                 sqlx::query_as(FAILING_BEFORE_UNKNOWN).bind(agents).fetch_all(&mut *c).await?;
-            Ok((rows.iter().map(rows::module).collect::<Result<Vec<_>, _>>()?, earlier))
+            Ok((rows::parse_modules(c, &rows).await?, earlier))
         })?;
         let rows: HashMap<ModuleId, ModuleRow> = rows.into_iter().map(|row| (row.module.id, row)).collect();
         for problem in single {

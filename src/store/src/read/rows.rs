@@ -216,7 +216,18 @@ pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<A
     Ok(AgentRollup { agent, counts, status, severity })
 }
 
-pub(super) fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
+/// Converts query rows to modules.
+pub(super) async fn parse_modules(
+    c: &mut MySqlConnection,
+    rows: &[MySqlRow],
+) -> Result<Vec<ModuleRow>, StoreError> {
+    let mut rows: Vec<ModuleRow> = rows.iter().map(module).collect::<Result<_, _>>()?;
+    let modules = rows.iter_mut().map(|row| &mut row.module).collect();
+    crate::secrets::decrypt_modules(c, modules).await?;
+    Ok(rows)
+}
+
+fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
     let mut r = Reader::new(row);
     let module = columns::module(&mut r)?;
     let last_times = (r.take::<Option<i64>>()?.unwrap_or(0), r.take::<Option<i64>>()?.unwrap_or(0));
@@ -231,7 +242,7 @@ pub(super) async fn modules(
     c: &mut MySqlConnection,
     rows: &[MySqlRow],
 ) -> Result<Vec<ModuleRow>, StoreError> {
-    let mut rows: Vec<ModuleRow> = rows.iter().map(module).collect::<Result<_, _>>()?;
+    let mut rows = parse_modules(c, rows).await?;
     let ids: Vec<u32> = rows.iter().map(|row| row.module.id.0).collect();
     let ids = serde_json::Value::from(ids).to_string();
     let fired: Vec<u32> = match sqlx::query_scalar(FIRED_MODULES).bind(ids).fetch_all(&mut *c).await {

@@ -4,6 +4,7 @@
 mod agents;
 mod alerts;
 mod command;
+mod credentials;
 mod db_accounts;
 mod downsampling;
 mod fence;
@@ -13,4 +14,5 @@ mod purge;
 mod samples;
 mod schema;
 mod schema_doc;
+mod secrets;
 mod writers;

@@ -162,3 +162,15 @@ async fn an_override_receives_the_trigger_and_its_resolve() {
     queue_critical_alert(&world, 100).await;
     assert_eq!(wait_for_sent(3).await, (1, 2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn channel_with_an_unreadable_key_sends_nothing() {
+    let (world, webhook) = (start_worker(jobs::all(None)).await, Recorder::webhook());
+    let url = format!("http://127.0.0.1:{}/hook", webhook.port);
+    world.set_channel("Hook", &[("to", &url), ("service", "json"), ("secret", "key")]).await;
+    world.db.execute("UPDATE talert_actions SET secret=target").await.unwrap();
+    world.test_channel("Hook", 1).await;
+    wait_until("the attempt fails", async || world.message().await.result.contains("cannot be decrypted"))
+        .await;
+    assert!(webhook.received().is_empty());
+}

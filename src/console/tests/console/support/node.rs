@@ -28,6 +28,8 @@ struct MockDaemon {
     status: Arc<Mutex<Value>>,
     lease: Arc<Mutex<bool>>,
     level: Arc<Mutex<u16>>,
+    clock_shift_ms: Arc<Mutex<i64>>,
+    heartbeat: Arc<Mutex<Value>>,
 }
 
 /// A console under test, stopped on drop.
@@ -43,6 +45,10 @@ pub(crate) struct World {
     pub(crate) lease: Arc<Mutex<bool>>,
     /// Lowest compatibility level among the cluster's nodes.
     pub(crate) level: Arc<Mutex<u16>>,
+    /// How far the console's cluster time is ahead of [`World::now`].
+    pub(crate) clock_shift_ms: Arc<Mutex<i64>>,
+    /// The console's latest heartbeat.
+    heartbeat: Arc<Mutex<Value>>,
     stop: CancellationToken,
 }
 
@@ -77,16 +83,25 @@ impl World {
             ready: true,
             primary: 0,
         };
-        let map = ClusterMap { revision: 1, database: Some(database), ..ClusterMap::default() };
+        let map = ClusterMap {
+            revision: 1,
+            database: Some(database),
+            wrapping_key: Some(elpis_node_api::KeyBytes(elpis_store::testdb::WRAPPING_KEY)),
+            ..ClusterMap::default()
+        };
         let map = Arc::new(Mutex::new(map));
         let status = Arc::new(Mutex::new(healthy_status()));
         let lease = Arc::new(Mutex::new(true));
         let level = Arc::new(Mutex::new(elpis_node_api::COMPATIBILITY_LEVEL));
+        let clock_shift_ms = Arc::new(Mutex::new(0));
+        let heartbeat = Arc::new(Mutex::new(Value::Null));
         let daemon = MockDaemon {
             map: map.clone(),
             status: status.clone(),
             lease: lease.clone(),
             level: level.clone(),
+            clock_shift_ms: clock_shift_ms.clone(),
+            heartbeat: heartbeat.clone(),
         };
         let socket = dir.path().join("node.sock");
         let listener = UnixListener::bind(&socket).unwrap();
@@ -109,7 +124,7 @@ impl World {
         };
         let shutdown = stop.clone();
         tokio::spawn(async move { elpis_console::run(config, shutdown).await.unwrap() });
-        let world = World { db, dir, listen, status, map, lease, level, stop };
+        let world = World { db, dir, listen, status, map, lease, level, clock_shift_ms, heartbeat, stop };
         world.wait_until_ready().await;
         world
     }
@@ -124,6 +139,11 @@ impl World {
         let mut map = self.map.lock().unwrap();
         map.revision += 1;
         map.database.as_mut().unwrap().epoch += 1;
+    }
+
+    /// Returns why the console last reported itself as unhealthy; empty if it is healthy.
+    pub(crate) fn health_error(&self) -> String {
+        self.heartbeat.lock().unwrap()["unfit"].as_str().unwrap_or_default().to_owned()
     }
 
     pub(crate) fn api_socket(&self) -> PathBuf {
@@ -148,13 +168,14 @@ impl World {
         std::fs::read_to_string(self.dir.path().join("admin.password")).unwrap().trim().to_owned()
     }
 
-    /// Waits until the console accepts changes.
+    /// Waits until the console accepts changes and has finished its first check of the stored credentials.
     async fn wait_until_ready(&self) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         loop {
             if self.api_socket().exists()
                 && let (200, text) = socket_request(&self.api_socket(), "GET", "/metrics", "").await
                 && text.contains("elpis_console_writable 1")
+                && self.db.rows("SELECT 1 FROM tconfig WHERE token='secrets_summary'").await.unwrap() == ["1"]
             {
                 return;
             }
@@ -193,7 +214,7 @@ fn routes(daemon: MockDaemon) -> Router {
     Router::new()
         .route("/v1/hello", post(hello))
         .route("/v1/watch", get(watch))
-        .route("/v1/heartbeat", post(async || Json(json!({}))))
+        .route("/v1/heartbeat", post(record_heartbeat))
         .route("/v1/event", post(async || Json(json!({}))))
         .route(
             "/v1/status",
@@ -287,6 +308,11 @@ async fn start(body: Bytes) -> (StatusCode, Json<Value>) {
     (StatusCode::OK, Json(plan))
 }
 
+async fn record_heartbeat(State(daemon): State<MockDaemon>, body: Bytes) -> Json<Value> {
+    *daemon.heartbeat.lock().unwrap() = serde_json::from_slice(&body).unwrap();
+    Json(json!({}))
+}
+
 async fn hello() -> Json<Welcome> {
     Json(Welcome {
         version: VERSION,
@@ -307,7 +333,7 @@ async fn watch(State(daemon): State<MockDaemon>) -> Body {
         let lease = Lease {
             session: 7,
             until_boot_ms: if has_lease { boottime_ms() + 1_000 } else { 0 },
-            cluster_offset_ms: OFFSET_MS,
+            cluster_offset_ms: OFFSET_MS + *daemon.clock_shift_ms.lock().unwrap(),
             term: 3,
             master: Some(1),
             level: *daemon.level.lock().unwrap(),

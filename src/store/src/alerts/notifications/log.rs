@@ -3,6 +3,7 @@
 use super::{NotificationRow, parse_row};
 use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::secrets::Codec;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use elpis_monitor::ModuleId;
@@ -15,7 +16,8 @@ macro_rules! matching {
     () => {
         "FROM tmessage n WHERE n.id<? AND (?='' OR n.state=?) AND (?=0 OR n.id_agent_module=?) \
          AND (?=0 OR n.id_alert_action=?) AND (?='' OR CONCAT_WS(' ', JSON_VALUE(n.news, '$.agent'), \
-         JSON_VALUE(n.news, '$.module'), JSON_VALUE(n.news, '$.rule'), n.result) REGEXP ?) "
+         JSON_VALUE(n.news, '$.module'), JSON_VALUE(n.news, '$.rule'), \
+         SUBSTRING_INDEX(n.result, '; output: ', 1)) REGEXP ?) "
     };
 }
 /// Whether a notification is about a module of an agent that stopped reporting.
@@ -61,6 +63,8 @@ pub struct NotificationLogQuery {
     pub limit: u32,
     /// Number of entries to skip.
     pub offset: u32,
+    /// Whether results include the output of commands, which only administrators may see.
+    pub with_command_output: bool,
 }
 
 /// Returns a regular expression that matches a text with all words of `search`; empty if there are none.
@@ -98,12 +102,12 @@ impl Store {
                 bind_filter(sqlx::query(LIST_ENTRIES), query).bind(query.offset.saturating_add(query.limit));
             // Skip the second scan if there is nothing to merge.
             let sql = bind_filter(sql, query).bind(merged > 0).bind(query.limit).bind(query.offset);
-            let mut entries = Vec::new();
+            let (mut entries, mut codec) = (Vec::new(), Codec::default());
             for row in sql.fetch_all(&mut *c).await? {
                 let modules: i64 = row.try_get("modules")?;
                 entries.push(NotificationRow {
                     module_count: u32::try_from(modules).unwrap_or(1),
-                    ..parse_row(&row)?
+                    ..parse_row(c, &mut codec, &row, query.with_command_output).await?
                 });
             }
             Ok((entries, (merged + single).unsigned_abs()))
@@ -111,11 +115,16 @@ impl Store {
     }
 
     /// Returns the latest test notification of the channel with this ID.
-    pub async fn latest_test(&self, channel: u32) -> Result<Option<NotificationRow>, StoreError> {
+    pub async fn latest_test(
+        &self,
+        channel: u32,
+        with_command_output: bool,
+    ) -> Result<Option<NotificationRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a test notification", |c| {
             let row = sqlx::query(LATEST_TEST).bind(channel).fetch_optional(&mut *c).await;
-            Ok(or_default_before_migration(row)?.as_ref().map(parse_row).transpose()?)
+            let Some(row) = or_default_before_migration(row)? else { return Ok(None) };
+            Ok(Some(parse_row(c, &mut Codec::default(), &row, with_command_output).await?))
         })
     }
 }

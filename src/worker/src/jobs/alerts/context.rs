@@ -52,8 +52,9 @@ impl Context {
             None => run.store.notification_origins().await?,
         };
         let previous = previous.filter(|previous| previous.delivery == delivery);
+        let shared_settings = sender_settings(&delivery);
         let new_sender = || {
-            let sender = Sender::new(&sender_settings(&delivery), run.cluster(), runner.cloned());
+            let sender = Sender::new(&shared_settings, run.cluster(), runner.cloned());
             Arc::new(sender.with_boot_counter(boot_counter(run.clone())))
         };
         let sender = previous.map_or_else(new_sender, |previous| previous.sender.clone());
@@ -61,6 +62,9 @@ impl Context {
             previous.iter().flat_map(|old| &old.channels).map(|old| (old.id, old)).collect();
         let transport = |channel: &NotificationChannel| {
             let config = channel_config(channel);
+            if let Err(reason) = super::check_channel(&shared_settings, &config) {
+                return (channel.id, Err(reason));
+            }
             let is_unchanged = unchanged.get(&channel.id).is_some_and(|old| channel_config(old) == config);
             let reused =
                 previous.filter(|_| is_unchanged).and_then(|previous| previous.transports.get(&channel.id));
