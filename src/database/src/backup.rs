@@ -21,6 +21,8 @@ mod catalog;
 mod chain;
 mod checksums;
 mod create;
+mod credentials;
+mod data_keys;
 mod destination;
 #[cfg(test)]
 #[path = "../../console/tests/console/support/free_port.rs"]
@@ -44,6 +46,7 @@ pub use binlog_archive::{ArchiveStatus, archive_binlogs};
 pub use catalog::{BackupEntry, Manifest, TableChecksum, discard, find, list, prune};
 pub use chain::{Gtid, Segment, SegmentChain};
 pub use create::{BackupOrigin, check_is_replica, check_writable, clear_staging, create};
+pub use credentials::{outbound, remote_config};
 pub use destination::Destination;
 pub use elpis_age::{Recipient, SecretKey};
 pub use local_node::{back_up, cluster_key, recipients};
@@ -52,8 +55,7 @@ pub use remote::RemoteConfig;
 pub use replay::RecoveryTarget;
 pub(crate) use restore::activate_restored;
 pub use restore::{
-    DatabaseSummary, discard_staged, is_staged, outbound, recipient, remote_config, restore, summarize,
-    time_zone,
+    DatabaseSummary, RestoreOutcome, discard_staged, is_staged, recipient, restore, summarize, time_zone,
 };
 pub use schedule::run_scheduled;
 pub use verify::verify;

@@ -3,6 +3,7 @@
 
 use super::catalog::{BackupEntry, DATA_FILE, MANIFEST_FILE, MANIFEST_VERSION, Manifest, backup_id, find};
 use super::checksums::{begin_snapshot, gtid_at, query_value, table_checksums};
+use super::data_keys::read_backup_key;
 use super::destination::{Destination, PARTIAL_PREFIX};
 use super::{CHUNK_SIZE, MAX_QUEUED_CHUNKS, SLOW_OPERATION_TIMEOUT, lock, remove_tree, with_timeout};
 use crate::datadir::{DatabaseDir, create_private_dir};
@@ -300,6 +301,14 @@ async fn attempt(
         uncompressed_bytes: copied,
         tables: table_checksums(&mut conn).await?,
     };
+    // The data keys in the copy are wrapped to the backup key of the snapshot, so the copy must be encrypted
+    // to the same key.
+    if !Recipient::parse(&read_backup_key(&mut conn).await?).is_some_and(|key| recipients.contains(&key)) {
+        return Err(Error::Other(
+            "the backup key was replaced while the backup was being created; create another backup"
+                .to_owned(),
+        ));
+    }
     let body = serde_json::to_vec_pretty(&manifest).map_err(|e| write_failed(e.into()))?;
     write_atomic(&path.join(MANIFEST_FILE), &body, 0o600).map_err(write_failed)?;
     fs::rename(&path, to.join(&id)).map_err(write_failed)?;

@@ -57,6 +57,11 @@ impl Destination {
         [S3_SCHEME, SFTP_SCHEME].iter().any(|scheme| address.starts_with(scheme.as_bytes()))
     }
 
+    /// Returns whether the address is that of an SFTP server.
+    pub(super) fn is_sftp(address: &Path) -> bool {
+        address.as_os_str().as_encoded_bytes().starts_with(SFTP_SCHEME.as_bytes())
+    }
+
     /// Parses a destination given by the operator.
     ///
     /// # Errors

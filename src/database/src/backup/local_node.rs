@@ -5,6 +5,7 @@ use crate::Error;
 use elpis_cluster::daemon::Status;
 use elpis_cluster::identity::Identity;
 use elpis_node_api::Method;
+use elpis_secrets::WrappingKey;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -22,9 +23,18 @@ pub(super) fn open_identity(data_dir: &Path) -> Result<Identity, Error> {
 /// # Errors
 /// If the node is not in a cluster, or its identity cannot be read.
 pub fn cluster_key(data_dir: &Path) -> Result<SecretKey, Error> {
-    let missing = || Error::Other("this node is not in a cluster, or its cluster.key is missing".into());
     let identity = open_identity(data_dir)?;
-    Ok(SecretKey::from_bytes(identity.cluster_key().ok_or_else(missing)?.backup_key()))
+    Ok(SecretKey::from_bytes(identity.cluster_key().ok_or_else(missing_cluster_key)?.backup_key()))
+}
+
+/// Returns the key with which the cluster wraps its data keys.
+pub(super) fn wrapping_key(data_dir: &Path) -> Result<WrappingKey, Error> {
+    let identity = open_identity(data_dir)?;
+    Ok(WrappingKey::from_bytes(identity.cluster_key().ok_or_else(missing_cluster_key)?.wrapping_key()))
+}
+
+fn missing_cluster_key() -> Error {
+    Error::Other("this node is not in a cluster, or its cluster.key is missing".into())
 }
 
 /// Returns the public keys that backups are encrypted to: the operator's, then the cluster's.
@@ -67,5 +77,13 @@ pub async fn back_up(data_dir: &Path, destination: &Destination) -> Result<Backu
         node: this_node.map_or_else(String::new, |node| node.name.clone()),
         elpis_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    super::create(data_dir, destination, &origin, &public_keys).await
+    let created = super::create(data_dir, destination, &origin, &public_keys).await;
+    // A backup fails if the backup key is replaced while it is being created.
+    if created.is_err()
+        && let Ok(current_keys) = recipients(data_dir).await
+        && current_keys != public_keys
+    {
+        return super::create(data_dir, destination, &origin, &current_keys).await;
+    }
+    created
 }

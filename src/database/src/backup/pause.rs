@@ -13,7 +13,8 @@ const PAUSE_ARCHIVING: &str = "REPLACE INTO elpis.tconfig (token, value) SELECT 
     WHERE token='history_db_enabled' AND TRIM(value)='1'; \
     UPDATE elpis.tconfig SET value='0' WHERE token='history_db_enabled'";
 /// A restore drill must not mask an outage of the original cluster. Only the current URL is paused, so a
-/// drill can use another one.
+/// drill can use another one. An encrypted URL can be copied, because the store binds both rows to the name
+/// `heartbeat`.
 const PAUSE_HEARTBEAT: &str = "REPLACE INTO elpis.tdelivery (token, value) SELECT 'paused_heartbeat', value \
     FROM elpis.tdelivery WHERE token='heartbeat' AND value<>''";
 /// The original cluster has probably sent the queued notifications since the backup. The store identifies

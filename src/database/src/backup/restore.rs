@@ -4,8 +4,9 @@
 
 use super::catalog::BackupEntry;
 use super::checksums::query_value;
+use super::data_keys::{KeyRing, read_backup_key, read_keys};
+use super::local_node::wrapping_key;
 use super::pause::{PausedJobs, pause_jobs};
-use super::remote::RemoteConfig;
 use super::replay::RecoveryTarget;
 use super::verify::{RestoreError, ScratchServer};
 use crate::Error;
@@ -16,7 +17,6 @@ use crate::sql::{connect, gtid_sequence, quoted};
 use elpis_age::{Recipient, SecretKey};
 use elpis_cluster::daemon::database::EventSink;
 use elpis_cluster::recovery::{COMMITTED_RESTORE_DIR, STAGED_RESTORE_DIR};
-use elpis_tls::outbound::OutboundSettings;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Executor};
 use std::path::Path;
@@ -83,7 +83,7 @@ pub async fn summarize(node: &Path) -> Result<DatabaseSummary, Error> {
 /// If the node's database server does not respond, or the setting is not a valid key.
 pub async fn recipient(node: &Path) -> Result<Option<Recipient>, Error> {
     let mut conn = connect(DatabaseDir::main(node).socket()).await?;
-    let text = query_value(&mut conn, "SELECT value FROM elpis.tconfig WHERE token='backup_key'").await?;
+    let text = read_backup_key(&mut conn).await?;
     let invalid = || {
         Error::Other(format!(
             "the backup_key setting is not a valid public key: {text:?}; run `elpis backup key` to \
@@ -102,52 +102,16 @@ pub async fn time_zone(node: &Path) -> Result<String, Error> {
     query_value(&mut conn, "SELECT value FROM elpis.tconfig WHERE token='timezone'").await
 }
 
-/// Returns the settings and credentials for the cluster's remote backup destination.
-///
-/// # Errors
-/// If the node's database server does not respond.
-pub async fn remote_config(node: &Path) -> Result<RemoteConfig, Error> {
-    let mut conn = connect(DatabaseDir::main(node).socket()).await?;
-    Ok(RemoteConfig {
-        endpoint: query_value(&mut conn, "SELECT value FROM elpis.tconfig WHERE token='s3_endpoint'").await?,
-        region: query_value(&mut conn, "SELECT value FROM elpis.tconfig WHERE token='s3_region'").await?,
-        access_key: query_value(&mut conn, "SELECT value FROM elpis.tconfig WHERE token='s3_access_key'")
-            .await?,
-        secret_key: query_value(&mut conn, "SELECT value FROM elpis.tdelivery WHERE token='s3_secret_key'")
-            .await?,
-        sftp_key: query_value(&mut conn, "SELECT value FROM elpis.tdelivery WHERE token='sftp_key'").await?,
-        sftp_host_key: query_value(&mut conn, "SELECT value FROM elpis.tconfig WHERE token='sftp_host_key'")
-            .await?,
-        outbound: outbound(node).await?,
-    })
+/// What the operator has to follow up on after a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoreOutcome {
+    pub paused: PausedJobs,
+    /// A notice with the remedy for each data key that could not be unwrapped.
+    pub key_notices: Vec<String>,
 }
 
-/// Returns the cluster's certificate authorities and proxy settings.
-///
-/// # Errors
-/// If the node's database server does not respond.
-pub async fn outbound(node: &Path) -> Result<OutboundSettings, Error> {
-    let mut conn = connect(DatabaseDir::main(node).socket()).await?;
-    Ok(OutboundSettings {
-        ca_certificates: query_value(
-            &mut conn,
-            "SELECT value FROM elpis.tdelivery WHERE token='ca_certificates'",
-        )
-        .await?,
-        proxy: query_value(&mut conn, "SELECT value FROM elpis.tdelivery WHERE token='proxy'").await?,
-        proxy_user: query_value(&mut conn, "SELECT value FROM elpis.tdelivery WHERE token='proxy_user'")
-            .await?,
-        proxy_password: query_value(
-            &mut conn,
-            "SELECT value FROM elpis.tdelivery WHERE token='proxy_password'",
-        )
-        .await?,
-        no_proxy: query_value(&mut conn, "SELECT value FROM elpis.tdelivery WHERE token='no_proxy'").await?,
-    })
-}
-
-/// Restores a backup alongside the node's database, verifies it, replays binary logs up to `target`, and
-/// stages the result to replace the database.
+/// Restores a backup alongside the node's database, verifies it, replays binary logs up to `target`, wraps
+/// the data keys for this cluster, and stages the result to replace the database.
 ///
 /// # Errors
 /// If the backup cannot be decrypted or fails verification. Nothing is left behind in that case.
@@ -157,11 +121,18 @@ pub async fn restore(
     node: &Path,
     current: &DatabaseSummary,
     target: RecoveryTarget,
-) -> Result<PausedJobs, Error> {
+) -> Result<RestoreOutcome, Error> {
     discard_staged(node)?;
     let mut scratch = ScratchServer::restore(entry, secrets, node).await.map_err(RestoreError::into_inner)?;
+    // Unwrap the data keys before and after the replay. The logs may add keys, and may wrap the existing ones
+    // to a newer backup key that is not available.
+    let mut keys = KeyRing::new(wrapping_key(node)?);
+    keys.add(&read_keys(&mut scratch.connect().await?).await?, secrets);
     let last = scratch.replay(entry, secrets, target).await.map_err(RestoreError::into_inner)?;
     let mut conn = scratch.connect().await?;
+    let stored_keys = read_keys(&mut conn).await?;
+    keys.add(&stored_keys, secrets);
+    keys.store_for_cluster(&mut conn).await?;
     prepare_for_cluster(&mut conn, &entry.id).await?;
     let paused = pause_jobs(&mut conn, &entry.manifest.uuid).await?;
     scratch.stop().await?;
@@ -176,7 +147,7 @@ pub async fn restore(
     let failed = |e| Error::File(format!("cannot write {}", staged.display()), e);
     std::fs::write(data.join(POSITION_FILE), position).map_err(failed)?;
     std::fs::rename(&data, &staged).map_err(failed)?;
-    Ok(paused)
+    Ok(RestoreOutcome { paused, key_notices: keys.recovery_notices(&stored_keys) })
 }
 
 /// Prepares a database restored from one cluster for use by another.

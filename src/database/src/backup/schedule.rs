@@ -167,7 +167,9 @@ pub async fn run_scheduled(
         if entry.corrupt {
             super::discard(&entry, data).await?;
         }
-        verified?;
+        if let Some(warning) = verified? {
+            tracing::warn!("{warning}");
+        }
         write_atomic(&marker_file, location.as_os_str().as_encoded_bytes(), 0o600)
             .map_err(|error| Error::File(marker_file.display().to_string(), error))?;
         let removed = super::prune(destination, &uuid, data).await?;

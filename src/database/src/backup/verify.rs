@@ -3,6 +3,7 @@
 
 use super::catalog::{BackupEntry, DATA_FILE};
 use super::checksums::{describe_differences, table_checksums};
+use super::data_keys::{keys_without_backup_copy, partition_by_readability, read_backup_key, read_keys};
 use super::{CHUNK_SIZE, MAX_QUEUED_CHUNKS, SLOW_OPERATION_TIMEOUT, lock, remove_tree, with_timeout};
 use crate::datadir::{
     DatabaseDir, create_private_dir, find_program, low_priority_command, run_as_root_args, run_to_completion,
@@ -65,15 +66,24 @@ impl Drop for ScratchServer {
 }
 
 /// Restores the backup alongside the node's database and compares its row counts and checksums with the
-/// manifest. Records the result with the backup.
+/// manifest. Records the result with the backup. Returns a warning if it has data keys that are lost.
 ///
 /// # Errors
-/// If the backup cannot be decrypted, the server does not start on it, or the data differs.
-pub async fn verify(entry: &mut BackupEntry, secrets: &[SecretKey], node: &Path) -> Result<(), Error> {
+/// If the backup cannot be decrypted, the server does not start on it, the data differs, or the backup key
+/// cannot unwrap a data key that this cluster can.
+pub async fn verify(
+    entry: &mut BackupEntry,
+    secrets: &[SecretKey],
+    node: &Path,
+) -> Result<Option<String>, Error> {
     match ScratchServer::restore(entry, secrets, node).await {
-        Ok(_) => {
+        Ok(scratch) => {
+            // Such a backup is not marked as corrupt, which would delete it: all other data can be restored.
+            let warning = check_data_keys(&mut scratch.connect().await?, &entry.id, secrets, node).await?;
+            drop(scratch);
             let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-            entry.set_verified(Some(i64::try_from(now).unwrap_or(0))).await
+            entry.set_verified(Some(i64::try_from(now).unwrap_or(0))).await?;
+            Ok(warning)
         }
         Err(RestoreError::Backup(error)) => {
             entry.corrupt = true;
@@ -82,6 +92,36 @@ pub async fn verify(entry: &mut BackupEntry, secrets: &[SecretKey], node: &Path)
         }
         Err(RestoreError::Local(error)) => Err(error),
     }
+}
+
+/// Checks that another cluster could decrypt the credentials in a restored backup with the backup key alone.
+/// The backup is encrypted to the key in its own settings, which is checked when it is created.
+async fn check_data_keys(
+    conn: &mut MySqlConnection,
+    id: &str,
+    secrets: &[SecretKey],
+    node: &Path,
+) -> Result<Option<String>, Error> {
+    let (stored, backup_key) = (read_keys(conn).await?, read_backup_key(conn).await?);
+    let missing = keys_without_backup_copy(&stored, &backup_key, secrets);
+    // A node that is not in a cluster has no wrapping key, and can unwrap nothing.
+    let wrapping_key = super::local_node::wrapping_key(node).ok();
+    let (missing, lost) = partition_by_readability(&stored, missing, wrapping_key.as_ref());
+    if missing.is_empty() {
+        return Ok((!lost.is_empty()).then(|| {
+            format!(
+                "neither this cluster nor the backup key can unwrap these data keys of backup {id}, so a restore \
+                 needs another key for their credentials: {}. See `elpis secret status`",
+                lost.join(", ")
+            )
+        }));
+    }
+    Err(Error::Other(format!(
+        "backup {id} failed verification: another cluster could not decrypt its credentials, because these \
+         data keys are not wrapped to its backup key: {}. Run `elpis secret rotate`, then create \
+         another backup",
+        missing.join(", ")
+    )))
 }
 
 /// A restore or verification error, classified by cause.
@@ -117,7 +157,8 @@ impl BackupEntry {
             ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
                 RestoreError::Local(Error::Other(format!(
                     "no available key can decrypt backup {}, which belongs to another cluster; specify \
-                     the recovery key file with --key",
+                     the recovery key file with --key. If the backup key was replaced, put the old and the \
+                     new key in that file",
                     self.id
                 )))
             }

@@ -104,9 +104,10 @@ async fn execute(scope: &GlobalOptions, command: cli::Backup) -> Result<()> {
             )?;
             let from = open_destination(&from, &credentials, Some(&data_dir)).await?;
             let mut entry = backup::find(&from, &id).await.flatten_error()?;
-            backup::verify(&mut entry, &decryption_keys(&data_dir, key.as_deref())?, &data_dir)
-                .await
-                .flatten_error()?;
+            let keys = decryption_keys(&data_dir, key.as_deref())?;
+            if let Some(warning) = backup::verify(&mut entry, &keys, &data_dir).await.flatten_error()? {
+                eprintln!("warning: {warning}");
+            }
             print_entry(
                 scope,
                 &entry,
@@ -221,7 +222,9 @@ async fn open_destination(
 ) -> Result<Destination> {
     let access = match node {
         _ if !Destination::is_remote(location) => RemoteConfig::default(),
-        Some(node) if credentials.is_empty() => backup::remote_config(node).await.flatten_error()?,
+        Some(node) if credentials.is_empty() => {
+            backup::remote_config(node, location).await.flatten_error()?
+        }
         _ => RemoteConfig {
             endpoint: credentials.s3_endpoint.clone().unwrap_or_default(),
             region: credentials.s3_region.clone().unwrap_or_default(),
@@ -313,14 +316,17 @@ fn read_key_file(key: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Returns the keys that may decrypt a backup: the operator's key, if given, and the cluster's own.
+/// Returns the keys that may decrypt a backup: all of the operator's keys in the file, if given, and
+/// the cluster's own. A restore across a replacement of the backup key needs both the old and the new key.
 fn decryption_keys(data_dir: &Path, key: Option<&Path>) -> Result<Vec<SecretKey>> {
     let mut keys = Vec::new();
     if let Some(file) = key {
-        let secret = SecretKey::parse(&read_key_file(file)?);
-        keys.push(secret.with_context(|| {
-            format!("{} contains no key: expected a line that starts with AGE-SECRET-KEY-1", file.display())
-        })?);
+        keys.extend(read_key_file(file)?.lines().filter_map(SecretKey::parse));
+        ensure!(
+            !keys.is_empty(),
+            "{} contains no key: expected a line that starts with AGE-SECRET-KEY-1",
+            file.display()
+        );
     }
     keys.extend(Identity::open(data_dir)?.cluster_key().map(|key| SecretKey::from_bytes(key.backup_key())));
     Ok(keys)
@@ -420,12 +426,15 @@ async fn back_up(data_dir: &Path, to: &Destination, verify: bool) -> Result<Back
     if verify {
         let cluster_key = backup::cluster_key(data_dir).flatten_error()?;
         let verified = backup::verify(&mut entry, &[cluster_key], data_dir).await.flatten_error();
-        verified.with_context(|| {
+        let warning = verified.with_context(|| {
             format!(
                 "backup {} was created, but verification failed, so it does not count as a backup",
                 entry.id
             )
         })?;
+        if let Some(warning) = warning {
+            eprintln!("warning: {warning}");
+        }
     }
     Ok(entry)
 }
@@ -534,7 +543,7 @@ async fn restore(
         output::print_line(&text);
     }
     ensure!(yes || recover::prompt_line("type yes to continue: ", "--yes")? == "yes", "nothing was changed");
-    let paused = backup::restore(entry, &keys, data_dir, &existing, until).await.flatten_error()?;
+    let outcome = backup::restore(entry, &keys, data_dir, &existing, until).await.flatten_error()?;
     let description = match until {
         RecoveryTarget::Snapshot => {
             format!("{} of {}, created {created_at}", entry.id, entry.manifest.cluster)
@@ -559,7 +568,7 @@ async fn restore(
         );
         sleep(POLL_INTERVAL).await;
     }
-    let notices = pause_notices(paused);
+    let notices = [outcome.key_notices, pause_notices(outcome.paused)].concat();
     if scope.json {
         let mut response = entry_json(entry);
         response["notices"] = notices.into();
