@@ -1,12 +1,15 @@
 //! Backups: created under load, verified, and restored onto other clusters. Incomplete or damaged backups
 //! must be rejected.
 
+mod secrets;
+
 use super::dev;
 use super::world::{DatabaseCluster, RECOVERY_TIMEOUT};
 use crate::support::free_port::free_address;
 use crate::support::minio::{self, Minio};
 use crate::support::recorder::Recorder;
 use crate::support::sshd::Sshd;
+use secrets::PlantedSecrets;
 use serde_json::Value;
 use sqlx::Row;
 use std::fs;
@@ -48,7 +51,7 @@ fn names(list: &Value) -> Vec<&str> {
 async fn wait_for_checks_since(cluster: &DatabaseCluster, since: i64) {
     let started = Instant::now();
     loop {
-        let run_history = cluster.json(&["ledger", "check", "--from", &since.to_string()]);
+        let run_history = cluster.json(&["ledger", "check", "--from", &since.to_string(), "--to", "0s"]);
         if run_history.as_ref().is_ok_and(|run_history| run_history["recorded"].as_u64() > Some(0)) {
             return;
         }
@@ -146,6 +149,9 @@ async fn restores_onto_a_new_cluster() {
 
     let due = sqlx::query("UPDATE elpis.tmessage SET due_ms=queued_ms WHERE kind='test'");
     due.execute(&mut new.connect_to_server("n1").await.unwrap()).await.unwrap();
+    // Encrypting the URL again must not end the pause.
+    secrets::rotate(&new).await;
+    new.run(&["job", "run", "heartbeat"]).unwrap();
     let jobs = || new.run(&["job", "list", "--json"]).unwrap();
     eventually("the heartbeat job has run", || jobs().contains("paused since the restore")).await;
     assert_eq!(receiver.received().len(), received, "no heartbeat or notification may be sent");
@@ -185,6 +191,7 @@ async fn check_remote_backup(
     let now = ["backup", "now", "--to", to];
     assert_fails(&original, &now, "set them with `elpis settings set`");
     assert_fails(&original, &[&now, invalid.0].concat(), invalid.1);
+    secrets::wait_for_encryption(&original).await;
     original.run(&[&["settings", "set", "--backup-folder", to], valid_options].concat()).unwrap();
     let backup = original.json(&now).unwrap();
     assert_eq!(backup["verified"], true, "{backup}");
@@ -287,21 +294,28 @@ async fn next_second() -> i64 {
 }
 
 /// Point-in-time recovery restores everything that was written before the given second, and nothing later.
+/// The credentials are in no dump or log, and work after the restore although the keys have changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restores_to_a_point_in_time() {
     let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     let add = |name: &str| original.run(&["user", "add", name, "--role", "reader"]).unwrap();
+    let planted = PlantedSecrets::plant(&original).await;
     original.run(&["backup", "key", "--out", &backups.key]).unwrap();
     let backup = original.json(&["backup", "now", "--to", &backups.destination]).unwrap();
     let id = backup["id"].as_str().unwrap();
     add("anna");
     archive_binlogs(&original, "n1", &backups.destination);
+    secrets::rotate(&original).await;
+    planted.assert_check_works().await;
+    PlantedSecrets::assert_not_leaked(&original).await;
     add("bert");
     let second = next_second().await;
     add("carl");
     archive_binlogs(&original, "n1", &backups.destination);
+    let new_key = format!("{}.new", backups.key);
+    original.run(&["backup", "key", "--replace", "--out", &new_key]).unwrap();
     add("dora");
     let state = archive_binlogs(&original, "n1", &backups.destination);
     assert_eq!(state["backups"][0]["gap"], false, "{state}");
@@ -351,9 +365,54 @@ async fn restores_to_a_point_in_time() {
     let args = restore_args(&second.to_string());
     new.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     assert_eq!(names(&users()), ["admin", "anna", "bert"]);
+    planted.assert_check_works().await;
+    // The last archive is encrypted to the new backup key.
+    assert_restore_fails("latest", "put the old and the new key in that file");
+    fs::write(&backups.key, [&backups.key, &new_key].map(|file| fs::read(file).unwrap()).concat()).unwrap();
     let args = restore_args("latest");
     new.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     assert_eq!(names(&users()), ["admin", "anna", "bert", "carl", "dora"]);
+    planted.assert_check_works().await;
+}
+
+/// A backup whose data key is wrapped to another backup key fails verification. It still restores, and that
+/// other key recovers the credentials.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a minute: make test-faults"]
+async fn restores_without_the_data_key_and_recovers_it() {
+    let _lock = super::lock_exclusive();
+    let backups = BackupDir::new();
+    let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    let planted = PlantedSecrets::plant(&original).await;
+    let old_key = format!("{}.old", backups.key);
+    let old_public = original.json(&["backup", "key", "--out", &old_key]).unwrap()["public"].clone();
+    let mut server = original.connect_to_server("n1").await.unwrap();
+    let save = "SELECT backup_wrapped_key, backup_recipient INTO @wrapped, @recipient FROM elpis.tdata_key";
+    sqlx::raw_sql(save).execute(&mut server).await.unwrap();
+    original.run(&["backup", "key", "--replace", "--out", &backups.key]).unwrap();
+    let revert = "UPDATE elpis.tdata_key SET backup_wrapped_key=@wrapped, backup_recipient=@recipient";
+    sqlx::raw_sql(revert).execute(&mut server).await.unwrap();
+    assert_fails(
+        &original,
+        &["backup", "now", "--to", &backups.destination],
+        "not wrapped to its backup key",
+    );
+    drop(server);
+    drop(original);
+
+    let new = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
+    let backup = new.json(&["backup", "list", "--from", &backups.destination]).unwrap()[0].clone();
+    assert_eq!(backup["verified"], false, "{backup}");
+    let id = backup["id"].as_str().unwrap();
+    let restore = ["backup", "restore", id, "--from", &backups.destination, "--yes", "--key", &backups.key];
+    let output = new.run(&restore).unwrap();
+    for part in ["backup restored", "elpis secret recover", old_public.as_str().unwrap()] {
+        assert!(output.contains(part), "{output}");
+    }
+    let remote = ["backup", "list", "--from", "s3://site/elpis"];
+    assert_fails(&new, &remote, "cannot decrypt the setting s3_secret_key");
+    new.run(&["secret", "recover", "--key", &old_key]).unwrap();
+    planted.assert_check_works().await;
 }
 
 /// When the job or the primary moves, the next archive continues where the previous one ended. Purged logs

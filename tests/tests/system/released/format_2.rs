@@ -5,6 +5,14 @@ use crate::support::dev::DevCluster;
 use std::collections::BTreeSet;
 
 const FIELDS_FILE: &str = "releases/fields-d4d7e8b.txt";
+const ENCRYPTED: &str = "$elpis1$";
+const IS_IN_ROLLBACK_WINDOW: &str =
+    "SELECT value > UNIX_TIMESTAMP() + 6 * 86400 FROM elpis.tconfig WHERE token='secrets_encrypt_at'";
+const SELECT_CREDENTIALS: &str = "SELECT v FROM (SELECT password v FROM elpis.tgroup \
+    UNION ALL SELECT secret FROM elpis.talert_actions \
+    UNION ALL SELECT target FROM elpis.talert_actions WHERE name='Hook' \
+    UNION ALL SELECT value FROM elpis.tconfig WHERE token='history_db_pass' \
+    UNION ALL SELECT value FROM elpis.tdelivery WHERE token='history_db_pass') t WHERE v<>'' ORDER BY v";
 
 /// Table, columns, condition, and the count and checksum that the release computed. The conditions exclude rows that
 /// are added after a start, and samples that archiving may delete from the main database.
@@ -80,4 +88,26 @@ fn released_data_opens_and_responses_keep_their_fields() {
         assert!(std::time::Instant::now() < deadline, "released fields are missing:\n{}", fields.join("\n"));
         std::thread::sleep(std::time::Duration::from_millis(500));
     }
+    check_credentials(&dev);
+}
+
+/// The release's credentials stay in clear text during the rollback window, work once they are encrypted, and
+/// are unchanged after they have been decrypted for a rollback.
+fn check_credentials(dev: &DevCluster) {
+    let sql = |query: &str| run_sql(dev, "gate", query);
+    dev.wait_until("the rollback window has started", TIMEOUT, || sql(IS_IN_ROLLBACK_WINDOW) == "1");
+    let clear_text = sql(SELECT_CREDENTIALS);
+    assert!(clear_text.contains("fixture-signing-key") && !clear_text.contains(ENCRYPTED), "{clear_text}");
+
+    // The command is refused until the schema has been migrated and the accounts have their new privileges.
+    dev.wait_for_json("encryption starts", TIMEOUT, &["secret", "encrypt"], |status| {
+        status["unconverted"] == 0
+    });
+    dev.wait_until("the credentials are encrypted", TIMEOUT, || {
+        sql(SELECT_CREDENTIALS).lines().all(|value| value.starts_with(ENCRYPTED))
+    });
+    assert_eq!(dev.json(&["history", "test"])["reachable"], true);
+
+    dev.run(&["secret", "decrypt", "--yes"]);
+    dev.wait_until("the credentials are decrypted", TIMEOUT, || sql(SELECT_CREDENTIALS) == clear_text);
 }

@@ -1,11 +1,11 @@
-//! An SMTP server and a webhook receiver on the loopback interface that record what they receive.
+//! An SMTP server, a webhook receiver and a TCP service on the loopback interface that record what they receive.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The received messages: emails with their headers, or request bodies.
+/// The received messages: emails with their headers, request bodies, or lines.
 pub(crate) type Received = Arc<Mutex<Vec<String>>>;
 
 /// How the SMTP server behaves.
@@ -34,6 +34,16 @@ impl Recorder {
     /// Starts a webhook receiver.
     pub(crate) fn webhook() -> Recorder {
         Recorder::start(Behavior::AcceptAll, |stream, received, _| serve_http(stream, received))
+    }
+
+    /// Starts a TCP service that reads one line and responds with `welcome`.
+    pub(crate) fn lines() -> Recorder {
+        Recorder::start(Behavior::AcceptAll, |mut stream, received, _| {
+            let mut line = String::new();
+            BufReader::new(&stream).read_line(&mut line)?;
+            record(received, line.trim_end().to_owned());
+            stream.write_all(b"welcome\r\n")
+        })
     }
 
     fn start(
