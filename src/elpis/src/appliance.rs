@@ -111,7 +111,8 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
                         println!("{}", update::request()?);
                         install::follow_progress().await
                     }
-                    Appliance::Rollback => {
+                    Appliance::Rollback { force } => {
+                        rollback::check_credentials(*force).await?;
                         println!("{}", rollback::request()?);
                         install::follow_progress().await
                     }

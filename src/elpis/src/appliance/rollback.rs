@@ -1,5 +1,7 @@
 //! Rollback to the version in the other slot, provided that it has worked before and is intact.
 
+mod credentials;
+
 use super::install::{is_busy, is_installed};
 use super::join;
 use super::update::{BootPartition, active_slot, version};
@@ -12,6 +14,31 @@ use std::fs;
 
 pub(super) const UNIT: &str = "elpis-previous.service";
 
+/// Fails if the other version could not use the stored credentials, unless `force` is set.
+pub(super) async fn check_credentials(force: bool) -> Result<()> {
+    // `request` reports these cases.
+    if !is_installed() || is_busy() {
+        return Ok(());
+    }
+    match other_version() {
+        Ok(version) => credentials::check(&version, force).await,
+        Err(error) => {
+            eprintln!(
+                "warning: cannot check whether the other version can use the stored credentials: {error:#}"
+            );
+            Ok(())
+        }
+    }
+}
+
+fn other_version() -> Result<String> {
+    let (disk, slot) = active_slot()?;
+    let boot = BootPartition::open(&disk)?;
+    let plan = plan_rollback(&boot.entries()?, &version()?, slot).map_err(anyhow::Error::msg)?;
+    boot.0.unmount()?;
+    Ok(plan.version)
+}
+
 /// Starts the rollback unit at a user's request.
 pub(super) fn request() -> Result<String> {
     ensure!(
@@ -20,7 +47,8 @@ pub(super) fn request() -> Result<String> {
     );
     ensure!(!is_busy(), "a disk operation is in progress: wait for it to finish");
     join::systemctl(&["start", "--no-block", UNIT])?;
-    Ok("checking the other version".to_owned())
+    Ok("checking the other version; if it is older than 0.3.0, run `elpis secret decrypt` before restarting"
+        .to_owned())
 }
 
 /// Makes the version in the other slot the one that boots next.

@@ -88,8 +88,13 @@ pub(crate) enum Appliance {
     },
     /// Roll back to the version before the last update, at the next restart (root)
     ///
-    /// Stored data is not changed. Run the command again to return to the newer version.
-    Rollback,
+    /// Stored data is not changed. Run the command again to return to the newer version. Versions before 0.3.0
+    /// cannot use encrypted credentials: run `elpis secret decrypt` first.
+    Rollback {
+        /// Roll back even if the other version cannot use the encrypted credentials
+        #[arg(long)]
+        force: bool,
+    },
     /// Select the other slot for the next boot (elpis-previous.service)
     #[command(hide = true)]
     TurnSlot,
