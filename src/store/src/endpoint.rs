@@ -69,6 +69,8 @@ impl Endpoint {
         // The parser's error message may include the URL, so it is not passed on.
         let options = MySqlConnectOptions::from_str(url)
             .map_err(|_| StoreError::Endpoint("expected a URL such as mysql://host:3306/name".to_owned()))?;
+        crate::secrets::require_readable("the password", self.password.expose())
+            .map_err(StoreError::Conflict)?;
         let options = options.username(&self.user).statement_cache_capacity(200);
         let options = match self.password.expose() {
             "" => options,

@@ -29,6 +29,9 @@ pub(crate) type PartialResult<T> = Result<(T, bool), StoreError>;
 fn explain_error(history: &HistorySettings, error: &StoreError) -> StoreError {
     let explanation = match (error, error.number()) {
         (StoreError::History(text), _) => return StoreError::History(text.clone()),
+        (StoreError::Conflict(text), _) if crate::secrets::is_unreadable(history.password.expose()) => {
+            format!("cannot be used: {text}")
+        }
         (_, Some(1045 | 1698)) => {
             "rejected the account: the password is wrong or the account does not exist; update the \
              stored password with `elpis history set --password-file FILE`"

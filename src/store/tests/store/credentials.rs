@@ -157,11 +157,15 @@ async fn a_secret_survives_key_rotation_and_a_damaged_one_stops_only_its_checks(
 #[tokio::test]
 async fn a_text_that_cannot_be_decrypted_keeps_its_uses() {
     let fixture = Fixture::new().await;
-    let module = fixture.add_check("10.0.0.1", "AUTH ${credential:lab}").await.unwrap();
+    let community = "${credential:lab}".into();
+    let check = Check { target: "10.0.0.1".into(), send: "1".into(), community, ..Check::default() };
+    let module = Module::with_defaults(AgentId(0), "uptime", ModuleType::from_name("remote_snmp").unwrap());
+    let new = NewCheck { agent: None, module: Module { check: Some(check), ..module } };
+    let module = fixture.store.add_check(&fixture.writer, &new, NOW).await.unwrap();
     fixture.store.set_wrapping_key([1; 32]);
     fixture.run(&RotateDataKey { supplied: None }).await.unwrap();
-    fixture.set_check(&module, &[("community", "other")]).await.unwrap();
+    fixture.set_check(&module, &[("snmp_version", "2c")]).await.unwrap();
     assert_eq!(fixture.store.secret_status().await.unwrap().credential_checks, 1);
-    fixture.set_check(&module, &[("send", "PING")]).await.unwrap();
+    fixture.set_check(&module, &[("community", "public")]).await.unwrap();
     assert_eq!(fixture.check_count().await, 0);
 }

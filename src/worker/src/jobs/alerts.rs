@@ -7,10 +7,12 @@ mod graphs;
 mod grouping;
 mod orphans;
 mod rate_limit;
+mod readable;
 mod retry;
 mod routing;
 
 pub(super) use config::{channel_config, sender_settings};
+pub(super) use readable::{check_channel, check_heartbeat};
 
 use crate::job::JobError;
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};

@@ -1,6 +1,6 @@
 //! The `heartbeat` job: regularly requests a URL of an external monitor, which alerts when the requests stop.
 
-use super::alerts::sender_settings;
+use super::alerts::{check_heartbeat, sender_settings};
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_notify::Sender;
 use elpis_store::{INTERRUPTED, JobRow, JobState, SelfMonitoringState, UndeliveredCount};
@@ -47,7 +47,9 @@ impl Job for Heartbeat {
                     if let Some(why) = reason_to_withhold(run.now, state.as_ref(), &jobs, &undelivered) {
                         return Err(format!("{WITHHELD_PREFIX}{why}").into());
                     }
-                    Sender::new(&sender_settings(&delivery), run.cluster(), None).heartbeat(url).await?;
+                    let settings = sender_settings(&delivery);
+                    check_heartbeat(&settings, url)?;
+                    Sender::new(&settings, run.cluster(), None).heartbeat(url).await?;
                     Ok("heartbeat sent".to_owned())
                 }
             }

@@ -14,8 +14,8 @@ use axum::extract::State;
 use axum::response::Response;
 use elpis_api::alerts::AlertCommand;
 use elpis_monitor::alert::{Condition, PRIORITIES, format_rule_channels};
-use elpis_monitor::channel::redact_target;
 use elpis_monitor::format::natural_cmp;
+use elpis_store::secrets::redact_stored_target;
 use elpis_store::{CompoundAlert, NotificationChannel, RuleSettings};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -150,7 +150,7 @@ pub(super) async fn channels(
         }),
         Column::new("type", "Type", |channel: &NotificationChannel| Kind::of(channel).map_or("Invalid", |kind| kind.label).to_owned()),
         // A webhook URL is a credential: anyone who knows it can post to the service.
-        Column::new("target", "Sends to", |channel: &NotificationChannel| redact_target(&channel.target)).hide_on_phone(),
+        Column::new("target", "Sends to", |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
         Column::new("rules", "Rules", used_by).hide_on_phone(),
         Column::actions(|channel: &NotificationChannel| html! { @if view.may_change() { form method="post" action="/settings/channel" {
             (view.csrf()) input type="hidden" name="name" value=(channel.name);

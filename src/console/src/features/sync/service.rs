@@ -82,6 +82,7 @@ pub(super) async fn find(caller: &Caller, app: &App, name: &str) -> Result<SyncR
 /// Connects to a remote from this node.
 pub(super) async fn test(caller: &Caller, app: &App, name: &str) -> Result<SyncTest, ApiError> {
     let remote = find(caller, app, name).await?.remote;
+    remote.require_readable().map_err(elpis_store::StoreError::Conflict)?;
     let config = ClientConfig {
         tls: remote.uses_tls().then(|| client_tls(&remote)).transpose()?,
         password: Some(remote.password.expose().to_owned()).filter(|password| !password.is_empty()),

@@ -45,6 +45,11 @@ pub(crate) async fn download_image(caller: &Caller, app: &App, address: &str) ->
             (OutboundSettings::default(), "; the database is unavailable, so no proxy or private CA was used")
         }
     };
+    if !settings.proxy.is_empty() && !settings.proxy_user.is_empty() {
+        elpis_store::secrets::require_readable("the proxy password", &settings.proxy_password).map_err(
+            |why| ApiError::new(StatusCode::CONFLICT, format!("cannot download the image: {why}")),
+        )?;
+    }
     let download = download::download(address.trim(), &settings).await;
     let download = download.map_err(|why| {
         ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot download the image: {why}{hint}"))

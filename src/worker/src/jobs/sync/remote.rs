@@ -58,6 +58,7 @@ fn is_paused(row: &SyncRemoteRow, run: &RunContext) -> bool {
 }
 
 fn client_config(remote: &SyncRemote) -> Result<ClientConfig, String> {
+    remote.require_readable()?;
     let tls = || ClientTls::from_pem(&remote.ca, &remote.cert, remote.key.expose(), &remote.server_name);
     Ok(ClientConfig {
         tls: remote.uses_tls().then(tls).transpose()?,
