@@ -7,7 +7,7 @@ mod identity_list;
 mod tokens;
 
 pub use authority::Authority;
-pub(crate) use authority::read_authority;
+pub(crate) use authority::{lock as lock_authority, read_authority, replace as replace_authority};
 pub use commands::{DeleteIdentity, EnrollAgent, RevokeIdentity};
 pub use identities::Identity;
 pub use identity_list::{IdentityFilter, IdentityRow};
