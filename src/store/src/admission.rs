@@ -68,7 +68,10 @@ pub struct HeldUsage {
 #[cfg(feature = "testdb")]
 pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
     let (fixed, built) = match role {
-        crate::DbRole::Data => ([lookup::STATEMENTS, write::STATEMENTS].concat(), write::sql_texts()),
+        crate::DbRole::Data => (
+            [lookup::STATEMENTS, write::STATEMENTS].concat(),
+            [lookup::sql_texts(), write::sql_texts()].concat(),
+        ),
         crate::DbRole::Worker => (expiry::STATEMENTS.to_vec(), Vec::new()),
         _ => return Vec::new(),
     };

@@ -122,16 +122,8 @@ impl Lane {
         let server = self.server.clone();
         let (names, has_new) = self.begin_admission_lookup();
         self.start_exclusive_lookup(async move {
-            let (committed, facts) = tokio::join!(
-                query_with_retry(&server, "reports", async || server
-                    .store
-                    .recorded_report_times(&keys)
-                    .await),
-                query_with_retry(&server, "admission", async || server
-                    .store
-                    .admission_facts(&names, has_new)
-                    .await),
-            );
+            let look_up = async || server.store.look_up_reports(&keys, &names, has_new).await;
+            let (committed, facts) = query_with_retry(&server, "reports", look_up).await;
             LookupResult::CommittedKeys(committed, Box::new(facts))
         });
     }

@@ -4,6 +4,7 @@ use crate::fake_node::{query_number, wait_until};
 use crate::ingest::Fixture;
 use elpis_agent_protocol::{SigningKey, report::sign};
 use elpis_store::admission::MAX_HELD_REPORTS_PER_AGENT;
+use std::collections::{BTreeSet, HashMap};
 
 impl Fixture {
     /// Returns a report with the time of its arrival, if it is sent next.
@@ -244,4 +245,27 @@ async fn stores_and_purges_logs_inventory_and_address_changes() {
     fixture.sql("INSERT INTO tagent_log SELECT 0, id_agent, 1 << 40, '', '' FROM tagent").await;
     fixture.sql("DELETE FROM tagent").await;
     assert_eq!(remaining_after(8).await, [0; 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lookup_finds_all_duplicates_and_current_facts_even_before_the_migration() {
+    let fixture = Fixture::new().await;
+    let (store, names) = (fixture.db.store().await.unwrap(), BTreeSet::from(["web".to_owned()]));
+    // The keys need two statements, each of which finds one.
+    let keys = [vec![[1; 32]], vec![[2; 32]; 300], vec![[3; 32]]].concat();
+    fixture
+        .sql("INSERT INTO treport_done (report_key, utimestamp) VALUES (REPEAT(x'01', 32), 10), (REPEAT(x'03', 32), 30)")
+        .await;
+    let is_enrolled = async || {
+        let (recorded, facts) = store.look_up_reports(&keys, &names, false).await.unwrap();
+        assert_eq!(recorded, HashMap::from([([1; 32], 10), ([3; 32], 30)]));
+        facts.identities.contains_key("web")
+    };
+    assert!(!is_enrolled().await);
+    fixture.enroll("web", 8).await;
+    assert!(is_enrolled().await);
+    let (recorded, facts) = store.look_up_reports(&[], &names, false).await.unwrap();
+    assert_eq!((recorded.len(), facts.identities.len()), (0, 1));
+    fixture.sql("DROP TABLE tagent_identity").await;
+    assert!(!is_enrolled().await);
 }
