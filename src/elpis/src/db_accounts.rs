@@ -12,7 +12,7 @@ pub(crate) fn provisioner() -> Provisioner {
     new_provisioner(false)
 }
 
-/// Like [`provisioner`], but a database that it creates holds new agents for approval.
+/// Like [`provisioner`], but a database that has never been used holds new agents for approval.
 pub(crate) fn appliance_provisioner() -> Provisioner {
     new_provisioner(true)
 }
@@ -23,7 +23,7 @@ fn new_provisioner(holds_new_agents: bool) -> Provisioner {
         let admin = Endpoint { epoch: 0, url, user, password: Secret::new(password.0) };
         if migrate {
             let migration = elpis_store::migrate(&admin).await.map_err(|error| error.to_string())?;
-            if holds_new_agents && migration.from.is_none() {
+            if holds_new_agents {
                 hold_new_agents_by_default(&admin).await.map_err(|error| error.to_string())?;
             }
             if migration.from != Some(migration.to) {

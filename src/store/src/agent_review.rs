@@ -2,6 +2,7 @@
 
 mod pending;
 mod records;
+mod refusals;
 
 pub(crate) use pending::delete_agent;
 pub use pending::{Decision, PendingAgentRow, ReviewAgents, ReviewState};
@@ -12,6 +13,8 @@ use crate::{Endpoint, ScopedStore, StoreError};
 use elpis_monitor::AgentId;
 use sqlx::{ConnectOptions, Connection};
 
+/// The console creates the first user as soon as the database is ready.
+const IS_UNUSED: &str = "SELECT NOT EXISTS (SELECT 1 FROM tuser) AND NOT EXISTS (SELECT 1 FROM tagent)";
 const HOLD_NEW_AGENTS: &str = "INSERT IGNORE INTO tconfig (token, value) VALUES ('new_agents', 'hold')";
 
 impl ScopedStore {
@@ -26,18 +29,25 @@ impl ScopedStore {
     }
 }
 
-/// Makes a newly created database hold new agents for approval. A policy that is already set is left unchanged.
+/// Makes a database without users and agents hold new agents for approval, unless it has a policy. Call it after every
+/// migration, because the first one may have been interrupted.
 pub async fn hold_new_agents_by_default(admin: &Endpoint) -> Result<(), StoreError> {
     let mut conn = admin.options()?.connect().await?;
-    sqlx::query(HOLD_NEW_AGENTS).execute(&mut conn).await?;
+    if sqlx::query_scalar::<_, bool>(IS_UNUSED).fetch_one(&mut conn).await? {
+        sqlx::query(HOLD_NEW_AGENTS).execute(&mut conn).await?;
+    }
     Ok(conn.close().await?)
 }
 
 /// Returns the name and SQL text of each statement that a role executes.
 #[cfg(feature = "testdb")]
 pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let all = pending::STATEMENTS.iter().chain(records::STATEMENTS);
-    all.filter(|_| role == crate::DbRole::Console)
-        .map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned()))
-        .collect()
+    let statements = match role {
+        crate::DbRole::Console => [pending::STATEMENTS, records::STATEMENTS, refusals::STATEMENTS].concat(),
+        crate::DbRole::Worker => {
+            pending::STATEMENTS.iter().copied().filter(|(name, _)| *name == "COUNT_PENDING").collect()
+        }
+        crate::DbRole::Data | crate::DbRole::Network => Vec::new(),
+    };
+    statements.into_iter().map(|(name, sql)| (name.to_owned(), sql.to_owned())).collect()
 }

@@ -7,6 +7,7 @@ use crate::support::node::World;
 use crate::support::web::WebClient;
 use elpis_monitor::NewAgentPolicy;
 use elpis_store::agent_review::hold_new_agents_by_default;
+use elpis_store::testdb::TestDb;
 use serde_json::{Value, json};
 
 /// Adds the pending agents held-1, held-2, held-3 and `<b>é&`, each with two reports. Gives agent 1 an inventory, 120
@@ -103,6 +104,13 @@ async fn a_bulk_decision_covers_only_the_agents_that_were_shown() {
     let world = start().await;
     let mut web = WebClient::signed_in(&world).await;
     assert!(web.get("/agents").await.text.contains("4 agents are waiting for approval"));
+    let home = web.get("/").await.text;
+    assert!(
+        home.contains("4 agents are waiting for approval") && home.contains("href=\"/agents/pending\""),
+        "{home}"
+    );
+    let mut viewer = sign_in_viewer(&world).await;
+    assert!(!viewer.get("/").await.text.contains("waiting for approval"));
     let list = web.get("/agents/pending").await.text;
     assert!(list.contains("&lt;b&gt;é&amp;") && !list.contains("<b>é"), "{list}");
     assert_eq!(web.get("/agents/pending/approve?id=gone").await.status, 400);
@@ -123,7 +131,9 @@ async fn a_bulk_decision_covers_only_the_agents_that_were_shown() {
         review_list(&world).await,
         ["held-1 approved 2 Web", "held-2 approved 2 Web", "held-3 rejected 0"]
     );
-    assert!(!web.get("/agents").await.text.contains("waiting for approval"));
+    for path in ["/agents", "/"] {
+        assert!(!web.get(path).await.text.contains("waiting for approval"), "{path}");
+    }
     assert_eq!(
         web.get("/agents/pending/approve?all=yes").await.status,
         400,
@@ -131,7 +141,6 @@ async fn a_bulk_decision_covers_only_the_agents_that_were_shown() {
     );
     assert!(web.get("/agents/pending/approve?id=held-3").await.text.contains("1 agent already rejected"));
 
-    let mut viewer = sign_in_viewer(&world).await;
     let list = viewer.get("/agents/pending").await.text;
     assert!(list.contains("held-3") && !list.contains("Approve…"), "{list}");
     assert_eq!(viewer.get("/agents/pending/approve?id=held-3").await.status, 403);
@@ -148,16 +157,31 @@ async fn one_decision_discards_a_limited_amount_of_reports() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_appliance_default_does_not_replace_a_chosen_policy() {
+async fn the_appliance_default_applies_only_to_an_unused_database_without_a_policy() {
+    // A fresh test database is migrated but has no policy, like one whose first setup was interrupted.
+    let db = TestDb::fresh().await.unwrap();
+    let store = db.store().await.unwrap();
+    for (sql, expected) in [
+        ("INSERT INTO tagent (name, shard) VALUES ('a', 0)", NewAgentPolicy::Accept),
+        ("DELETE FROM tagent", NewAgentPolicy::Hold),
+        ("UPDATE tconfig SET value='refuse' WHERE token='new_agents'", NewAgentPolicy::Refuse),
+    ] {
+        db.execute(sql).await.unwrap();
+        hold_new_agents_by_default(&db.endpoint()).await.unwrap();
+        assert_eq!(store.settings().await.unwrap().new_agents, expected, "{sql}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_installation_with_a_user_accepts_new_agents_until_the_policy_is_changed() {
     let world = World::start().await;
+    world.password().await;
     let store = world.db.store().await.unwrap();
     let policy = async || store.settings().await.unwrap().new_agents;
-    assert_eq!(policy().await, NewAgentPolicy::Accept);
     hold_new_agents_by_default(&world.db.endpoint()).await.unwrap();
-    assert_eq!(policy().await, NewAgentPolicy::Hold);
+    assert_eq!(policy().await, NewAgentPolicy::Accept);
     assert_eq!(call(&world, "PATCH", "settings", json!({ "new_agents": "maybe" })).await.0, 400);
     ok(&world, "PATCH", "settings", json!({ "new_agents": "refuse" })).await;
-    hold_new_agents_by_default(&world.db.endpoint()).await.unwrap();
     assert_eq!(policy().await, NewAgentPolicy::Refuse);
 }
 

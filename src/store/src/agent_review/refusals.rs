@@ -1,0 +1,27 @@
+//! Events about requests that the console refuses before they reach a data server.
+
+use crate::batch::fenced;
+use crate::statements::statements;
+use crate::{CommitError, Store, Writer};
+
+statements! {
+    /// The aggregates yield a row even if the agent does not exist.
+    REFUSAL_EVENT = "INSERT INTO tevent (id_agent, id_group, utimestamp, event_type, severity, event) \
+        SELECT COALESCE(MAX(id_agent), 0), COALESCE(MAX(id_group), 0), ?, 'error', 3, ? FROM tagent WHERE name=?";
+}
+
+impl Store {
+    /// Raises a warning event, which belongs to the agent with this name if it exists.
+    pub async fn add_refusal_event(
+        &self,
+        w: &Writer,
+        agent: &str,
+        text: &str,
+        now: i64,
+    ) -> Result<(), CommitError> {
+        Ok(fenced!(self, w, "recording a refused request", |c| {
+            sqlx::query(REFUSAL_EVENT).bind(now).bind(text).bind(agent).execute(&mut *c).await?;
+            Ok(())
+        })?)
+    }
+}
