@@ -1,10 +1,10 @@
 //! The state shared by all request handlers.
 
 use crate::ConsoleConfig;
-use crate::auth::Db;
 use crate::auth::rate_limit::RateLimiter;
 use crate::auth::recent_commands::RecentCommands;
 use crate::auth::sessions::SessionCache;
+use crate::auth::{Db, Faults, LevelTracker, RevokedAgents};
 use crate::feature::Feature;
 use crate::health::Health;
 use crate::metrics::Metrics;
@@ -13,7 +13,7 @@ use elpis_node_api::NodeClient;
 use elpis_tls::CertResolver;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent password hash computations; each needs 19 MiB of memory.
@@ -30,6 +30,7 @@ pub(crate) struct App {
     pub(crate) db: Db,
     pub(crate) node: StatusClient,
     pub(crate) health: Health,
+    pub(crate) faults: Faults,
     pub(crate) sessions: SessionCache,
     pub(crate) limiter: RateLimiter,
     pub(crate) hash_permits: Semaphore,
@@ -53,6 +54,10 @@ pub(crate) struct App {
     pub(crate) recent_install_commands: RecentCommands,
     /// Counts requests with an unknown enrollment token.
     pub(crate) token_limiter: RateLimiter,
+    pub(crate) revoked_agents: RevokedAgents,
+    /// Wakes the task that converts the stored credentials.
+    pub(crate) encryption_changed: Notify,
+    level_tracker: LevelTracker,
     /// Text to show at the top of every page.
     pub(crate) notice: Option<String>,
     /// Cancels long-running tasks at shutdown.
@@ -73,6 +78,7 @@ impl App {
             db: Db::new(link.lease_guard()),
             node: StatusClient::new(config.socket.clone()),
             health: Health::default(),
+            faults: Faults::new(link.progress()),
             sessions: SessionCache::default(),
             limiter: RateLimiter::default(),
             hash_permits: Semaphore::new(MAX_CONCURRENT_HASHES),
@@ -86,6 +92,9 @@ impl App {
             agent_endpoint_file: config.custom_cert_dir.join(elpis_tls::custom_cert::AGENT_ENDPOINT_FILE),
             recent_install_commands: RecentCommands::default(),
             token_limiter: RateLimiter::default(),
+            revoked_agents: RevokedAgents::default(),
+            encryption_changed: Notify::new(),
+            level_tracker: LevelTracker::default(),
             notice: config.notice.clone(),
             update_url: config.update_url.clone(),
             emergency_dir: config.has_screen.then(|| config.data.clone()),
@@ -102,6 +111,11 @@ impl App {
     /// Returns the cluster time in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         self.link.cluster_now_ms()
+    }
+
+    /// Returns the cluster's compatibility level, or `None` while it is not known.
+    pub(crate) fn known_level(&self) -> Option<u16> {
+        self.level_tracker.level(&self.link.lease_guard())
     }
 
     /// Returns the number of open live page streams.

@@ -3,28 +3,37 @@
 
 mod agent_credentials;
 mod agent_files;
+mod audit_secrets;
 mod audit_sync;
 mod certificates;
 mod db;
 mod drill_runs;
+mod encryption;
 mod enrolled_agent;
 pub(crate) mod enrollment;
+mod faults;
 mod guard;
 pub(crate) mod password;
 pub(crate) mod rate_limit;
 pub(crate) mod recent_commands;
+mod revoked_agents;
+mod secret_file;
 pub(crate) mod secrets;
 pub(crate) mod sessions;
 pub(crate) mod sign_in;
 
 pub(crate) use agent_credentials::copy_agent_credentials;
 pub(crate) use agent_files::exchange_agent_files;
+pub(crate) use audit_secrets::erase_audit_secrets;
 pub(crate) use audit_sync::sync_cluster_audit;
 pub(crate) use certificates::sync_certificate;
 pub(crate) use db::Db;
 pub(crate) use drill_runs::count_drill_runs;
+pub(crate) use encryption::{LevelTracker, ROLLBACK_WINDOW_S, maintain_encryption};
 pub(crate) use enrolled_agent::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest};
+pub(crate) use faults::Faults;
 pub(crate) use guard::require_permission;
+pub(crate) use revoked_agents::RevokedAgents;
 pub(crate) use sessions::SessionUser;
 pub(crate) use sign_in::CsrfForm;
 
@@ -35,9 +44,9 @@ use aws_lc_rs::rand;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use elpis_monitor::channel::redact_target;
 use elpis_monitor::{Permission, Role};
 use elpis_node_api::{Method, NodeApiError};
+use elpis_store::secrets::redact_stored_target;
 use elpis_store::{
     Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, Scope, ScopedStore,
     Store,
@@ -152,7 +161,7 @@ impl Caller {
     pub(crate) async fn channels(&self, app: &App) -> Result<Vec<NotificationChannel>, ApiError> {
         let mut channels = self.store(app)?.channels().await?;
         if !self.can_change() {
-            channels.iter_mut().for_each(|channel| channel.target = redact_target(&channel.target));
+            channels.iter_mut().for_each(|channel| channel.target = redact_stored_target(&channel.target));
         }
         Ok(channels)
     }
@@ -161,7 +170,7 @@ impl Caller {
     pub(crate) async fn delivery(&self, app: &App) -> Result<DeliverySettings, ApiError> {
         let mut delivery = self.store(app)?.delivery_settings().await?;
         if !self.can_change() {
-            delivery.heartbeat = redact_target(&delivery.heartbeat);
+            delivery.heartbeat = redact_stored_target(&delivery.heartbeat);
         }
         Ok(delivery)
     }
@@ -177,10 +186,7 @@ impl Caller {
     }
 
     fn new_audit_context(&self) -> Result<AuditContext, ApiError> {
-        let mut key = [0; 16];
-        rand::fill(&mut key).map_err(|_| {
-            ApiError::internal("the system's random number generator failed; restart this machine")
-        })?;
+        let key = random_audit_key()?;
         let Principal { name, auth_method, address, .. } = self.principal.clone();
         Ok(AuditContext {
             user: name,
@@ -281,6 +287,15 @@ impl Caller {
         let Principal { name, auth_method: means, address, .. } = &self.principal;
         tracing::info!(user = %name, means, %address, operation = self.operation.name, done, "command executed");
     }
+}
+
+/// Returns a new idempotency key for an audit log entry.
+fn random_audit_key() -> Result<[u8; 16], ApiError> {
+    let mut key = [0; 16];
+    rand::fill(&mut key).map_err(|_| {
+        ApiError::internal("the system's random number generator failed; restart this machine")
+    })?;
+    Ok(key)
 }
 
 /// Sends a POST request to the node daemon and returns its response.

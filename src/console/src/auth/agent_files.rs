@@ -15,6 +15,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+const MIRROR_TASK: &str = "agent files";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Delay after the directory could not be updated.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -75,11 +76,10 @@ struct Mirror {
     hashes: Hashes,
 }
 
-/// Brings the directory up to date. Changes nothing while the database is unavailable, which the health check reports.
-async fn update(store: &Store, dir: &Path, mirror: Option<Mirror>) -> io::Result<Option<Mirror>> {
-    let Ok(revision) = store.agent_files_revision().await else { return Ok(mirror) };
+/// Brings the directory up to date. `revision` must have been read before this call.
+async fn update(store: &Store, dir: &Path, revision: String, mirror: Option<Mirror>) -> io::Result<Mirror> {
     let mut hashes = match (mirror, dir.to_owned()) {
-        (Some(mirror), _) if mirror.revision == revision => return Ok(Some(mirror)),
+        (Some(mirror), _) if mirror.revision == revision => return Ok(mirror),
         (Some(mirror), _) => mirror.hashes,
         (None, dir) => blocking(move || hash_directory(&dir)).await?,
     };
@@ -112,22 +112,37 @@ async fn update(store: &Store, dir: &Path, mirror: Option<Mirror>) -> io::Result
         };
         hashes.extend(blocking(write_batch).await?);
     }
-    Ok(Some(Mirror { revision, hashes }))
+    Ok(Mirror { revision, hashes })
 }
 
 async fn mirror_files(app: &App, dir: PathBuf) {
     let (mut mirror, mut reported_at) = (None, None);
+    let explain = |error: &dyn std::fmt::Display| {
+        format!(
+            "this node's Tentacle server may offer outdated configurations, because {} cannot be updated: {error}; \
+             check the free disk space and `elpis cluster status`",
+            dir.display()
+        )
+    };
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Ok(store) = app.db.store() else { continue };
-        match update(&store, &dir, mirror.take()).await {
-            Ok(updated) => mirror = updated,
+        let revision = match store.agent_files_revision().await {
+            Ok(revision) => revision,
+            // Every database failover causes this briefly, so it raises no event.
             Err(error) => {
-                let text = format!(
-                    "this node's Tentacle server may offer outdated configurations, because {} cannot be updated: \
-                     {error}; check the free disk space and `elpis cluster status`",
-                    dir.display()
-                );
+                app.faults.record(MIRROR_TASK, Err(explain(&error)));
+                continue;
+            }
+        };
+        match update(&store, &dir, revision, mirror.take()).await {
+            Ok(updated) => {
+                mirror = Some(updated);
+                app.faults.record(MIRROR_TASK, Ok(()));
+            }
+            Err(error) => {
+                let text = explain(&error);
+                app.faults.record(MIRROR_TASK, Err(text.clone()));
                 report(app, &mut reported_at, &text).await;
                 tokio::time::sleep(RETRY_DELAY).await;
             }

@@ -106,10 +106,13 @@ impl EnrolledAgent {
         let store = app.db.store()?;
         match store.identity_by_key(&request.key).await? {
             Some(identity) if !identity.is_revoked => Ok(EnrolledAgent { identity, request, store }),
-            Some(identity) => Err(unauthorized(format!(
-                "the identity of agent {:?} has been revoked; enroll it again with a command from Agents > Install",
-                identity.name
-            ))),
+            Some(identity) => {
+                super::revoked_agents::report_request(app, &identity.name, request.address).await;
+                Err(unauthorized(format!(
+                    "the identity of agent {:?} has been revoked; enroll it again with a command from Agents > Install",
+                    identity.name
+                )))
+            }
             None => Err(unauthorized(
                 "this agent's key is not enrolled in this cluster; enroll it with a command from Agents > Install",
             )),

@@ -1,19 +1,16 @@
 //! Requests that an enrollment token authorizes, and the cluster's keys for enrolled agents.
 
 use super::enrolled_agent::{SignedRequest, unauthorized};
+use super::secret_file::write_if_changed;
 use super::{Caller, Principal};
 use crate::app::App;
 use crate::http::error::ApiError;
 use crate::http::operation::Operation;
 use axum::http::StatusCode;
 use elpis_monitor::{Permission, Role};
-use elpis_node_api::atomic_file::write_atomic;
 use elpis_store::Secret;
 use elpis_store::enrollment::{Authority, EnrollAgent, Identity, Token, TokenState};
-use elpis_tls::custom_cert::FILE_MODE;
 use std::net::IpAddr;
-use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
@@ -82,19 +79,6 @@ pub(crate) async fn agent_authority(app: &App) -> Result<Authority, ApiError> {
         .ok_or_else(|| ApiError::unavailable("this cluster has no enrollment keys; create a token first"))
 }
 
-/// Returns whether the file had to be changed.
-fn write_if_changed(file: &Path, content: &str) -> std::io::Result<bool> {
-    static WRITING: Mutex<()> = Mutex::new(());
-    let _guard = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    if std::fs::read(file).is_ok_and(|current| current == content.as_bytes()) {
-        return Ok(false);
-    }
-    if let Some(dir) = file.parent() {
-        std::fs::create_dir_all(dir)?;
-    }
-    write_atomic(file, content.as_bytes(), FILE_MODE).map(|()| true)
-}
-
 /// Makes this node's console and Tentacle server present the cluster's certificate to enrolled agents.
 pub(crate) async fn install_endpoint_certificate(app: &App, authority: &Authority) -> Result<(), ApiError> {
     let (file, resolver) = (app.agent_endpoint_file.clone(), app.cert_resolver.clone());
@@ -114,39 +98,45 @@ pub(crate) async fn install_endpoint_certificate(app: &App, authority: &Authorit
     })
 }
 
-/// Installs the certificate, after creating the cluster's keys if they are missing. Does nothing while the database is
-/// unavailable, which the console reports elsewhere.
-async fn sync_endpoint_certificate(
+/// Returns the cluster's keys, after creating them if they are missing. Returns `None` while they cannot be created
+/// yet, in which case no agent is enrolled.
+async fn load_or_create_authority(
     app: &App,
     generate: fn() -> Result<Authority, ApiError>,
-) -> Result<(), ApiError> {
-    let Ok(store) = app.db.store() else { return Ok(()) };
-    let authority = match store.agent_authority().await {
-        Ok(Some(authority)) => authority,
-        Ok(None) if app.db.can_write() => {
-            let new = &generate()?;
-            app.db
-                .write(|store, writer| async move { store.ensure_agent_authority(&writer, new).await })
-                .await?
-        }
-        _ => return Ok(()),
-    };
-    install_endpoint_certificate(app, &authority).await
+) -> Result<Option<Authority>, ApiError> {
+    let existing = app.db.store()?.agent_authority().await?;
+    if existing.is_some() || !app.db.can_write() {
+        return Ok(existing);
+    }
+    let new = &generate()?;
+    match app.db.write(|store, writer| async move { store.ensure_agent_authority(&writer, new).await }).await
+    {
+        // The database is not migrated yet, which is normal during a rolling update.
+        Err(error) if error.status == StatusCode::CONFLICT => Ok(None),
+        created => created.map(Some),
+    }
 }
 
 /// Keeps this node's copy of the certificate in sync with the database until shutdown. The keys are created before any
 /// token needs them, so that the first token works on all nodes at once.
 pub(crate) async fn copy_endpoint_certificate(app: &App, generate: fn() -> Result<Authority, ApiError>) {
     let work = async {
-        let mut last_error = None;
         loop {
             tokio::time::sleep(SYNC_INTERVAL).await;
-            let error =
-                Box::pin(sync_endpoint_certificate(app, generate)).await.err().map(|error| error.message);
-            if let Some(why) = error.as_ref().filter(|_| error != last_error) {
-                tracing::warn!(why, "cannot install the certificate for enrolled agents");
+            // The health check reports a console that has no database yet.
+            if app.db.check_connected().is_err() {
+                continue;
             }
-            last_error = error;
+            let result = match Box::pin(load_or_create_authority(app, generate)).await {
+                Ok(Some(authority)) => {
+                    install_endpoint_certificate(app, &authority).await.map_err(|error| error.message)
+                }
+                Ok(None) => Ok(()),
+                Err(error) => {
+                    Err(format!("cannot load the certificate for enrolled agents: {}", error.message))
+                }
+            };
+            app.faults.record("agent certificate", result);
         }
     };
     app.stop.run_until_cancelled(work).await;

@@ -117,6 +117,40 @@ async fn an_identity_lasts_until_it_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_request_signed_by_a_revoked_agent_raises_an_event_and_only_once() {
+    let world = World::start().await;
+    let (token, agents) = (create_token(&world, json!({ "uses": 2 })).await, [Agent::new(), Agent::new()]);
+    for (agent, name) in agents.iter().zip(["web-1", "web-2"]) {
+        assert_response(&agent.enroll(&world, &token, name).await, 200, name);
+        ok(&world, "POST", &format!("enrollment/identities/{name}/revoke"), Value::Null).await;
+    }
+    let create = "INSERT INTO tagent (id_agent, name, id_group, shard) VALUES (7, 'web-1', 10, 0)";
+    world.db.execute(create).await.unwrap();
+    let sql =
+        "SELECT id_agent, id_group, severity, event FROM tevent WHERE event_type='error' ORDER BY id_event";
+    let events = async || world.db.rows(sql).await.unwrap();
+
+    assert_response(&Agent::new().check_in(&world).await, 401, "not enrolled");
+    let header = request::authorization(&agents[0].0, "POST", CHECK_IN_PATH, b"another body");
+    let mut web = WebClient::open(&world).await;
+    let response = web.send("POST", CHECK_IN_PATH, "{}", &[("authorization", &header)]).await;
+    assert_response(&response, 401, "signature");
+    assert_eq!(events().await, [""; 0]);
+
+    for agent in &agents {
+        let path = format!("{REPORTS_PREFIX}a.1.data");
+        assert_response(&agent.send(&world, "PUT", &path, "").await, 401, "revoked");
+        assert_response(&agent.check_in(&world).await, 401, "revoked");
+    }
+    let events = events().await;
+    let starts: Vec<_> = events.iter().map(|event| event.split(" are rejected").next().unwrap()).collect();
+    assert_eq!(
+        starts,
+        ["7|10|3|Requests of agent 'web-1' from 127.0.0.1", "0|0|3|Requests of agent 'web-2' from 127.0.0.1"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_enrolls_only_within_its_scope() {
     let world = World::start().await;
     for (field, value) in
@@ -172,6 +206,9 @@ async fn a_report_is_acknowledged_only_once_it_is_in_the_spool() {
     assert_response(&Agent::new().send(&world, "PUT", &path, &signed).await, 401, "not enrolled");
     let foreign = String::from_utf8(report::sign(xml.replace("web-1", "db-1").as_bytes(), &agent.0)).unwrap();
     assert_response(&agent.send(&world, "PUT", &path, &foreign).await, 400, "is enrolled as");
+    let malformed = report::sign(b"<agent_data agent_name='web-1'><module></agent_data>", &agent.0);
+    let malformed = String::from_utf8(malformed).unwrap();
+    assert_response(&agent.send(&world, "PUT", &path, &malformed).await, 400, "not well-formed");
     let header = request::authorization(&agent.0, "PUT", &path, b"another body");
     let mut web = WebClient::open(&world).await;
     assert_response(&web.send("PUT", &path, &signed, &[("authorization", &header)]).await, 401, "signature");
@@ -186,8 +223,9 @@ async fn a_report_is_acknowledged_only_once_it_is_in_the_spool() {
         let message = String::from_utf8(message).unwrap();
         let (header, content) = message.split_once('\n').unwrap();
         assert_eq!(content, signed);
-        let version = &serde_json::from_str::<Value>(header).unwrap()["version"];
-        let reply = format!("{}\n", json!({ "version": version, "body": ["Stored"] }));
+        let header: Value = serde_json::from_str(header).unwrap();
+        assert_eq!(header["body"]["replication"], "BestEffort");
+        let reply = format!("{}\n", json!({ "version": header["version"], "body": ["Stored"] }));
         stream.write_u32(u32::try_from(reply.len()).unwrap()).await.unwrap();
         stream.write_all(reply.as_bytes()).await.unwrap();
     };
@@ -224,6 +262,14 @@ async fn the_install_page_shows_the_command_and_waits_for_data() {
     );
     world.db.execute(&contact).await.unwrap();
     assert_response(&web.get(path).await, 200, "sent data");
+    assert_response(&web.get("/agents/identities").await, 200, ">reporting<");
+    world.db.execute("UPDATE tagent_identity SET enrolled_at=enrolled_at-86400").await.unwrap();
+    world.db.execute("UPDATE tagent_contact SET utimestamp=utimestamp-7230").await.unwrap();
+    let page = web.get("/agents/identities").await.text;
+    assert!(page.contains(">not reporting<") && page.contains(">2 h 00 min<"), "{page}");
+    assert_eq!(ok(&world, "GET", "enrollment/identities", Value::Null).await[0]["reporting"], false);
+    world.db.execute("UPDATE tagent SET `interval`=7200").await.unwrap();
+    assert_eq!(ok(&world, "GET", "enrollment/identities", Value::Null).await[0]["reporting"], true);
 
     let revoke = "/agents/identities/%3Cb%3E%2F1/revoke";
     assert_response(&web.get("/agents/identities").await, 200, revoke);
