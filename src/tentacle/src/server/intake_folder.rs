@@ -230,7 +230,8 @@ async fn take_reports(
     }
 }
 
-/// Watches the folder until `stop` is cancelled.
+/// Watches the folder until `stop` is cancelled. The number of consecutive failed scans is published as the service's
+/// `write_errors`. A health error would be wrong, because it moves the node's shards away.
 pub(super) async fn watch(folder: IntakeFolder, shared: Arc<Shared>, stop: CancellationToken) {
     let scanner = Arc::new(tokio::sync::Mutex::new(Scanner {
         folder: folder.clone(),
@@ -240,9 +241,12 @@ pub(super) async fn watch(folder: IntakeFolder, shared: Arc<Shared>, stop: Cance
         queue: Vec::new(),
         problem: None,
     }));
-    let mut noticed_at = None::<Instant>;
+    let (mut noticed_at, mut failed_scans) = (None::<Instant>, 0);
     while let Some(result) = stop.run_until_cancelled(take_reports(&shared, &scanner)).await {
-        if let Some(problem) = result.unwrap_or_else(|error| Some(error.to_string()))
+        let problem = result.unwrap_or_else(|error| Some(error.to_string()));
+        failed_scans = if problem.is_some() { failed_scans + 1 } else { 0 };
+        shared.config.progress.update_metrics(|metrics| metrics.write_errors = Some(failed_scans));
+        if let Some(problem) = problem
             && noticed_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL)
         {
             let text = format!("reports stay in the intake folder {}: {problem}", folder.path.display());

@@ -151,6 +151,12 @@ async fn moves_reports_from_the_intake_folder_into_the_spool() {
     let (map, stop) = (watch::Sender::new(map_of(&[&server], 1, 1)), CancellationToken::new());
     server.start(1, &map, &stop);
     assert!(received.recv().await.unwrap().contains("No such file or directory"));
+    let failed_scans = || {
+        let mut count = None;
+        server.config.progress.update_metrics(|metrics| count = metrics.write_errors);
+        count
+    };
+    assert!(failed_scans() > Some(0));
     std::fs::create_dir(&path).unwrap();
     std::fs::write(path.join("partial.1.data"), "<").unwrap();
     std::fs::write(path.join("a.2.data"), "<a>").unwrap();
@@ -158,6 +164,29 @@ async fn moves_reports_from_the_intake_folder_into_the_spool() {
     let entries = server.spool().entries(5).unwrap();
     assert_eq!((entries.len(), server.spool().read(&entries[0]).unwrap().content), (1, b"<a>".to_vec()));
     assert!(path.join("partial.1.data").exists());
+    assert_eq!(failed_scans(), Some(0));
+    stop.cancel();
+}
+
+#[tokio::test]
+async fn a_local_report_without_a_replica_counts_as_stored_only_with_best_effort() {
+    use crate::sync::{FetchedFile, StoreOutcome};
+    // The map lists b as live, but it does not run.
+    let (mut a, b) = (prepare("a"), prepare("b"));
+    let socket = a.folder.path().join("intake.sock");
+    a.config.intake_socket = Some(socket.clone());
+    let (map, stop) = (watch::Sender::new(map_of(&[&a, &b], 1, 1)), CancellationToken::new());
+    a.start(1, &map, &stop);
+    wait_until("the intake socket", || std::os::unix::net::UnixStream::connect(&socket).is_ok()).await;
+    let store = async |name: &str, replication| {
+        let files = [FetchedFile { name: name.into(), content: name.into() }];
+        store_in_spool(&socket, a.address.ip(), &files, replication).await.unwrap()
+    };
+    assert!(matches!(store("a.1.data", Replication::BestEffort).await[..], [StoreOutcome::Stored]));
+    let entries = a.spool().entries(5).unwrap();
+    assert_eq!((entries.len(), a.spool().read(&entries[0]).unwrap().content), (1, b"a.1.data".to_vec()));
+    let required = store("a.2.data", Replication::Required).await;
+    assert!(matches!(&required[..], [StoreOutcome::Failed(why)] if why.contains("replica")));
     stop.cancel();
 }
 

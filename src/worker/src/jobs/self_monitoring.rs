@@ -4,6 +4,7 @@
 //! and then records the time in its state row. That time proves that results are being stored: consoles, the heartbeat and
 //! each node's [`outage`] notifier read it.
 
+mod encryption;
 mod gap;
 mod ingest;
 mod job_metrics;
@@ -99,11 +100,14 @@ impl SelfMonitoring {
             return Err("not all nodes have reported to the master yet".into());
         }
         let operations = read_operations(&run.store, run.now_ms().div_euclid(1000)).await;
+        let summary = run.store.encryption_summary().await;
+        let summary = summary.map_err(|error| format!("Cannot read this metric: {error}"));
         let now = run.now_ms().div_euclid(1000);
         let mut report = Report::new(now, &state.timers);
         nodes::measure(&mut report, &status, errors);
         let job_errors =
             job_metrics::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
+        encryption::measure(&mut report, &summary, run.link.lease_guard().lease().level);
         // A read error fails the report, because omitting the remotes' modules would resolve their alerts.
         sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
         let Report { timers, measurements, .. } = report;
@@ -181,6 +185,7 @@ async fn read_operations(store: &Store, now: i64) -> Operations {
         is_archiving_enabled: unreadable(store.history_settings().await.map(|history| history.enabled)),
         undelivered: unreadable(store.undelivered_counts(now).await),
         limit_hits: unreadable(store.limit_hits(now).await),
+        pending_agents: unreadable(store.count_undecided_agents().await),
         invalid_rules: unreadable(read_invalid_rules(store).await),
     }
 }

@@ -1,4 +1,4 @@
-//! The modules for jobs, backups, archiving, alerting and the limits on reports. Performs no I/O.
+//! The modules for jobs, backups, archiving, alerting and the admission of reports. Performs no I/O.
 
 use super::report::{Report, boolean, capped, numeric, round_to_tenths};
 use super::status::ClusterStatus;
@@ -19,6 +19,8 @@ const OVERDUE_S: i64 = 120;
 const FAILOVER_S: i64 = 30;
 /// Seconds that notifications may be undeliverable before the module is critical: an operator may be fixing a channel.
 const DELIVERY_GRACE_S: i64 = 60;
+/// Seconds for which agents may wait for approval before the module is critical.
+const APPROVAL_GRACE_S: i64 = 3600;
 const ARCHIVING_JOB: &str = "history";
 
 /// State of the cluster's background work, as read from the database. An `Err` holds the reason why a value
@@ -32,6 +34,8 @@ pub(super) struct Operations {
     pub(super) is_archiving_enabled: Result<bool, String>,
     pub(super) undelivered: Result<Vec<UndeliveredCount>, String>,
     pub(super) limit_hits: Result<Vec<LimitHit>, String>,
+    /// The number of agents that wait for approval.
+    pub(super) pending_agents: Result<u64, String>,
     /// Names of the enabled rules whose condition cannot be parsed.
     pub(super) invalid_rules: Result<Vec<String>, String>,
 }
@@ -91,7 +95,32 @@ pub(super) fn measure(
     undelivered(report, &operations.undelivered);
     invalid_rules(report, &operations.invalid_rules);
     limits(report, &operations.limit_hits);
+    pending_agents(report, &operations.pending_agents);
     errors
+}
+
+fn pending_agents(report: &mut Report<'_>, count: &Result<u64, String>) {
+    let description =
+        "Agents that wait for approval. Without thresholds, any is a warning, and critical after an hour";
+    let definition = numeric("Pending agents".to_owned(), description, "", ("", ""));
+    let count = match count {
+        Ok(count) => *count,
+        Err(why) => {
+            // A failed read must not restart the hour.
+            report.keep_timer(&definition.name);
+            return report.add_unreadable(definition, why, false);
+        }
+    };
+    let status = match count {
+        0 => Status::Normal,
+        _ if report.duration_s(&definition.name) < APPROVAL_GRACE_S => Status::Warning,
+        _ => Status::Critical,
+    };
+    let note =
+        if count > 0 { "Not monitored yet. Approve or reject them under Agents > Pending" } else { "" };
+    let observation =
+        Observation::Value { value: count as f64, default_status: Some(status), max_status: None };
+    report.add(definition, observation, note);
 }
 
 fn limits(report: &mut Report<'_>, hits: &Result<Vec<LimitHit>, String>) {

@@ -103,12 +103,19 @@ impl NodeModules<'_, '_> {
         for role in Role::ALL.into_iter().filter(|role| self.node.runs(*role)) {
             has_failed |= self.service(role);
         }
+        // A disabled console still writes the files that the Tentacle server needs.
+        let has_console_error =
+            self.node.health(Role::Console).is_some_and(|health| !health.error.is_empty());
+        if has_console_error && !self.node.runs(Role::Console) && self.node.runs(Role::TentacleServer) {
+            has_failed |= self.service(Role::Console);
+        }
         has_failed |= self.replication();
         self.disk_space();
         let spool = "Age of the oldest agent report that is not stored yet";
         self.lag(Role::TentacleServer, numeric(self.name("spool backlog"), spool, "s", ("60..", "300..")));
         let checks = "Delay of the most overdue network check";
         self.lag(Role::NetworkServer, numeric(self.name("check lag"), checks, "s", ("30..", "120..")));
+        self.intake_folder();
         self.write_errors(errors);
         self.certificate();
         has_failed
@@ -241,6 +248,21 @@ impl NodeModules<'_, '_> {
         let is_draining = seconds >= BACKLOG_S && self.report.duration_s(&definition.name) < BACKLOG_GRACE_S;
         let max_status = (is_draining || self.in_maintenance).then_some(Status::Normal);
         self.report.add(definition, capped(seconds, max_status), "");
+    }
+
+    /// Only a Tentacle server with an intake folder reports `write_errors`: its consecutive failed scans.
+    fn intake_folder(&mut self) {
+        let Some(failed_scans) = self.metric(Role::TentacleServer, |metrics| metrics.write_errors) else {
+            return;
+        };
+        let error = (failed_scans > 0).then(|| {
+            "Reports stay in the intake folder. The cluster event `intake folder failed` and the Tentacle server's \
+             log give the reason"
+                .to_owned()
+        });
+        let definition =
+            boolean(self.name("intake folder"), "Whether all reports in the intake folder can be taken");
+        self.report.add_check(definition, error, SERVICE_GRACE_S, self.in_maintenance);
     }
 
     fn write_errors(&mut self, errors: &mut ErrorCounters) {

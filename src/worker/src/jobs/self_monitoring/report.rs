@@ -60,6 +60,11 @@ impl<'a> Report<'a> {
         self.now - since
     }
 
+    /// Keeps the timer of a condition that cannot be observed now, if it is running.
+    pub(super) fn keep_timer(&mut self, condition: &str) {
+        self.timers.extend(self.previous.get(condition).map(|since| (condition.to_owned(), *since)));
+    }
+
     pub(super) fn add(&mut self, definition: Definition, observation: Observation, note: &str) {
         self.measurements.push(Measurement {
             definition,

@@ -1,5 +1,6 @@
 //! Tests of the module statuses that an operator sees in each state of the cluster.
 
+use super::encryption;
 use super::gap::Gap;
 use super::job_metrics::{self, BackupAge, JobErrors, Operations};
 use super::nodes::{self, ErrorCounters};
@@ -11,7 +12,8 @@ use elpis_monitor::self_monitoring::Observation;
 use elpis_monitor::{
     Agent, AgentId, Context, GlobalSettings, Module, ModuleState, Severity, Status, Threshold,
 };
-use elpis_store::{INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
+use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
+use elpis_store::{EncryptionSummary, INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -44,6 +46,10 @@ struct Cluster {
     now: i64,
     status: Value,
     operations: Operations,
+    encryption: EncryptionSummary,
+    /// Whether a console keeps `encryption` up to date.
+    is_encryption_checked: bool,
+    level: u16,
     timers: Timers,
     job_errors: JobErrors,
     counters: ErrorCounters,
@@ -67,7 +73,11 @@ impl Cluster {
                 undelivered: Ok(Vec::new()),
                 invalid_rules: Ok(Vec::new()),
                 limit_hits: Ok(Vec::new()),
+                pending_agents: Ok(0),
             },
+            encryption: EncryptionSummary { has_active_key: true, ..EncryptionSummary::default() },
+            is_encryption_checked: true,
+            level: ENCRYPTED_SECRETS_LEVEL,
             timers: Timers::new(),
             job_errors: JobErrors::new(),
             counters: ErrorCounters::default(),
@@ -109,6 +119,10 @@ impl Cluster {
         nodes::measure(&mut report, &status, &mut self.counters);
         self.job_errors =
             job_metrics::measure(&mut report, &status, &self.operations, &SCHEDULES, &self.job_errors);
+        if self.is_encryption_checked {
+            self.encryption.checked_at = self.now;
+        }
+        encryption::measure(&mut report, &Ok(Some(self.encryption.clone())), self.level);
         let Report { timers, measurements, .. } = report;
         self.timers = timers;
         for definition in measurements.iter().map(|measurement| &measurement.definition) {
@@ -242,6 +256,77 @@ fn each_fault_of_a_node_is_reported_by_its_own_module() {
         *cluster.node(2) = node(2);
         assert_eq!(cluster.run_for(5), NONE, "{path}");
     }
+}
+
+#[test]
+fn a_stuck_intake_folder_is_critical_on_a_node_that_has_one() {
+    let mut cluster = Cluster::new(3);
+    for (failed_scans, seconds, expected) in [
+        (0, 60, &NONE[..]),
+        (1, 15, &NONE[..]),
+        (20, 15, &["critical Node n2: intake folder"][..]),
+        (0, 5, &NONE[..]),
+    ] {
+        cluster.node(2)["service_health"]["tentacle-server"]["metrics"]["write_errors"] = json!(failed_scans);
+        assert_eq!(cluster.run_for(seconds), expected);
+    }
+    assert!(!cluster.modules.contains_key("Node n1: intake folder"));
+}
+
+#[test]
+fn a_disabled_console_is_critical_if_it_cannot_write_the_files_for_agents() {
+    let mut cluster = Cluster::new(3);
+    cluster.node(2)["roles_off"] = json!(["console"]);
+    assert_eq!(cluster.run_for(60), NONE);
+    cluster.node(2)["service_health"]["console"]["error"] = json!("the disk is read-only");
+    assert_eq!(cluster.run_for(60), ["critical Node n2: console"]);
+    assert!(cluster.state("Node n2: console").last_error.contains("read-only"));
+    cluster.node(2)["service_health"]["console"]["error"] = json!("");
+    assert_eq!(cluster.run_for(5), NONE);
+}
+
+#[test]
+fn pending_agents_are_a_warning_and_critical_after_an_hour() {
+    let mut cluster = Cluster::new(3);
+    cluster.operations.pending_agents = Ok(2);
+    assert_eq!(cluster.run_for(3600), ["warning Pending agents"]);
+    assert_eq!(cluster.run_for(5), ["critical Pending agents"]);
+    cluster.operations.pending_agents = Err("timed out".into());
+    assert_eq!(cluster.run_for(40), ["critical Pending agents", "unknown Pending agents"]);
+    cluster.operations.pending_agents = Ok(1);
+    assert_eq!(cluster.run_for(5), ["critical Pending agents"]);
+    cluster.operations.pending_agents = Ok(0);
+    assert_eq!(cluster.run_for(5), NONE);
+}
+
+#[test]
+fn unusable_credentials_are_critical_at_once_and_a_stuck_conversion_after_a_while() {
+    let on = || EncryptionSummary { has_active_key: true, ..EncryptionSummary::default() };
+    let (new, old) = (ENCRYPTED_SECRETS_LEVEL, ENCRYPTED_SECRETS_LEVEL - 1);
+    for (summary, level, grace_s, note) in [
+        (EncryptionSummary { unreadable_values: 2, ..on() }, new, 0, "cannot be decrypted: 2"),
+        (EncryptionSummary { is_active_key_unreadable: true, ..on() }, new, 0, "elpis secret recover"),
+        (on(), old, 0, "elpis secret decrypt"),
+        (on(), 0, 60, "elpis secret decrypt"),
+        (EncryptionSummary { unconverted: 3, ..on() }, new, 900, "not converted yet: 3"),
+        (EncryptionSummary { error: "no such table".into(), ..on() }, new, 900, "no such table"),
+    ] {
+        let mut cluster = Cluster::new(3);
+        (cluster.encryption, cluster.level) = (summary, level);
+        assert_eq!(cluster.run_for(grace_s), NONE, "{note}");
+        assert_eq!(cluster.run_for(5), ["critical Credential encryption"], "{note}");
+        assert!(cluster.state("Credential encryption").last_error.contains(note), "{note}");
+        (cluster.encryption, cluster.level) = (EncryptionSummary::default(), old);
+        assert_eq!(cluster.run_for(5), NONE, "an old node is no problem without encryption");
+    }
+}
+
+#[test]
+fn an_outdated_encryption_summary_is_unknown() {
+    let mut cluster = Cluster::new(3);
+    cluster.is_encryption_checked = false;
+    assert_eq!(cluster.run_for(1795), NONE);
+    assert_eq!(cluster.run_for(60), ["unknown Credential encryption"]);
 }
 
 #[test]
