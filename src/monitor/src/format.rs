@@ -110,8 +110,11 @@ impl Module {
     }
 }
 
-/// Formats a size in bytes, such as `3.1 MiB`.
+/// Formats a size in bytes, such as `512 B` or `3.1 MiB`.
 pub fn format_size(bytes: f64) -> String {
+    if bytes.abs() < 1024.0 {
+        return format!("{bytes:.0} B");
+    }
     let (mut amount, mut unit) = (bytes / 1024.0, "KiB");
     for larger in ["MiB", "GiB", "TiB"] {
         if amount >= 1024.0 {
@@ -154,9 +157,15 @@ mod tests {
 
     #[test]
     fn formats_sizes() {
-        for (bytes, text) in
-            [(0.0, "0.0 KiB"), (5e4, "49 KiB"), (3.2e6, "3.1 MiB"), (5e12, "4.5 TiB"), (5e15, "4547 TiB")]
-        {
+        for (bytes, text) in [
+            (0.0, "0 B"),
+            (1023.0, "1023 B"),
+            (1024.0, "1.0 KiB"),
+            (5e4, "49 KiB"),
+            (3.2e6, "3.1 MiB"),
+            (5e12, "4.5 TiB"),
+            (5e15, "4547 TiB"),
+        ] {
             assert_eq!(format_size(bytes), text);
         }
     }
