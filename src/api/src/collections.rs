@@ -1,5 +1,6 @@
 //! Files that the cluster distributes to agents.
 
+use elpis_monitor::format::count_of;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,38 @@ pub struct CollectionContent {
     pub sha256: String,
     /// The content, in Base64; null for users who may not manage collections.
     pub content: Option<String>,
+}
+
+/// The agents whose configuration names a file's collection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FileUsage {
+    /// Their number.
+    pub agents: u64,
+    /// The names of the first 10, sorted.
+    pub agent_names: Vec<String>,
+}
+
+impl FileUsage {
+    /// Describes the agents, such as `12 agents (db-1, db-2 and 10 more)`.
+    pub fn describe(&self) -> String {
+        let (count, names) = (count_of(self.agents, "agent"), self.agent_names.join(", "));
+        match self.agents.saturating_sub(self.agent_names.len() as u64) {
+            _ if self.agents == 0 => "no agent".to_owned(),
+            0 => format!("{count} ({names})"),
+            more => format!("{count} ({names} and {more} more)"),
+        }
+    }
+}
+
+/// The result of deleting an active file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DeletedCollectionFile {
+    /// The file, as `COLLECTION/NAME`.
+    pub deleted: String,
+    /// The agents that remove the file. Their modules that need it will fail.
+    pub used_by: FileUsage,
 }
 
 /// Whether uploads need a second user's approval.

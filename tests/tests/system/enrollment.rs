@@ -41,6 +41,9 @@ fn enrolled_agent_reports_fails_over_and_is_configured_remotely() {
 
     dev.run(&["agent", "identity", "revoke", NAME]);
     dev.wait_until("the agent logs its revocation", TIMEOUT, || dev.read("agent/log").contains("revoked"));
+
+    let deletion = dev.run(&["agent", "collection", "delete", "tools", "answer.sh", "--yes"]);
+    assert!(deletion.contains("deleting file tools/answer.sh, used by "), "{deletion}");
 }
 
 /// Runs the command without its final `sudo sh`, which would install the agent on this machine.

@@ -2,6 +2,7 @@
 
 mod api;
 mod page;
+mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
@@ -11,8 +12,8 @@ use axum::routing::{get, post};
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
 use elpis_api::agent_config::ApproveUploadRequest;
 use elpis_api::collections::{
-    CollectionApproval, CollectionContent, CollectionFile, CollectionFileQuery, SetApprovalRequest,
-    UploadFileRequest,
+    CollectionApproval, CollectionContent, CollectionFile, CollectionFileQuery, DeletedCollectionFile,
+    FileUsage, SetApprovalRequest, UploadFileRequest,
 };
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_monitor::Permission::{ManageCollections, Read};
@@ -59,11 +60,14 @@ operations! {
         ManageCollections, api::approve, file_in_path, "Approve a file that another user has uploaded")
         .body::<ApproveUploadRequest>().response::<Changes>();
     REJECT = op!("agent collection reject", POST "/api/v1/collections/{collection}/files/{name}/reject",
-        ManageCollections, api::delete, file_in_path, "Delete a file that awaits approval")
+        ManageCollections, api::reject, file_in_path, "Delete a file that awaits approval")
         .response::<Deleted>();
     DELETE = op!("agent collection delete", DELETE "/api/v1/collections/{collection}/files/{name}", ManageCollections,
-        api::delete, file_in_path, "Delete an active file of a collection")
-        .response::<Deleted>();
+        api::delete, file_in_path, "Delete an active file of a collection, and list the agents that used it")
+        .response::<DeletedCollectionFile>();
+    USAGE = op!("agent collection usage", GET "/api/v1/collections/{collection}/files/{name}/usage", Read, api::usage,
+        file_in_path, "List the agents that use an active file of a collection")
+        .response::<FileUsage>();
     APPROVAL = op!("agent collection approval show", GET "/api/v1/collections/approval", Read, api::approval, NO_PARAMS,
         "Show whether uploads to collections need a second user's approval")
         .response::<CollectionApproval>();

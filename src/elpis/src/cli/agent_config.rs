@@ -121,7 +121,13 @@ pub(crate) enum CollectionCommand {
     /// Delete a file that awaits approval
     Reject(CollectionFileName),
     /// Delete an active file; agents that use the collection remove it
-    Delete(CollectionFileName),
+    Delete {
+        #[command(flatten)]
+        file: CollectionFileName,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
     /// Show or change whether uploads need a second user's approval
     Approval {
         /// Switching approval off takes this command from two users

@@ -130,7 +130,7 @@ async fn agent_filter(cluster: &ClusterClient, key: Option<String>) -> Result<Op
 }
 
 /// Prints what is about to be deleted. In a terminal, prompts for confirmation unless `yes` is set.
-fn confirm_deletion(description: &str, yes: bool) -> Result<()> {
+pub(super) fn confirm_deletion(description: &str, yes: bool) -> Result<()> {
     let description = output::sanitize(description);
     if yes || !std::io::stdin().is_terminal() {
         eprintln!("deleting {description}");

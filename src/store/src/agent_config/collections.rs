@@ -1,4 +1,4 @@
-//! File collections, and their approval by a second user. A collection exists while it has a file.
+//! The files of collections. A collection exists while it has a file.
 
 use super::{lock, publish};
 use crate::agent_files::{self, NewFile};
@@ -10,7 +10,6 @@ use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError};
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
 use elpis_agent_protocol::sha256_hex;
-use elpis_monitor::normalize_name;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
 
@@ -22,12 +21,13 @@ const MAX_TOTAL_BYTES: u64 = 256 << 20;
 const KIND: &str = "collection file";
 
 statements! {
-    POLICY = "SELECT approval_required, disable_requested_by FROM tcollection_policy WHERE id=1";
-    SET_POLICY = "UPDATE tcollection_policy SET approval_required=?, disable_requested_by=? WHERE id=1";
     FILES = "SELECT CAST(f.collection AS CHAR), CAST(f.name AS CHAR), f.pending, f.sha256, f.size, f.uploader, f.approver, \
         f.utimestamp, COALESCE(u.agents, 0) FROM tcollection_file f LEFT JOIN (SELECT collection, COUNT(*) AS agents \
         FROM tagent_collection GROUP BY collection) u ON u.collection=f.collection ORDER BY f.collection, f.name, f.pending";
     CONTENT = "SELECT content FROM tcollection_file WHERE collection=? AND name=? AND pending=?";
+    USAGE = "SELECT CAST(agent_name AS CHAR), COUNT(*) OVER () FROM tagent_collection WHERE collection=? \
+        ORDER BY agent_name LIMIT ?";
+    IS_ACTIVE = "SELECT COUNT(*) FROM tcollection_file WHERE collection=? AND name=? AND pending=0";
     AGENT_CONTENT = "SELECT f.content FROM tagent_config c JOIN tagent_collection a ON a.agent_name=c.agent_name \
         JOIN tcollection_file f ON f.collection=a.collection \
         WHERE c.agent_name=? AND c.disabled=0 AND f.pending=0 AND f.sha256=? LIMIT 1";
@@ -35,39 +35,6 @@ statements! {
         VALUES (?,?,1,?,?,?,?,?)";
     ACTIVATE = "UPDATE tcollection_file SET pending=0, approver=? WHERE collection=? AND name=? AND pending=1";
     DELETE_FILE = "DELETE FROM tcollection_file WHERE collection=? AND name=? AND pending=?";
-}
-
-/// Whether uploads need a second user's approval.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ApprovalPolicy {
-    /// Whether they do.
-    pub is_required: bool,
-    /// The user who has asked to switch approval off, which another user must confirm; empty = nobody.
-    pub disable_requested_by: String,
-}
-
-impl ApprovalPolicy {
-    pub(super) fn from_row((required, disable_requested_by): (u8, String)) -> ApprovalPolicy {
-        ApprovalPolicy { is_required: required != 0, disable_requested_by }
-    }
-
-    /// Returns the policy after `user` has asked to switch approval on or off.
-    fn after_request(&self, is_required: bool, user: &str) -> ApprovalPolicy {
-        let requester = &self.disable_requested_by;
-        let is_confirmed = !requester.is_empty() && !is_same_user(requester, user);
-        match !is_required && self.is_required && !is_confirmed {
-            true => ApprovalPolicy { is_required: true, disable_requested_by: user.to_owned() },
-            false => ApprovalPolicy { is_required, disable_requested_by: String::new() },
-        }
-    }
-
-    fn describe(&self) -> String {
-        match (self.is_required, self.disable_requested_by.as_str()) {
-            (false, _) => "off".to_owned(),
-            (true, "") => "on".to_owned(),
-            (true, user) => format!("on; {user} has asked to switch it off"),
-        }
-    }
 }
 
 /// A file of a collection, without its content. A pending file can exist beside the active one of the same name.
@@ -101,10 +68,6 @@ impl StoredFile {
             ..AuditChange::new(action, KIND, 0, &format!("{}/{}", self.collection, self.name))
         }
     }
-}
-
-fn is_same_user(one: &str, other: &str) -> bool {
-    normalize_name(one) == normalize_name(other)
 }
 
 /// Returns whether a collection can have this name. With 32 hex digits, its `.md5` file could be that of an agent.
@@ -309,7 +272,7 @@ impl Command for ApproveCollectionFile {
         let file = find(&files, collection, name, true).ok_or_else(|| not_found(collection, name, true))?;
         let problem = if !file.sha256.eq_ignore_ascii_case(sha256) {
             "the pending file has another SHA-256 hash and may have been replaced; review it again"
-        } else if policy.is_required && is_same_user(&file.uploader, approver) {
+        } else if !policy.allows_approval(&file.uploader, approver) {
             "you uploaded this file, so another user must approve it"
         } else {
             let replaced = activate(c, &files, (file, approver), now).await?;
@@ -350,42 +313,7 @@ impl Command for DeleteCollectionFile {
     }
 }
 
-/// Switches approval by a second user on, or asks to switch it off, which takes two users. Returns the new policy.
-#[derive(Clone, Debug)]
-pub struct SetCollectionApproval {
-    /// Whether approval should be required.
-    pub is_required: bool,
-    /// The name of the user.
-    pub user: String,
-}
-
-impl Command for SetCollectionApproval {
-    type Output = ApprovalPolicy;
-    const DESCRIPTION: &'static str = "changing the approval of collections";
-
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<ApprovalPolicy>, TxAbort> {
-        let before = lock(c).await?;
-        let after = before.after_request(self.is_required, &self.user);
-        if after == before {
-            return Ok(Applied { output: after, affected: Vec::new() });
-        }
-        sqlx::query(SET_POLICY).bind(after.is_required).bind(&after.disable_requested_by).execute(c).await?;
-        let changes = vec![("approval".to_owned(), before.describe(), after.describe())];
-        let change = AuditChange::new(AuditAction::Changed, "settings", 0, "collections");
-        Ok(Applied::single(after, AuditChange { changes, ..change }))
-    }
-}
-
 impl Store {
-    /// Returns whether uploads need a second user's approval.
-    pub async fn collection_policy(&self) -> Result<ApprovalPolicy, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the approval of collections", |c| {
-            let row = or_default_before_migration(sqlx::query_as(POLICY).fetch_optional(c).await)?;
-            Ok(row.map(ApprovalPolicy::from_row).unwrap_or_default())
-        })
-    }
-
     /// Returns the files of all collections, sorted by collection and name.
     pub async fn collection_files(&self) -> Result<Vec<StoredFile>, StoreError> {
         let mut conn = self.acquire().await?;
@@ -404,6 +332,27 @@ impl Store {
             let query =
                 sqlx::query_scalar::<_, Vec<u8>>(CONTENT).bind(collection).bind(name).bind(is_pending);
             query.fetch_optional(c).await?.ok_or_else(|| not_found(collection, name, is_pending))
+        })
+    }
+
+    /// Returns the names of the first `limit` agents that use an active file, and the number of all that do.
+    pub async fn collection_file_agents(
+        &self,
+        collection: &str,
+        name: &str,
+        limit: u32,
+    ) -> Result<(Vec<String>, u64), StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "listing the agents that use a collection", |c| {
+            let active = sqlx::query_scalar::<_, i64>(IS_ACTIVE).bind(collection).bind(name);
+            if or_default_before_migration(active.fetch_one(&mut *c).await)? == 0 {
+                Err(not_found(collection, name, false))
+            } else {
+                let rows: Vec<(String, i64)> =
+                    sqlx::query_as(USAGE).bind(collection).bind(limit).fetch_all(c).await?;
+                let total = rows.first().map_or(0, |(_, total)| total.unsigned_abs());
+                Ok((rows.into_iter().map(|(agent, _)| agent).collect::<Vec<_>>(), total))
+            }
         })
     }
 
@@ -427,9 +376,9 @@ impl Store {
 impl ScopedStore {
     reads! {
         Store, |store| store;
-        collection_policy() -> Result<ApprovalPolicy, StoreError>;
         collection_files() -> Result<Vec<StoredFile>, StoreError>;
         collection_content(collection: &str, name: &str, is_pending: bool) -> Result<Vec<u8>, StoreError>;
+        collection_file_agents(collection: &str, name: &str, limit: u32) -> Result<(Vec<String>, u64), StoreError>;
         agent_collection_content(agent: &str, sha256: &str) -> Result<Option<Vec<u8>>, StoreError>;
     }
 }
@@ -437,15 +386,6 @@ impl ScopedStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn switching_approval_off_takes_two_users() {
-        let on = ApprovalPolicy::default().after_request(true, "kim");
-        let requested = on.after_request(false, "kim");
-        assert!(requested.is_required && requested.after_request(false, "Kim").is_required);
-        assert_eq!(requested.after_request(false, "robin"), ApprovalPolicy::default());
-        assert_eq!(requested.after_request(true, "robin"), on);
-    }
 
     #[test]
     fn a_replacement_does_not_count_twice_toward_the_size_of_a_collection() {

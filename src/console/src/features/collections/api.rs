@@ -1,6 +1,6 @@
 //! API handlers for collections.
 
-use super::{REJECT, UPLOAD};
+use super::{UPLOAD, service};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
@@ -14,8 +14,8 @@ use bytes::Bytes;
 use elpis_agent_protocol::sha256_hex;
 use elpis_api::agent_config::ApproveUploadRequest;
 use elpis_api::collections::{
-    CollectionApproval, CollectionContent, CollectionFile, CollectionFileQuery, SetApprovalRequest,
-    UploadFileRequest,
+    CollectionApproval, CollectionContent, CollectionFile, CollectionFileQuery, DeletedCollectionFile,
+    SetApprovalRequest, UploadFileRequest,
 };
 use elpis_api::common::{Deleted, PageQuery};
 use elpis_store::agent_config::{
@@ -83,14 +83,32 @@ pub(super) async fn approve(
     Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
 }
 
-/// Deletes the active or the pending file, depending on the operation.
+pub(super) async fn usage(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+) -> ApiResult {
+    Ok(json_response(&service::usage(&caller, &app, &collection, &name).await?))
+}
+
 pub(super) async fn delete(
     caller: Caller,
     State(app): State<Arc<App>>,
     Path((collection, name)): Path<(String, String)>,
 ) -> ApiResult {
+    let used_by = service::usage(&caller, &app, &collection, &name).await?;
     let deleted = format!("{collection}/{name}");
-    let command = DeleteCollectionFile { collection, name, is_pending: caller.performs(&REJECT) };
+    caller.execute_delete(&app, &DeleteCollectionFile { collection, name, is_pending: false }).await?;
+    Ok(json_response(&DeletedCollectionFile { deleted, used_by }))
+}
+
+pub(super) async fn reject(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+) -> ApiResult {
+    let deleted = format!("{collection}/{name}");
+    let command = DeleteCollectionFile { collection, name, is_pending: true };
     caller.execute_delete(&app, &command).await?;
     Ok(json_response(&Deleted { deleted }))
 }

@@ -1,7 +1,7 @@
 //! The Collections page and its forms.
 
 use super::api::state_name;
-use super::{REJECT, UPLOAD};
+use super::{REJECT, UPLOAD, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::{EmptyForm, check_csrf};
@@ -34,10 +34,6 @@ fn file_url(collection: &str, name: &str) -> String {
     format!("{PAGE}/{}/files/{}", url_encode(collection), url_encode(name))
 }
 
-fn file_size(bytes: u32) -> String {
-    if bytes < 1024 { format!("{bytes} B") } else { format_size(f64::from(bytes)) }
-}
-
 fn may_manage(view: &View) -> bool {
     view.caller.for_operation(&UPLOAD).is_ok()
 }
@@ -65,7 +61,7 @@ fn columns(view: &View) -> Vec<Column<'_, StoredFile>> {
             .markup(|file| labelled_badge(if file.is_pending { "warning" } else { "normal" }, state_name(file))),
         Column::new("name", "File", |file: &StoredFile| format!("{}/{}", file.collection, file.name)).primary().markup(|file| html! {
             (file.collection) "/" (file.name)
-            span.under-line { (file_size(file.size)) " · used by " (count_of(file.agents, "agent")) }
+            span.under-line { (format_size(f64::from(file.size))) " · used by " (count_of(file.agents, "agent")) }
         }),
         Column::new("sha256", "SHA-256", |file: &StoredFile| file.sha256.clone()).markup(|file| html! {
             span.mono title=(file.sha256) { (file.sha256.chars().take(SHORT_HASH_CHARS).collect::<String>()) "…" }
@@ -90,7 +86,7 @@ struct RefusedUpload {
 fn upload_panel(view: &View, refused: Option<&RefusedUpload>) -> Markup {
     let mut form = FormState::default();
     form.set("collection", refused.map_or("", |upload| upload.collection.as_str()));
-    html! { section.panel.config-file {
+    html! { section.panel.form-panel {
         header { h2 { "Upload a file" } }
         form.pad method="post" action=(PAGE) enctype="multipart/form-data" {
             (view.csrf())
@@ -112,7 +108,7 @@ fn approval_panel(view: &View, policy: &ApprovalPolicy) -> Markup {
             button.button name="required" value=(required) disabled[!view.writable] { (label) }
         }
     };
-    html! { section.panel.config-file {
+    html! { section.panel.form-panel {
         header { h2 { "Approval" } }
         div.pad {
             p {
@@ -162,7 +158,7 @@ async fn render(
         div.head { h1 { "Collections" } span.sub { "plugins and other files for agents" } }
         @if may_manage(view) { (upload_panel(view, refused)) }
         (approval_panel(view, &policy))
-        section.panel.downtimes { (list.render(view, query, &page)) }
+        section.panel.stacked-list { (list.render(view, query, &page)) }
     };
     Ok(view.render("Collections", "Settings", &LiveUpdate::Refresh(0), &body))
 }
@@ -249,15 +245,20 @@ pub(super) async fn approve(
 
 pub(super) async fn confirm_deletion(
     view: View,
+    State(app): State<Arc<App>>,
     Path((collection, name)): Path<(String, String)>,
-) -> Response {
+) -> Result<Response, ErrorPage> {
+    let usage = service::usage(&view.caller, &app, &collection, &name).await?;
     let title = format!("Delete {collection}/{name}?");
     let body = html! {
         form.panel.sheet method="post" action={(file_url(&collection, &name)) "/delete"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
             div.pad {
                 (view.csrf())
-                p { "Agents that use the collection remove the file, and modules that need it fail." }
+                p {
+                    "This file is used by " (usage.describe()) "."
+                    @if usage.agents > 0 { " Agents will remove it, and modules that need it will fail." }
+                }
                 div.tools {
                     button.button.danger disabled[!view.writable] { "Delete file" }
                     a.button.quiet href=(PAGE) data-close { "Cancel" }
@@ -265,7 +266,7 @@ pub(super) async fn confirm_deletion(
             }
         }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
 /// Deletes the active or the pending file, depending on the operation.

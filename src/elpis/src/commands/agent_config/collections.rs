@@ -3,12 +3,13 @@
 use crate::cli::GlobalOptions;
 use crate::cli::agent_config::{CollectionCommand, CollectionFileName};
 use crate::commands::api::parse;
+use crate::commands::monitor::confirm_deletion;
 use crate::commands::table::{print_list, print_outcome};
 use crate::locate::ClusterClient;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use elpis_api::collections::{CollectionApproval, CollectionContent, CollectionFile};
+use elpis_api::collections::{CollectionApproval, CollectionContent, CollectionFile, FileUsage};
 use elpis_api::url_encode;
 use elpis_node_api::Method;
 use serde_json::json;
@@ -98,7 +99,13 @@ pub(super) async fn run(
             let response = cluster.call_api(Method::POST, &file_path(&file, "/reject"), None).await?;
             print_outcome(scope, &response, &format!("{}/{} rejected", file.collection, file.name));
         }
-        CollectionCommand::Delete(file) => {
+        CollectionCommand::Delete { file, yes } => {
+            let usage: FileUsage =
+                parse(&cluster.call_api(Method::GET, &file_path(&file, "/usage"), None).await?)?;
+            confirm_deletion(
+                &format!("file {}/{}, used by {}", file.collection, file.name, usage.describe()),
+                yes,
+            )?;
             let response = cluster.call_api(Method::DELETE, &file_path(&file, ""), None).await?;
             print_outcome(scope, &response, &format!("{}/{} deleted", file.collection, file.name));
         }
