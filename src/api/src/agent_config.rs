@@ -10,7 +10,8 @@ pub struct AgentConfig {
     /// The agent's name.
     pub agent: String,
     /// `none`, `disabled`, `disabled_locally` (by the agent's own file), `withheld` (the identity is revoked or deleted),
-    /// `served` (to a Pandora FMS agent, which does not confirm it), `pending`, `failed` or `running`.
+    /// `served` (to a Pandora FMS agent, which does not confirm it), `pending`, `failed`, `running`, or `stale` (it
+    /// confirmed the current version, but has since lost contact).
     pub state: String,
     /// The state as a sentence, with what to do.
     pub summary: String,

@@ -121,4 +121,6 @@ pub struct AgentIdentity {
     pub last_check_in: i64,
     /// When its last report was processed; null if none has been since the enrollment.
     pub last_report: Option<i64>,
+    /// Whether its last report is at most two of its intervals old.
+    pub reporting: bool,
 }

@@ -10,6 +10,9 @@
   const live = query("#live");
   const liveStatus = query("#live-state");
 
+  // A page with a form can limit updates to the elements that have `data-live-part` and an ID.
+  const liveParts = queryAll("[data-live-part]");
+
   /** Shows the status of live updates. @param {string} text @param {boolean} stale */
   const setStatus = (text, stale) => {
     if (liveStatus && liveStatus.textContent !== text) { liveStatus.textContent = text; liveStatus.className = stale ? "stale" : ""; }
@@ -19,11 +22,15 @@
   /** Returns whether an update would interrupt the user, who may be selecting text or rows, typing, or using a graph. */
   const isUserBusy = () => {
     if (!live || query("dialog[open]")) return true;
+    return (liveParts.length ? liveParts : [live]).some(isInUse);
+  };
+  /** @param {HTMLElement} root */
+  const isInUse = (root) => {
     const selection = document.getSelection();
-    if (selection && !selection.isCollapsed && live.contains(selection.anchorNode)) return true;
-    const edited = queryAll("input:not([type=hidden], [type=checkbox]), textarea", live)
+    if (selection && !selection.isCollapsed && root.contains(selection.anchorNode)) return true;
+    const edited = queryAll("input:not([type=hidden], [type=checkbox]), textarea", root)
       .some((f) => (f instanceof HTMLInputElement || f instanceof HTMLTextAreaElement) && f.value !== f.defaultValue);
-    return edited || query(":is(input, select, textarea):focus, .dragging, .mark input:checked, details[open] form", live) !== null;
+    return edited || query(":is(input, select, textarea):focus, .dragging, .mark input:checked, details[open] form", root) !== null;
   };
   const PAUSED = "Updates paused while you interact";
 
@@ -39,7 +46,8 @@
     const pill = parsed.getElementById("pill-now");
     if (pill instanceof HTMLTemplateElement) { query("#pill")?.replaceChildren(pill.content.cloneNode(true)); pill.remove(); }
     if (fresh.dataset.title) document.title = fresh.dataset.title;
-    live.replaceChildren(...fresh.childNodes);
+    if (!liveParts.length) live.replaceChildren(...fresh.childNodes);
+    for (const part of liveParts) part.replaceChildren(...(parsed.getElementById(part.id)?.childNodes ?? []));
     for (const d of queryAll("details", live)) if (d instanceof HTMLDetailsElement && d.id && open.has(d.id)) d.open = true;
     if (focusedId) document.getElementById(focusedId)?.focus({ preventScroll: true });
     for (const a of queryAll("a", live)) {
@@ -61,6 +69,8 @@
   /** Fetches the page's content, which may be an error message. @param {AbortSignal} [signal] */
   const fetchContent = async (signal) => {
     const response = await fetch(refreshUrl, { headers: { "x-live": "1" }, redirect: "manual", signal: signal ?? null });
+    // Neither an error page nor the sign-in page may replace a form that can hold unsaved text.
+    if (liveParts.length && !response.ok) throw new Error(String(response.status));
     // The session has ended, so go to the sign-in page.
     if (response.type === "opaqueredirect") location.assign(location.pathname + location.search);
     const html = await response.text();
@@ -110,7 +120,7 @@
           if (!isUserBusy()) showUpdate(html);
         } catch {
           if (signal.aborted) return;
-          setStatus("Connection lost; reconnecting", true);
+          setStatus(liveParts.length ? "Updates failed; retrying" : "Connection lost; reconnecting", true);
         }
       }
       timer = setTimeout(poll, delayMs);

@@ -4,6 +4,8 @@ mod api;
 mod decision_page;
 mod list_page;
 
+pub(crate) use list_page::pending_notice;
+
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;

@@ -11,6 +11,7 @@ mod token_pages;
 
 pub(crate) use certificates::generate_authority;
 pub(crate) use identity_pages::identity_line;
+pub(crate) use service::is_overdue;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};

@@ -32,6 +32,7 @@ const STYLES: &[&str] = &[
     include_str!("../../web/cluster.css"),
     include_str!("../../web/drills.css"),
     include_str!("../../web/graphs.css"),
+    include_str!("../../web/lists.css"),
     include_str!("../../web/schedules.css"),
     include_str!("../../web/config.css"),
     include_str!("../../web/problems.css"),
@@ -42,6 +43,7 @@ const SCRIPTS: &[&str] = &[
     include_str!("../../web/live.js"),
     // Components and features.
     include_str!("../../web/forms.js"),
+    include_str!("../../web/line-numbers.js"),
     include_str!("../../web/alerts.js"),
     include_str!("../../web/config.js"),
     include_str!("../../web/graphs.js"),

@@ -76,7 +76,7 @@ async fn identity(cluster: &ClusterClient, scope: &GlobalOptions, command: Ident
     match command {
         IdentityCommand::List { search, token, page } => {
             let path = with_query(IDENTITIES, &IdentityQuery { search, token, ..IdentityQuery::default() });
-            let fields = ["name", "state", "group", "version", "platform", "last_check_in"];
+            let fields = ["name", "state", "reporting", "group", "version", "platform", "last_check_in"];
             print_list(
                 scope,
                 &page.fetch(cluster, &path).await?,

@@ -5,13 +5,23 @@ use crate::app::App;
 use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{BulkAction, Column, List, ListQuery};
-use crate::ui::{ErrorPage, ellipsize, labelled_badge, url_encode};
+use crate::ui::{ErrorPage, count_of, ellipsize, labelled_badge, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::NewAgentPolicy;
 use elpis_store::agent_review::{PendingAgentRow as Row, ReviewState};
 use maud::{Markup, html};
 use std::sync::Arc;
+
+/// Renders the notice that `count` agents wait for approval; empty if none does.
+pub(crate) fn pending_notice(count: u64) -> Markup {
+    html! { @if count > 0 {
+        p.note {
+            strong { (count_of(count, "agent")) @if count == 1 { " is" } @else { " are" } " waiting for approval. " }
+            "Held reports are not evaluated and raise no alerts. " a href=(PATH) { "Review pending agents" }
+        }
+    } }
+}
 
 fn state_cell(row: &Row) -> Markup {
     let (class, detail) = match row.state {
@@ -97,7 +107,7 @@ pub(super) async fn show(
             h1 { "Pending agents" } span.sub { "New agents that are not enrolled are " (policy) "." }
             @if view.may_change() { div.tools.end { a.button href="/settings/general#f-new_agents" { "Change the policy" } } }
         }
-        section.panel.downtimes { (list.render(&view, &query, &page)) }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
     Ok(view.render("Pending agents", "Agents", &LiveUpdate::Refresh(5), &body))
 }

@@ -18,8 +18,8 @@ async fn agent_name(caller: &Caller, app: &App, key: &str) -> Result<String, Api
 }
 
 pub(super) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(key): Path<String>) -> ApiResult {
-    let agent = agent_name(&caller, &app, &key).await?;
-    Ok(json_response(&service::show(&caller, &app, &agent).await?))
+    let row = service::find_agent(&caller, &app, &key).await?;
+    Ok(json_response(&service::show(&caller, &app, &row.agent).await?))
 }
 
 pub(super) async fn set(

@@ -22,6 +22,8 @@ use std::sync::Arc;
 /// A line break takes six bytes in a form.
 pub(super) const MAX_FORM_BYTES: usize = 6 * MAX_TEXT_BYTES + 4096;
 
+const REFRESH_S: u32 = 5;
+
 /// A submitted text, with its preview or the reason why it was not saved.
 struct Draft {
     request: SetConfigRequest,
@@ -48,6 +50,7 @@ fn diff_block(label: &str, diff: &str) -> Markup {
 fn status_panel(view: &View, url: &str, config: &AgentConfig) -> Markup {
     let (class, label) = match config.state.as_str() {
         "running" => ("normal", "running"),
+        "stale" => ("unknown", "stale"),
         "failed" => ("critical", "failed"),
         "withheld" => ("warning", "withheld"),
         "pending" => ("unknown", "not confirmed"),
@@ -55,18 +58,16 @@ fn status_panel(view: &View, url: &str, config: &AgentConfig) -> Markup {
         "none" => ("not_init", "none"),
         _ => ("not_init", "switched off"),
     };
-    html! { section.panel.config-file {
+    html! { section.panel.form-panel {
         header { h2 { "Remote configuration" } }
         div.pad {
-            p { (labelled_badge(class, label)) " · " (with_code(&config.summary))
-                @if config.state == "pending" { " " a href=(url) { "Check again" } }
-            }
+            p { (labelled_badge(class, label)) " · " (with_code(&config.summary)) }
             @if !config.failure.is_empty() { p.note.bad { strong { "Last failure: " } (config.failure) } }
-            @if config.reported_at > 0 { p { "The agent reported this " (view.relative_time(config.reported_at)) " ago." } }
+            @if config.reported_at > 0 { p { "The agent last reported a change of its status " (view.relative_time(config.reported_at)) " ago." } }
             @if view.may_change() && (config.version > 0 || !config.enabled) {
                 form.tools method="post" action={(url) (if config.enabled { "/disable" } else { "/enable" })} {
                     (view.csrf())
-                    button.button disabled[!view.writable] { (if config.enabled { "Switch off" } else { "Switch on" }) }
+                    button.button #config-switch disabled[!view.writable] { (if config.enabled { "Switch off" } else { "Switch on" }) }
                 }
             }
         }
@@ -74,7 +75,7 @@ fn status_panel(view: &View, url: &str, config: &AgentConfig) -> Markup {
 }
 
 fn upload_panel(view: &View, url: &str, upload: &ConfigUpload) -> Markup {
-    html! { section.panel.config-file {
+    html! { section.panel.form-panel {
         header { h2 { "Uploaded file" } }
         div.pad {
             p.note {
@@ -101,7 +102,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
     let text = request.map(|request| request.text.as_str()).or(config.text.as_deref()).unwrap_or_default();
     let mut form = FormState::default();
     form.set("comment", request.map_or("", |request| request.comment.as_str()));
-    html! { section.panel.config-file {
+    html! { section.panel.form-panel {
         header { h2 { "Edit" } }
         form.pad method="post" action=(url) {
             (view.csrf())
@@ -119,7 +120,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
             div.field {
                 label for="config-text" { "Configuration" }
                 // Browsers drop a line break that directly follows the start tag.
-                textarea #config-text name="text" rows="18" spellcheck="false" autocomplete="off" aria-describedby="config-hint" { "\n" (text) }
+                textarea #config-text name="text" rows="18" spellcheck="false" autocomplete="off" aria-describedby="config-hint" data-line-numbers { "\n" (text) }
                 small #config-hint {
                     "In the format of " code { "pandora_agent.conf" } ". "
                     @if config.enrolled || config.state == "withheld" { "It adds to the agent's own file, and is encrypted and signed. The agent rolls it back if it fails. " }
@@ -137,7 +138,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
 }
 
 fn history_panel(view: &View, url: &str, config: &AgentConfig, versions: &[ConfigVersion]) -> Markup {
-    html! { section.panel.config-file {
+    html! { section.panel.form-panel {
         header { h2 { "Versions" } }
         dl.facts.pad { @for one in versions {
             dt {
@@ -147,7 +148,7 @@ fn history_panel(view: &View, url: &str, config: &AgentConfig, versions: &[Confi
             dd {
                 (view.timestamp(one.saved_at)) " · " (one.author)
                 @if !one.comment.is_empty() { " · " (one.comment) }
-                @if config.running_version == Some(one.version) { " · " strong { "running" } }
+                @if config.running_version == Some(one.version) { " · " strong { (if config.state == "running" { "running" } else { "last confirmed" }) } }
             }
         } }
     } }
@@ -159,20 +160,20 @@ async fn render(
     row: &AgentRow,
     draft: Option<&Draft>,
 ) -> Result<Response, ErrorPage> {
-    let config = service::show(&view.caller, app, &row.agent.name).await?;
+    let config = service::show(&view.caller, app, &row.agent).await?;
     let versions = service::history(&view.caller, app, &row.agent.name).await?;
     let url = url(row);
+    // Live updates leave out the editor, and the upload, which must not change between its review and its approval.
     let body = html! {
-        (tabs::header(view, row, "config"))
-        (status_panel(view, &url, &config))
+        div #config-status data-live-part { (tabs::header(view, row, "config")) (status_panel(view, &url, &config)) }
         @if let Some(upload) = &config.upload { (upload_panel(view, &url, upload)) }
         @if view.may_change() { (editor(view, &url, &config, draft)) }
-        @if !versions.is_empty() { (history_panel(view, &url, &config, &versions)) }
+        div #config-versions data-live-part { @if !versions.is_empty() { (history_panel(view, &url, &config, &versions)) } }
     };
     Ok(view.render(
         &format!("Configuration of {}", row.agent.alias),
         "Agents",
-        &LiveUpdate::Refresh(0),
+        &LiveUpdate::Refresh(REFRESH_S),
         &body,
     ))
 }
@@ -242,11 +243,11 @@ pub(super) async fn show_version(
     let title = format!("Version {version}");
     let body = html! {
         (tabs::header(&view, &row, "config"))
-        @if shown.from > 0 { section.panel.config-file {
+        @if shown.from > 0 { section.panel.form-panel {
             header { h2 { "Changes from version " (shown.from) } }
             div.pad { (diff_block("Changes", shown.diff.as_deref().unwrap_or_default())) }
         } }
-        section.panel.config-file {
+        section.panel.form-panel {
             header { h2 { (title) } }
             form.pad method="post" action={(url(&row)) "/restore"} {
                 (view.csrf()) input type="hidden" name="version" value=(version);

@@ -3,13 +3,20 @@
 use super::{ENABLE, validate};
 use crate::app::App;
 use crate::auth::Caller;
+use crate::features::enrollment::is_overdue;
 use crate::http::error::ApiError;
+use crate::ui::format::format_elapsed;
 use axum::http::StatusCode;
 use elpis_api::agent_config::{
     AgentConfig, ConfigText, ConfigUpload, ConfigVersion, SavedConfig, SetConfigRequest,
 };
+use elpis_monitor::Agent;
 use elpis_store::agent_config::{AgentConfigRow, ConfigState, EnableAgentConfig, Recipient, SaveAgentConfig};
+use elpis_store::secrets::{UNREADABLE_LABEL, is_unreadable, require_readable};
 use elpis_store::{AgentRow, CommandResult, ScopedStore};
+
+/// How often an enrolled agent checks in at a console.
+const CHECK_IN_INTERVAL_S: u32 = 3600;
 
 pub(super) async fn find_agent(caller: &Caller, app: &App, key: &str) -> Result<AgentRow, ApiError> {
     let found = caller.store(app)?.agent(key, app.now()).await?;
@@ -28,7 +35,7 @@ fn describe(row: &AgentConfigRow) -> (&'static str, String) {
         ConfigState::Disabled if row.is_stock => {
             ("disabled", "Switched off. The agent keeps the last file that it fetched.".to_owned())
         }
-        ConfigState::Disabled => ("disabled", "Switched off. The agent is told to use only its own file.".to_owned()),
+        ConfigState::Disabled => ("disabled", "Switched off. The agent uses only its own file.".to_owned()),
         ConfigState::DisabledLocally => (
             "disabled_locally",
             "Switched off by the agent's own file. To use remote configuration, remove `remote_config 0` there."
@@ -63,8 +70,35 @@ fn describe(row: &AgentConfigRow) -> (&'static str, String) {
     }
 }
 
-/// Returns the text of a version; version 0 is empty.
+/// Returns why an agent's confirmation may be out of date. An agent sends its status only when it changes, so a
+/// confirmation is current for as long as the agent reports and reaches a console.
+fn stale_reason(agent: &Agent, last_console_contact: i64, now: i64) -> Option<String> {
+    let last_contact = agent.last_contact.max(last_console_contact);
+    if is_overdue(last_contact, agent.interval_s, now) {
+        Some(format!("its last contact was {} ago", format_elapsed(now, last_contact)))
+    } else if is_overdue(last_console_contact, CHECK_IN_INTERVAL_S, now) {
+        Some(format!("it last reached a console {} ago", format_elapsed(now, last_console_contact)))
+    } else {
+        None
+    }
+}
+
+/// Returns the text of a version, and fails if it cannot be decrypted.
 async fn text_of(store: &ScopedStore, agent: &str, version: u32) -> Result<String, ApiError> {
+    let text = stored_text(store, agent, version).await?;
+    require_readable(&format!("version {version}"), &text)
+        .map_err(|why| ApiError::new(StatusCode::CONFLICT, why))?;
+    Ok(text)
+}
+
+/// Returns the text to compare a newer one with, so that an unreadable version can be replaced.
+async fn base_text(store: &ScopedStore, agent: &str, version: u32) -> Result<String, ApiError> {
+    let text = stored_text(store, agent, version).await?;
+    Ok(if is_unreadable(&text) { format!("{UNREADABLE_LABEL}\n") } else { text })
+}
+
+/// Returns the text of a version, or its placeholder; version 0 is empty.
+async fn stored_text(store: &ScopedStore, agent: &str, version: u32) -> Result<String, ApiError> {
     if version == 0 {
         return Ok(String::new());
     }
@@ -75,13 +109,19 @@ async fn text_of(store: &ScopedStore, agent: &str, version: u32) -> Result<Strin
     })
 }
 
-pub(super) async fn show(caller: &Caller, app: &App, agent: &str) -> Result<AgentConfig, ApiError> {
-    let store = caller.store(app)?;
+pub(super) async fn show(caller: &Caller, app: &App, owner: &Agent) -> Result<AgentConfig, ApiError> {
+    let (store, agent) = (caller.store(app)?, owner.name.as_str());
     let row = store.agent_config(agent).await?;
-    let text = match caller.can_change() {
-        true => Some(text_of(&store, agent, row.version).await?),
+    let mut text = match caller.can_change() {
+        true => Some(stored_text(&store, agent, row.version).await?),
         false => None,
     };
+    // An unreadable text is returned as empty, so that the editor can replace it.
+    let name = format!("Version {}", row.version);
+    let unreadable = text.as_deref().and_then(|text| require_readable(&name, text).err());
+    if unreadable.is_some() {
+        text = Some(String::new());
+    }
     let mut upload = None;
     if row.recipient == Recipient::NotEnrolled
         && let Some(file) = store.agent_upload(agent).await?
@@ -95,7 +135,22 @@ pub(super) async fn show(caller: &Caller, app: &App, agent: &str) -> Result<Agen
             diff,
         });
     }
-    let (state, summary) = describe(&row);
+    let mut stale = None;
+    if row.state() == ConfigState::Running {
+        let last_check_in = store.identity(agent).await?.map_or(0, |identity| identity.last_check_in);
+        stale = stale_reason(owner, last_check_in.max(row.status_at), app.now());
+    }
+    let (state, summary) = match stale {
+        Some(reason) => (
+            "stale",
+            format!(
+                "The agent confirmed version {}, but {reason}. Run `elpis-agent check` on its machine.",
+                row.version
+            ),
+        ),
+        None => describe(&row),
+    };
+    let (state, summary) = unreadable.map_or((state, summary), |why| ("failed", format!("{why}.")));
     Ok(AgentConfig {
         agent: agent.to_owned(),
         state: state.to_owned(),
@@ -142,7 +197,7 @@ pub(super) async fn version(
     if !caller.can_change() {
         return Ok(ConfigText { version, from, text: None, diff: None });
     }
-    let diff = validate::diff(&text_of(&store, agent, from).await?, &text);
+    let diff = validate::diff(&base_text(&store, agent, from).await?, &text);
     Ok(ConfigText { version, from, text: Some(text), diff: Some(diff) })
 }
 
@@ -156,7 +211,7 @@ pub(super) async fn save(
     let store = caller.store(app)?;
     let row = store.agent_config(agent).await?;
     let is_stock = row.recipient == Recipient::NotEnrolled;
-    let current = text_of(&store, agent, row.version).await?;
+    let current = base_text(&store, agent, row.version).await?;
     let mut stock = None;
     if is_stock {
         let upload = store.agent_upload(agent).await?.map(|upload| upload.content).unwrap_or_default();

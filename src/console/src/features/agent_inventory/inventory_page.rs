@@ -79,7 +79,7 @@ pub(super) async fn show(
                     span { (one.name) } span.end { (one.items) }
                 }
             } }
-            section.panel.downtimes {
+            section.panel.stacked-list {
                 header { h2 { (section.name) } span.muted { "reported " (view.relative_time(section.timestamp)) " ago" } }
                 (list.render(&view, &query, &page))
             }

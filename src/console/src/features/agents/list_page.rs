@@ -8,7 +8,7 @@ use crate::http::error::ApiError;
 use crate::ui::format::state_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
-use crate::ui::{ErrorPage, count_of, url_encode};
+use crate::ui::{ErrorPage, url_encode};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::format::natural_cmp;
@@ -202,12 +202,7 @@ pub(crate) async fn list(
                 @if view.may_change() { a.button href="/agents/install" { "Install agent" } a.button href="/checks/add" { "Add a check" } }
             }
         }
-        @if pending > 0 {
-            p.note {
-                strong { (count_of(pending, "agent")) @if pending == 1 { " is" } @else { " are" } " waiting for approval. " }
-                "Held reports are not evaluated and raise no alerts. " a href=(admission::PATH) { "Review pending agents" }
-            }
-        }
+        (admission::pending_notice(pending))
         @if !rejected.is_empty() {
             ul.note aria-label="Agents that cannot connect" {
                 @for (agent, text) in &rejected { li { strong { "Cannot connect: " } @if !agent.is_empty() { (agent) " at " } (text) } }

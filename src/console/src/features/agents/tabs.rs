@@ -18,7 +18,7 @@ pub(crate) fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
             @if row.agent.disabled { span.sub { "disabled" } }
             @if view.may_change() { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
         }
-        nav.tabs aria-label="Agent pages" {
+        nav.tabs.wrapping aria-label="Agent pages" {
             a href=(agent_url) aria-current=[current("modules")] { "Modules" }
             a href={(agent_url) "/graphs"} aria-current=[current("graphs")] { "Graphs" }
             a href={(agent_url) "/inventory"} aria-current=[current("inventory")] { "Inventory" }

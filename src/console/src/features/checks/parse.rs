@@ -14,6 +14,7 @@
 //! Text with spaces must be quoted; `\"` is a literal quote, `^M` ends a line, and `|` separates exchanges
 //! when several texts are sent.
 
+use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{AgentId, Check, Module, ModuleType};
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -21,6 +22,9 @@ use std::net::{IpAddr, Ipv6Addr};
 pub const MAX_CHECK_BYTES: usize = 2_000;
 /// Maximum interval, in seconds: one week.
 pub(crate) const MAX_INTERVAL_S: u32 = 7 * 86_400;
+
+/// Replaces the text to send in a default name.
+pub(super) const OMITTED_TEXT: &str = "…";
 
 /// Default ports of the URL schemes that users commonly paste.
 const DEFAULT_PORTS: [(&str, u16); 5] =
@@ -36,7 +40,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, CheckError> {
 }
 
 /// Parses a check definition into a module. An `interval_s` of 0 means the agent's interval. The name
-/// defaults to the definition, with whitespace normalized and without the SNMP community.
+/// defaults to the definition, with whitespace normalized and without the SNMP community or the text to send.
 ///
 /// # Errors
 /// If the definition, the name or the interval is invalid.
@@ -88,7 +92,7 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
     let default_name = match family {
         // The community is a credential, so keep it out of the name.
         "snmp" => format!("{kind} {target} {}", check.oid),
-        _ => words.join(" "),
+        _ => without_send_text(&words).join(" "),
     };
     let name = name.map_or(default_name.as_str(), str::trim);
     check_name(name)?;
@@ -100,6 +104,21 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
     }
     module.check = Some(check);
     Ok(module)
+}
+
+/// Returns the words of a valid definition without the text to send, which may contain a password.
+fn without_send_text(words: &[String]) -> Vec<&str> {
+    let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
+    // The type and the target are followed by pairs of a keyword and its value.
+    for pair in words.chunks_mut(2).skip(1) {
+        if let [keyword, text] = pair
+            && keyword.eq_ignore_ascii_case("send")
+            && may_contain_secret(text)
+        {
+            *text = OMITTED_TEXT;
+        }
+    }
+    words
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), CheckError> {
@@ -256,12 +275,14 @@ fn parse_host(text: &str) -> Result<String, CheckError> {
 }
 
 /// Parses `host`, `host:port`, `[IPv6]:port` or a bare IPv6 address.
-fn parse_host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
+pub(crate) fn parse_host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
     if text.parse::<Ipv6Addr>().is_ok() {
         return Ok((text.to_owned(), None));
     }
     let (name, port) = match text.strip_prefix('[').and_then(|t| t.split_once(']')) {
-        Some((address, after)) => (address, after.strip_prefix(':')),
+        Some((address, "")) => (address, None),
+        Some((address, after)) if after.starts_with(':') => (address, after.strip_prefix(':')),
+        Some(_) => return invalid(format!("{text:?} is not a valid address; write [ADDRESS]:PORT")),
         None => text.split_once(':').map_or((text, None), |(name, port)| (name, Some(port))),
     };
     let port = match port {

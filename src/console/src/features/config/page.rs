@@ -86,14 +86,14 @@ pub(crate) async fn submit(
 fn render(view: &View, form: &FormState, preview: Option<&ChangesWithNotice>) -> Response {
     let body = html! {
         (breadcrumbs()) div.head { h1 { "Configuration file" } span.sub { "for version control, or to set up another cluster" } }
-        section.panel.config-file {
+        section.panel.form-panel {
             header { h2 { "Export" } }
             div.pad {
                 p { "One YAML file with agents, checks, alerting, downtimes, users and settings. It contains references in place of passwords and keys." }
                 p { a.button href="/settings/config/export" { "Download elpis.yaml" } }
             }
         }
-        @if view.may_change() { section.panel.config-file {
+        @if view.may_change() { section.panel.form-panel {
             header { h2 { "Import" } }
             form.pad method="post" action="/settings/config" {
                 (view.csrf())

@@ -68,7 +68,7 @@ pub(super) async fn show(
             span.sub { (counts) @if !query.get("id").is_empty() { " · " a href="/downtimes" { "Show all" } } }
             @if view.may_change() { div.tools.end { a.button.main href="/downtimes/new" data-dialog { "Schedule downtime" } } }
         }
-        section.panel.downtimes { (list.render(&view, &query, &page)) }
+        section.panel.stacked-list.downtimes { (list.render(&view, &query, &page)) }
     };
     Ok(view.render("Downtimes", "Problems", &LiveUpdate::Refresh(10), &body))
 }

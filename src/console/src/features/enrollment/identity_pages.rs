@@ -18,12 +18,19 @@ use std::sync::Arc;
 
 const PATH: &str = "/agents/identities";
 
-pub(super) fn state_badge(identity: &AgentIdentity) -> Markup {
+/// Returns the class and the label of an identity's status.
+fn status(identity: &AgentIdentity) -> (&'static str, &str) {
     match (identity.state.as_str(), identity.last_report) {
-        ("active", Some(_)) => labelled_badge("normal", "enrolled"),
-        ("active", None) => labelled_badge("not_init", "no data yet"),
-        (state, _) => labelled_badge("critical", state),
+        ("active", Some(_)) if identity.reporting => ("normal", "reporting"),
+        ("active", Some(_)) => ("unknown", "not reporting"),
+        ("active", None) => ("not_init", "no data yet"),
+        (state, _) => ("critical", state),
     }
+}
+
+pub(super) fn state_badge(identity: &AgentIdentity) -> Markup {
+    let (class, label) = status(identity);
+    labelled_badge(class, label)
 }
 
 pub(super) fn agent_link(identity: &AgentIdentity) -> Markup {
@@ -49,7 +56,10 @@ pub(crate) async fn identity_line(view: &View, app: &App, name: &str) -> Result<
 fn columns(view: &View) -> Vec<Column<'_, AgentIdentity>> {
     let time = move |at: i64| view.format_time(at, "%Y-%m-%d %H:%M %Z");
     let mut columns = vec![
-        Column::new("", "Status", |one: &AgentIdentity| one.state.clone()).markup(state_badge),
+        Column::new("", "Status", |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
+            (state_badge(one))
+            @if let Some(at) = one.last_report { span.under-line { "last report " (view.relative_time(at)) " ago" } }
+        }),
         Column::new("", "Agent", |one: &AgentIdentity| one.name.clone()).primary().markup(agent_link),
         Column::new("", "Group", |one: &AgentIdentity| group_label(&one.group).to_owned()).hide_on_phone(),
         Column::new("", "Program", |one: &AgentIdentity| format!("{} {}", one.version, one.platform)),
@@ -102,7 +112,7 @@ pub(super) async fn list(
                 @if view.may_change() { a.button.main href="/agents/install" { "Install agent" } }
             }
         }
-        section.panel.downtimes { (list.render(&view, &query, &page)) }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
     Ok(view.render("Agent identities", "Agents", &LiveUpdate::Refresh(10), &body))
 }

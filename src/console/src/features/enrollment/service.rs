@@ -4,42 +4,45 @@ use super::{certificates, installer};
 use crate::app::App;
 use crate::auth::enrollment::install_endpoint_certificate;
 use crate::auth::{Caller, secrets};
+use crate::features::checks::parse::parse_host_port;
 use crate::http::error::ApiError;
 use crate::http::time_input::ParseDuration;
 use elpis_api::enrollment::{AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, NewEnrollmentToken};
 use elpis_monitor::time::Unit;
+use elpis_node_api::{ClusterMap, NodeId, Role};
 use elpis_store::Secret;
 use elpis_store::enrollment::{CreateToken, IdentityFilter, IdentityRow, Token, TokenState};
-use std::net::Ipv6Addr;
+use std::collections::HashMap;
 
 pub(super) const DEFAULT_LIFETIME_S: u32 = 86_400;
 const HTTPS_PORT: u16 = 443;
 
 /// Parses a host with an optional port into `host:port`. The result is safe inside shell quotes.
 pub(super) fn parse_server(input: &str) -> Result<String, ApiError> {
-    let text = input.trim();
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) if !text.ends_with(']') && text.parse::<Ipv6Addr>().is_err() => {
-            (host, port.parse().ok())
-        }
-        _ => (text, Some(HTTPS_PORT)),
-    };
-    let is_name = host.len() <= 253
-        && host.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    match (host.trim_matches(['[', ']']).parse::<Ipv6Addr>(), port) {
-        (Ok(ip), Some(port @ 1..)) => Ok(format!("[{ip}]:{port}")),
-        (Err(_), Some(port @ 1..)) if is_name => Ok(format!("{host}:{port}")),
-        _ => Err(ApiError::bad_request(
+    let (host, port) = parse_host_port(input.trim()).map_err(|_| {
+        ApiError::bad_request(
             "server: enter the host name or IP address at which agents reach the console, optionally followed by :PORT",
-        )),
-    }
+        )
+    })?;
+    let port = port.unwrap_or(HTTPS_PORT);
+    Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-/// Returns the cluster's virtual IP, or else a node's console address; empty if none is known.
-pub(super) fn default_server(app: &App) -> String {
-    let url = app.link.map().borrow().console_url(app.link.welcome().node);
+/// Returns a virtual IP whose node runs a console, or else a node's console address; empty if none is known.
+fn console_address(mut map: ClusterMap, preferred: NodeId) -> String {
+    // Virtual IPs are assigned as jobs, also to nodes without the console role.
+    let mut jobs = std::mem::take(&mut map.jobs);
+    jobs.retain(|_, job| {
+        map.nodes.get(&job.node).is_some_and(|node| node.live) && map.has_role(job.node, Role::Console)
+    });
+    let url = ClusterMap { jobs, ..map }.console_url(preferred);
     url.unwrap_or_default().trim_start_matches("https://").to_owned()
+}
+
+/// Returns the address that an install command contains unless the user enters another.
+pub(super) fn default_server(app: &App) -> String {
+    let map = ClusterMap::clone(&app.link.map().borrow());
+    console_address(map, app.link.welcome().node)
 }
 
 pub(super) async fn create_token(
@@ -107,7 +110,14 @@ pub(super) async fn tokens(caller: &Caller, app: &App) -> Result<Vec<EnrollmentT
     Ok(tokens.into_iter().map(|token| describe_token(token, app.now())).collect())
 }
 
-fn describe_identity(IdentityRow { identity, agent, group, last_report }: IdentityRow) -> AgentIdentity {
+/// Returns whether something that happens every `interval_s` seconds has been missed twice since `last`.
+pub(crate) fn is_overdue(last: i64, interval_s: u32, now: i64) -> bool {
+    last + 2 * i64::from(interval_s) < now
+}
+
+/// `interval_s` is the agent's interval, if the agent exists.
+fn describe_identity(row: IdentityRow, interval_s: Option<u32>, now: i64) -> AgentIdentity {
+    let IdentityRow { identity, agent, group, last_report } = row;
     AgentIdentity {
         name: identity.name,
         state: if identity.is_revoked { "revoked" } else { "active" }.to_owned(),
@@ -121,6 +131,9 @@ fn describe_identity(IdentityRow { identity, agent, group, last_report }: Identi
         platform: identity.platform,
         last_check_in: identity.last_check_in,
         last_report,
+        reporting: last_report
+            .zip(interval_s)
+            .is_some_and(|(at, interval_s)| !is_overdue(at, interval_s, now)),
     }
 }
 
@@ -130,13 +143,45 @@ pub(super) async fn identities(
     app: &App,
     filter: &IdentityFilter,
 ) -> Result<(Vec<AgentIdentity>, u64), ApiError> {
-    let (rows, total) = caller.store(app)?.identity_list(filter).await?;
-    Ok((rows.into_iter().map(describe_identity).collect(), total))
+    let (store, now) = (caller.store(app)?, app.now());
+    let (rows, total) = store.identity_list(filter).await?;
+    let ids: Vec<_> = rows.iter().filter_map(|row| row.agent).collect();
+    let agents = store.agent_summaries(Some(&ids), now).await?;
+    let intervals: HashMap<_, _> = agents.iter().map(|row| (row.agent.id, row.agent.interval_s)).collect();
+    let describe = |row: IdentityRow| {
+        let interval_s = row.agent.and_then(|id| intervals.get(&id).copied());
+        describe_identity(row, interval_s, now)
+    };
+    Ok((rows.into_iter().map(describe).collect(), total))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use elpis_node_api::{Job, Node, VIP_JOB_PREFIX};
+
+    #[test]
+    fn the_default_server_is_a_virtual_ip_only_if_its_node_runs_a_console() {
+        let node = Node {
+            name: String::new(),
+            session: 1,
+            live: true,
+            spool_address: String::new(),
+            spki: String::new(),
+            gate_address: String::new(),
+        };
+        let mut map = ClusterMap {
+            nodes: [(1, node.clone()), (2, node)].into(),
+            consoles: [(1, "10.0.0.1:443".to_owned()), (2, "10.0.0.2:443".to_owned())].into(),
+            jobs: [(format!("{VIP_JOB_PREFIX}10.0.0.50"), Job { node: 2, epoch: 1 })].into(),
+            ..ClusterMap::default()
+        };
+        assert_eq!(console_address(map.clone(), 1), "10.0.0.50");
+        map.off.insert(2, [Role::Console].into());
+        assert_eq!(console_address(map.clone(), 1), "10.0.0.1");
+        map.jobs.insert(format!("{VIP_JOB_PREFIX}10.0.0.51"), Job { node: 1, epoch: 1 });
+        assert_eq!(console_address(map, 1), "10.0.0.51");
+    }
 
     #[test]
     fn accepts_only_addresses_as_the_server() {
@@ -149,7 +194,7 @@ mod tests {
         ] {
             assert_eq!(parse_server(input).unwrap(), expected);
         }
-        for input in ["", "a:0", "a:70000", "a b", "https://a", "a'b", "$a", "-a", "a\nb"] {
+        for input in ["", "a:0", "a:70000", "a b", "https://a", "a'b", "$a", "-a", "a\nb", "[fd00::1]9"] {
             assert!(parse_server(input).is_err(), "{input}");
         }
     }

@@ -81,7 +81,7 @@ pub(super) async fn list(
                 @if view.may_change() { a.button.main href="/agents/install" { "Install agent" } }
             }
         }
-        section.panel.downtimes { (list.render(&view, &query, &page)) }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
     Ok(view.render("Enrollment tokens", "Agents", &LiveUpdate::Refresh(10), &body))
 }

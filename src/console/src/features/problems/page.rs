@@ -2,7 +2,7 @@
 
 use super::{overview, table};
 use crate::app::App;
-use crate::features::{checklist, restore};
+use crate::features::{admission, checklist, restore};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{ListPage, ListQuery};
 use crate::ui::{ErrorPage, count_of, ellipsize, url_encode};
@@ -34,7 +34,11 @@ pub(crate) async fn show(
     let surroundings = Box::pin(async {
         let (restore_banner, checklist) =
             (restore::page::banner(&view, &store).await?, checklist::render(&view, &app, &store).await?);
-        let notices = html! { (restore_banner) (warnings(&view, &store.undelivered(view.now).await?)) };
+        let pending_agents = if view.may_change() { store.count_undecided_agents().await? } else { 0 };
+        let notices = html! {
+            (restore_banner) (warnings(&view, &store.undelivered(view.now).await?))
+            (admission::pending_notice(pending_agents))
+        };
         let (groups, monitors_anything) = (store.groups().await?, store.monitors_anything().await?);
         Ok((notices, checklist, groups, monitors_anything, store.status_overview(view.now).await?))
     });

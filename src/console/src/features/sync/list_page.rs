@@ -90,7 +90,7 @@ pub(super) async fn show(
             h1 { "Sync remotes" } span.sub { "collection points in isolated networks" }
             @if view.may_change() { div.tools.end { a.button.main href="/sync/new" { "Add remote" } } }
         }
-        section.panel.downtimes { (list.render(&view, &query, &page)) }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
     Ok(view.render("Sync remotes", "Settings", &LiveUpdate::Refresh(REFRESH_S), &body))
 }
