@@ -1,6 +1,7 @@
 //! HTTP requests to services: timeouts, the meaning of status codes, and rate limits.
 
 use crate::notification::single_line;
+use crate::redact::Redactor;
 use crate::{Outcome, Retry};
 use elpis_monitor::format::ellipsize;
 use elpis_tls::outbound::Outbound;
@@ -96,8 +97,7 @@ impl Response {
 
     /// Describes the response for the notification log. Error pages often repeat the request, so `secrets` are removed.
     pub(crate) fn describe(&self, secrets: &[&str]) -> String {
-        let secrets = secrets.iter().filter(|secret| secret.len() > 1);
-        let body = secrets.fold(self.body.clone(), |body, secret| body.replace(secret, "…"));
+        let body = Redactor::new(secrets.iter().copied()).redact(&self.body);
         let separator = if body.is_empty() { "" } else { ", " };
         format!(
             "{}: {}{separator}{}",

@@ -14,6 +14,7 @@ mod body;
 mod channels;
 mod http;
 mod notification;
+mod redact;
 mod sender;
 mod snmp_engine;
 mod sparkline;

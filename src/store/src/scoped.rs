@@ -131,7 +131,7 @@ impl ScopedStore {
         history_settings() -> Result<HistorySettings>;
         host_name() -> Result<String>;
         jobs() -> Result<Vec<JobRow>>;
-        latest_test(channel: u32) -> Result<Option<NotificationRow>>;
+        latest_test(channel: u32, with_command_output: bool) -> Result<Option<NotificationRow>>;
         linked_problems(token: &str) -> Result<Option<(String, Vec<LinkedProblem>)>>;
         match_agents(words: &[String]) -> Result<WordMatches>;
         module(id: ModuleId) -> Result<Option<ModuleRow>>;

@@ -1,6 +1,7 @@
 //! Installed commands: one run for each notification.
 
 use super::webhook::json_payload;
+use crate::redact::Redactor;
 use crate::{Cause, Notification, Outcome, Properties, Transport};
 use elpis_command_runner::{RunOutcome, RunRequest, Runner};
 use elpis_monitor::alert::CommandTarget;
@@ -11,6 +12,8 @@ use std::ops::RangeInclusive;
 /// The exit codes of `sysexits.h`. All but `EX_TEMPFAIL` report a permanent failure.
 const SYSEXITS: RangeInclusive<i32> = 64..=78;
 const EX_TEMPFAIL: i32 = 75;
+/// Separates how a command ended from its output, in the result of a run.
+const OUTPUT_PREFIX: &str = "; output: ";
 const NO_RUNNER: &str = "the worker of this node runs no commands; see elpis worker --help";
 /// Low, because every run that a node failure interrupts needs an operator's review.
 pub(super) const CONCURRENCY: usize = 4;
@@ -44,7 +47,7 @@ impl Transport for CommandTransport {
             key: format!("elpis-{}", notification.id),
             is_repeat: notification.is_repeat,
         };
-        Box::pin(async move { run(self.runner.as_ref(), &request).await })
+        Box::pin(async move { run(self.runner.as_ref(), &self.program, &request).await })
     }
 }
 
@@ -67,14 +70,24 @@ pub(super) async fn check_installed(runner: Option<&Runner>, program: &CommandTa
     elpis_command_runner::check(runner, &program.name).await.map_err(Outcome::unsent)
 }
 
-pub(super) async fn run(runner: Option<&Runner>, request: &RunRequest) -> Outcome {
+/// Runs a command. Its output often repeats its arguments, which may contain keys, so they are removed from the outcome.
+pub(super) async fn run(runner: Option<&Runner>, program: &CommandTarget, request: &RunRequest) -> Outcome {
     let Some(runner) = runner else { return Outcome::unsent(NO_RUNNER) };
-    match elpis_command_runner::run(runner, request).await {
-        RunOutcome::Exited(0, output) => Outcome::Sent(output),
-        RunOutcome::Exited(code, output) if SYSEXITS.contains(&code) && code != EX_TEMPFAIL => {
-            Outcome::Failed(output)
+    let redact = |result: String| match result.split_once(OUTPUT_PREFIX) {
+        Some((status, output)) => {
+            format!(
+                "{status}{OUTPUT_PREFIX}{}",
+                Redactor::for_arguments(&program.arguments).redact_tail(output)
+            )
         }
-        RunOutcome::Exited(_, reason) | RunOutcome::NotStarted(reason) => Outcome::unsent(reason),
-        RunOutcome::Unknown(reason) => Outcome::Unknown { reason, pending: Vec::new() },
+        None => result,
+    };
+    match elpis_command_runner::run(runner, request).await {
+        RunOutcome::Exited(0, result) => Outcome::Sent(redact(result)),
+        RunOutcome::Exited(code, result) if SYSEXITS.contains(&code) && code != EX_TEMPFAIL => {
+            Outcome::Failed(redact(result))
+        }
+        RunOutcome::Exited(_, reason) | RunOutcome::NotStarted(reason) => Outcome::unsent(redact(reason)),
+        RunOutcome::Unknown(reason) => Outcome::Unknown { reason: redact(reason), pending: Vec::new() },
     }
 }

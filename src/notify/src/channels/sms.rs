@@ -54,7 +54,7 @@ impl SmsTransport {
                     key: format!("elpis-{}-{number}", notification.id),
                     is_repeat: notification.is_repeat,
                 };
-                command::run(self.runner.as_ref(), &request).await
+                command::run(self.runner.as_ref(), program, &request).await
             }
             SmsGateway::Http(template) => self.throttle.run(self.call_gateway(template, number, text)).await,
         }
@@ -73,7 +73,8 @@ impl SmsTransport {
         match http::execute(outbound, &url, request).await {
             Ok(response) => {
                 let error = reports_error(&response, text).then_some(StatusCode::BAD_REQUEST);
-                let secrets = [url.query().unwrap_or_default(), url.path(), secret, &encode(text), text];
+                let (query, password) = (url.query().unwrap_or_default(), url.password().unwrap_or_default());
+                let secrets = [query, url.path(), url.username(), password, secret, &encode(text), text];
                 response.outcome(error, expect, &secrets)
             }
             Err(retry) => Outcome::Retry(retry),

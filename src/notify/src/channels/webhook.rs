@@ -126,6 +126,7 @@ impl WebhookTransport {
         let secrets = [
             own.path(),
             own.query().unwrap_or_default(),
+            own.username(),
             own.password().unwrap_or_default(),
             secret,
             topic,

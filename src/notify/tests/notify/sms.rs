@@ -55,3 +55,14 @@ async fn a_gateway_in_maintenance_is_retried() {
     let recorder = Recorder::responding("503 Service Unavailable\r\nRetry-After: 10", "").await;
     assert!(retry(send(&gateway(&recorder, "+49111"), &disk_full()).await).after.is_some());
 }
+
+#[tokio::test]
+async fn parts_of_the_url_are_removed_from_responses() {
+    let body = "no account hush-path with password hush&query";
+    let recorder = Recorder::responding("403 Forbidden", body).await;
+    let url = recorder.url("/v1/hush-path/send?password=hush%26query&to=_number_&text=_text_");
+    for to in [format!("sms: +49111 via {url}"), url] {
+        let reason = failed(send(&channel(&to, "", ""), &disk_full()).await);
+        assert!(reason.ends_with("403 Forbidden, no account … with password …"), "{reason}");
+    }
+}

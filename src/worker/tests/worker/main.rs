@@ -9,6 +9,7 @@ mod fake;
 mod recorder;
 
 mod delivery;
+mod secrets;
 
 use elpis_command_runner::{RunPolicy, Runner, serve};
 use elpis_monitor::alert::AlertPayload;

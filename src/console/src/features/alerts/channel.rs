@@ -203,7 +203,8 @@ async fn render(
     let (zone, delivery) = tokio::try_join!(store.time_zone(), store.delivery_settings())?;
     let test = match stored {
         Some(channel) => {
-            Some(test_result::panel(view, &channel.name, store.latest_test(channel.id).await?.as_ref()))
+            let test = store.latest_test(channel.id, view.caller.can_change()).await?;
+            Some(test_result::panel(view, &channel.name, test.as_ref()))
         }
         None => None,
     };

@@ -40,6 +40,7 @@ pub(crate) async fn show(
         before: before.map(super::api::parse_notification_id).transpose()?,
         limit: query.limit(),
         offset: query.offset(),
+        with_command_output: view.caller.can_change(),
     };
     let (rows, total) = store.notification_log(&log_query).await?;
     let list = List::new("notification", columns(&view))

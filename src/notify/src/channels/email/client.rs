@@ -3,6 +3,7 @@
 use super::oauth::TokenSource;
 use super::session::{Envelope, Session, SessionError, Transaction};
 use crate::SmtpSettings;
+use crate::redact::Redactor;
 use elpis_monitor::alert::SmtpRelay;
 use elpis_monitor::channel::{Mailbox, ascii_host};
 use elpis_tls::outbound::Outbound;
@@ -105,13 +106,15 @@ impl SmtpClient {
             Some(oauth) => Some((&[Mechanism::Xoauth2], oauth.access_token(&self.outbound).await?)),
             None => (!user.is_empty()).then(|| (&[Mechanism::Plain, Mechanism::Login][..], password.clone())),
         };
+        let redactor = Redactor::new(login.iter().map(|(_, secret)| secret.as_str()));
         let login = login.map(|(mechanisms, secret)| (mechanisms, Credentials::new(user.clone(), secret)));
         let session = Session::open(&server.address, &self.ehlo_name, login, &self.outbound).await;
         if let (Err(_), Some(oauth)) = (&session, &self.oauth) {
             // The token may have been revoked before it expired.
             oauth.discard().await;
         }
-        session
+        // A server's rejection may repeat the command that contained the password.
+        session.map_err(|why| redactor.redact(&why))
     }
 }
 

@@ -13,7 +13,8 @@ statements! {
     /// The triggers of each problem since it began, newest first. Omits the pending escalations of alerts that have ended,
     /// which the dispatcher cancels only when they are due.
     TRIGGERS = "SELECT v.problem, m.id, m.id_alert_action, CAST(COALESCE(IF(m.tries>0 AND JSON_VALID(m.news), \
-        JSON_VALUE(m.news, '$.member'), NULL), 0) AS UNSIGNED), m.state, m.due_ms, m.sent_ms, m.tries, m.later, m.result \
+        JSON_VALUE(m.news, '$.member'), NULL), 0) AS UNSIGNED), m.state, m.due_ms, m.sent_ms, m.tries, m.later, \
+        SUBSTRING_INDEX(m.result, '; output: ', 1) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (problem INT UNSIGNED PATH '$[0]', id INT UNSIGNED PATH '$[1]', began BIGINT PATH '$[2]')) v \
         STRAIGHT_JOIN tmessage m ON m.id_agent_module=v.id AND m.kind='fired' AND m.queued_ms>=v.began AND m.state<>'dropped' \
         LEFT JOIN talert_template_modules w ON w.id_agent_module=m.id_agent_module AND w.id_alert_template=m.id_alert_template \

@@ -250,7 +250,8 @@ impl Progress {
                 DeliveryState::Retry(..) => self.totals.retried += 1,
             }
             if !matches!(result.state, DeliveryState::Sent(_)) {
-                tracing::warn!(notifications = group.len(), why = %result.result, "notifications were not delivered");
+                let why = elpis_store::without_command_output(&result.result);
+                tracing::warn!(notifications = group.len(), %why, "notifications were not delivered");
             }
             let on_call = group
                 .first()

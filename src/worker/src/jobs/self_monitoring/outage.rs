@@ -12,12 +12,14 @@ mod recipients;
 use super::gap::{format_duration, format_time};
 use super::status::ClusterStatus;
 use crate::job::NodeContext;
+use crate::jobs::alerts::check_channel;
 use detector::{Cause, Detector, Verdict};
 use elpis_command_runner::Runner;
 use elpis_monitor::Status;
 use elpis_monitor::alert::AlertPayload;
 use elpis_node_api::{Method, NodeApiError, NodeClient, WorkerState, boottime_ms};
 use elpis_notify::{Item, Notification, Outcome, Sender, Transport};
+use elpis_store::without_command_output;
 use incident::{Attempt, Delivery, Incident, Stage, prune};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -201,10 +203,10 @@ impl Notifier {
         let (notification, recipient) = (self.notification(incident, delivery), &delivery.recipient);
         let transport = match self.transports.get(&recipient.id) {
             Some(transport) => Ok(transport.clone()),
-            None => {
+            None => check_channel(&self.state.routing.settings, &recipient.channel).and_then(|()| {
                 Sender::new(&self.state.routing.settings, &self.link.welcome().cluster, self.runner.clone())
                     .transport(&recipient.channel)
-            }
+            }),
         };
         if let Ok(transport) = &transport {
             self.transports.insert(recipient.id, transport.clone());
@@ -283,19 +285,24 @@ fn to_attempt(channel: &str, outcome: Outcome) -> Attempt {
         Outcome::Unknown { reason, .. } => {
             tracing::warn!(
                 channel,
-                reason,
+                reason = without_command_output(&reason),
                 "an outage notification may have been delivered and is not repeated"
             );
             Attempt::Delivered
         }
         Outcome::Retry(retry) => {
-            tracing::warn!(channel, reason = retry.reason, "an outage notification will be retried");
+            let reason = without_command_output(&retry.reason);
+            tracing::warn!(channel, reason, "an outage notification will be retried");
             let after_s =
                 retry.after.map_or(0, |after| i64::try_from(after.as_secs().min(3600)).unwrap_or(0));
             Attempt::Retry { maybe_delivered: retry.maybe_delivered, after_s, pending: retry.pending }
         }
         Outcome::Failed(reason) => {
-            tracing::error!(channel, reason, "an outage notification failed");
+            tracing::error!(
+                channel,
+                reason = without_command_output(&reason),
+                "an outage notification failed"
+            );
             Attempt::Failed
         }
     }
