@@ -35,6 +35,28 @@ pub enum FieldType {
     Choice(&'static [&'static str]),
     /// A single line that must never be displayed.
     Secret,
+    /// A single line that is entered like text, but may contain a password and is therefore not displayed again.
+    Sensitive,
+}
+
+impl FieldType {
+    /// Returns whether a stored value of this type must not be displayed.
+    pub fn hides(self, value: &str) -> bool {
+        matches!(self, FieldType::Secret | FieldType::Sensitive) && may_contain_secret(value)
+    }
+}
+
+/// Returns whether a text is anything other than references to named credentials, such as `${credential:NAME}`.
+pub fn may_contain_secret(text: &str) -> bool {
+    let mut rest = text;
+    while let Some((_, after)) = rest.strip_prefix("${credential:").and_then(|name| name.split_once('}')) {
+        // References may be separated by spaces, line breaks and exchanges.
+        rest = after;
+        while let Some(after) = [" ", "^M", "|"].iter().find_map(|separator| rest.strip_prefix(separator)) {
+            rest = after;
+        }
+    }
+    !rest.is_empty()
 }
 
 /// The definition of one setting of a `T`.
@@ -100,8 +122,8 @@ pub fn apply_changes<T>(
         }
         let after = (setting.get)(target);
         if before != after {
-            let values =
-                if setting.field_type == FieldType::Secret { Default::default() } else { (before, after) };
+            let is_hidden = setting.field_type.hides(&before) || setting.field_type.hides(&after);
+            let values = if is_hidden { Default::default() } else { (before, after) };
             changed.push(SettingChange { name: setting.name, values });
         }
     }
@@ -203,6 +225,17 @@ mod tests {
         let secret =
             apply_changes(MODULE_SETTINGS, &mut module, &setting_values(&[("community", "new")])).unwrap();
         assert_eq!(secret, [SettingChange { name: "community", values: Default::default() }]);
+    }
+
+    #[test]
+    fn only_credential_references_are_not_secret() {
+        for text in ["", "${credential:a}", "${credential:a}^M|${credential:b} ${credential:c}^M"] {
+            assert!(!may_contain_secret(text), "{text}");
+        }
+        for text in ["PING", "|", "AUTH ${credential:a}", "${credential:a} hush", "${credential:a", "${a}"] {
+            assert!(may_contain_secret(text) && FieldType::Sensitive.hides(text), "{text}");
+            assert!(!FieldType::Text.hides(text), "{text}");
+        }
     }
 
     #[test]

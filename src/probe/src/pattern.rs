@@ -1,11 +1,15 @@
 //! Parses a check's send and expect strings, and interprets responses. If several texts are sent, `|`
 //! separates the exchanges. `^M` stands for CR LF.
 
-use crate::Failure;
+use crate::{Failure, credentials};
 use elpis_monitor::{Check, Pattern, ValueKind};
 use elpis_regex::Budget;
 use std::borrow::Cow;
 use tokio::sync::Semaphore;
+
+const EXCERPT_CHARS: usize = 60;
+/// Shorter words of a request, such as `USER` and `AUTH`, may appear in an excerpt.
+const MIN_SECRET_BYTES: usize = 5;
 
 /// Expensive searches run one at a time, so that they cannot occupy every core.
 static EXPENSIVE_SEARCH: Semaphore = Semaphore::const_new(1);
@@ -25,7 +29,8 @@ pub(crate) fn parse_exchanges(check: &Check) -> Result<Vec<Exchange>, Failure> {
     let count = sends.len().max(expects.len());
     (0..count)
         .map(|i| {
-            let send = sends.get(i).map(|s| s.replace("\\|", "|").replace("^M", "\r\n").into_bytes());
+            let send = sends.get(i).map(|s| s.replace("\\|", "|").replace("^M", "\r\n"));
+            let send = send.map(|text| credentials::decode(&text).into_bytes());
             let expect = expects.get(i).map(|e| e.replace("^M", "\r\n")).filter(|e| !e.is_empty());
             Ok(Exchange { send: send.unwrap_or_default(), expect: expect.map(compile).transpose()? })
         })
@@ -87,15 +92,29 @@ pub(crate) fn text(response: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Returns the start of a response, quoted for use in a message.
-pub(crate) fn excerpt(response: &[u8]) -> String {
-    format!("{:?}", text(response).trim().chars().take(60).collect::<String>())
+/// Returns the start of a response, quoted for use in a message. A server may repeat a password in its response, so the
+/// words of the `sent` exchanges are removed.
+pub(crate) fn excerpt(response: &[u8], sent: &[Exchange]) -> String {
+    let sent: Vec<Cow<'_, str>> = sent.iter().map(|exchange| text(&exchange.send)).collect();
+    let is_separator = |c: char| c.is_whitespace() || "=&?:,;\"'".contains(c);
+    let mut words: Vec<&str> = sent.iter().flat_map(|request| request.split(is_separator)).collect();
+    words.retain(|word| word.len() >= MIN_SECRET_BYTES && !word.starts_with("HTTP/"));
+    words.sort_by_key(|word| std::cmp::Reverse(word.len()));
+    let response = text(response);
+    let (mut rest, mut start) = (response.trim(), String::new());
+    for _ in 0..EXCERPT_CHARS {
+        let Some(first) = rest.chars().next() else { break };
+        let word = words.iter().find(|word| rest.starts_with(**word));
+        start.push(if word.is_some() { '…' } else { first });
+        rest = &rest[word.map_or(first.len_utf8(), |word| word.len())..];
+    }
+    format!("{start:?}")
 }
 
 /// Parses the value of a numeric check. The whole response must be a decimal number. Otherwise its first
 /// integer is used, provided that the response contains no letters and no punctuation that could change the
 /// number's meaning.
-pub(crate) fn number(response: &[u8]) -> Result<String, Failure> {
+pub(crate) fn number(response: &[u8], sent: &[Exchange]) -> Result<String, Failure> {
     let text = text(response);
     let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\0');
     if text.is_empty() {
@@ -114,21 +133,33 @@ pub(crate) fn number(response: &[u8]) -> Result<String, Failure> {
     let first = text.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty());
     match first {
         Some(number) if !is_ambiguous => Ok(number.to_owned()),
-        _ => Err(Failure::failed(format!("the response is not a number: {}", excerpt(response)))),
+        _ => Err(Failure::failed(format!("the response is not a number: {}", excerpt(response, sent)))),
     }
 }
 
 /// Converts a response to the value of a text or numeric module.
-pub(crate) fn to_value(response: &[u8], kind: ValueKind) -> Result<String, Failure> {
+pub(crate) fn to_value(response: &[u8], kind: ValueKind, sent: &[Exchange]) -> Result<String, Failure> {
     match kind {
         ValueKind::Text => Ok(text(response).into_owned()),
-        _ => number(response),
+        _ => number(response, sent),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn excerpt_omits_words_that_were_sent() {
+        let sent =
+            [Exchange { send: b"GET /?key=hush-1 HTTP/1.0\r\nAUTH hunter2\r\n".to_vec(), expect: None }];
+        assert_eq!(
+            excerpt(b"HTTP/1.0 400 AUTH 'hunter2' key=hush-1\n", &sent),
+            "\"HTTP/1.0 400 AUTH '…' key=…\""
+        );
+        let cut_in_password = format!("{}hunter2", "x".repeat(EXCERPT_CHARS - 4));
+        assert!(excerpt(cut_in_password.as_bytes(), &sent).ends_with("x…\""));
+    }
 
     #[rstest::rstest]
     #[case("42", Some("42"))]
@@ -141,7 +172,7 @@ mod tests {
     #[case("", None)]
     #[case("1.2.3", None)]
     fn parses_only_unambiguous_numbers(#[case] response: &str, #[case] expected: Option<&str>) {
-        assert_eq!(number(response.as_bytes()).ok().as_deref(), expected);
+        assert_eq!(number(response.as_bytes(), &[]).ok().as_deref(), expected);
     }
 
     fn parse(send: &str, expect: &str) -> Result<Vec<Exchange>, Failure> {

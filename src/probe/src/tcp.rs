@@ -1,5 +1,6 @@
 //! TCP checks: connects, sends the configured text and evaluates the response.
 
+use crate::credentials::Secrets;
 use crate::pattern::{self, Exchange};
 use crate::{Failure, LeaseGuard, ProbeValue};
 use elpis_monitor::{Check, Pattern, ValueKind};
@@ -35,14 +36,14 @@ pub(crate) async fn run(
         return Err(Failure::failed("a TCP check needs a port from 1 to 65535; set it in the module"));
     }
     let exchanges = pattern::parse_exchanges(check)?;
-    let mut last_error = String::new();
+    let (secrets, mut last_error) = (Secrets::of(check), String::new());
     for n in 0..attempts {
         if n > 0 {
             sleep(RETRY_DELAY).await;
         }
         let deadline = Instant::now() + timeout;
         match connect(addresses, check.port, deadline, timeout, guard).await? {
-            Ok(stream) => return run_exchanges(stream, kind, &exchanges, deadline, guard).await,
+            Ok(stream) => return run_exchanges(stream, kind, &exchanges, &secrets, deadline, guard).await,
             Err(text) => last_error = text,
         }
     }
@@ -115,6 +116,7 @@ async fn run_exchanges(
     mut stream: TcpStream,
     kind: ValueKind,
     exchanges: &[Exchange],
+    secrets: &Secrets,
     deadline: Instant,
     guard: &LeaseGuard,
 ) -> Result<ProbeValue, Failure> {
@@ -130,11 +132,11 @@ async fn run_exchanges(
                 )));
             }
             let Some(expect) = &exchange.expect else { break };
-            let (response, is_expected) = read(&mut stream, Some(expect), deadline).await?;
+            let (response, is_expected) = read(&mut stream, Some(expect), secrets, deadline).await?;
             if !is_expected {
                 let received = match response.is_empty() {
                     true => "there was no response".to_owned(),
-                    false => format!("the response was {}", pattern::excerpt(&response)),
+                    false => format!("the response was {}", pattern::excerpt(&response, exchanges)),
                 };
                 return Ok(ProbeValue::down(format!("{prefix}{received}, expected {:?}", expect.as_str())));
             }
@@ -150,7 +152,7 @@ async fn run_exchanges(
     if !send(&mut stream, &exchange.send, deadline, guard).await? {
         return Err(Failure::failed("the connection was closed before all data was sent"));
     }
-    let (response, _) = read(&mut stream, exchange.expect.as_ref(), deadline).await?;
+    let (response, _) = read(&mut stream, exchange.expect.as_ref(), secrets, deadline).await?;
     if response.is_empty() {
         let reason = if Instant::now() < deadline {
             "closed it without a response"
@@ -159,7 +161,7 @@ async fn run_exchanges(
         };
         return Err(Failure::failed(format!("the server accepted the connection but {reason}")));
     }
-    pattern::to_value(&response, kind).map(ProbeValue::from)
+    pattern::to_value(&response, kind, exchanges).map(ProbeValue::from)
 }
 
 /// Sends `bytes`. Returns `false` if the write fails or times out.
@@ -177,10 +179,11 @@ async fn send(
 }
 
 /// Reads until the expected text arrives, the peer closes the connection, or the size limit or deadline is
-/// reached. Returns the response and whether it contains the expected text.
+/// reached. Returns the response without the secrets, and whether that contains the expected text.
 async fn read(
     stream: &mut TcpStream,
     expect: Option<&Pattern>,
+    secrets: &Secrets,
     deadline: Instant,
 ) -> Result<(Vec<u8>, bool), Failure> {
     let mut budget = Budget::default();
@@ -196,16 +199,18 @@ async fn read(
         // If the peer trickles single bytes, avoid searching the whole response again after each one.
         if reads <= 64 || response.len() >= searched + searched / 8 {
             searched = response.len();
-            if let Some(expect) = expect
-                && pattern::is_expected(expect, &response, &mut budget).await?
-            {
-                return Ok((response, true));
+            if let Some(expect) = expect {
+                let redacted = secrets.redact(&response);
+                if pattern::is_expected(expect, &redacted, &mut budget).await? {
+                    return Ok((redacted.into_owned(), true));
+                }
             }
         }
     }
+    let redacted = secrets.redact(&response);
     let is_expected = match expect.filter(|_| response.is_empty() || searched < response.len()) {
-        Some(expect) => pattern::is_expected(expect, &response, &mut budget).await?,
+        Some(expect) => pattern::is_expected(expect, &redacted, &mut budget).await?,
         None => false,
     };
-    Ok((response, is_expected))
+    Ok((redacted.into_owned(), is_expected))
 }

@@ -1,6 +1,7 @@
 //! UDP checks: sends one datagram and waits for one response. A boolean check is 1 if the expected text
 //! arrives in time, or any response if no text is configured.
 
+use crate::credentials::Secrets;
 use crate::{Failure, LeaseGuard, ProbeValue, pattern, tcp::is_local_error};
 use elpis_monitor::{Check, ValueKind};
 use elpis_regex::Budget;
@@ -24,7 +25,7 @@ pub(crate) async fn run(
     if check.port == 0 {
         return Err(Failure::failed("a UDP check needs a port from 1 to 65535; set it in the module"));
     }
-    let exchanges = pattern::parse_exchanges(check)?;
+    let (exchanges, secrets) = (pattern::parse_exchanges(check)?, Secrets::of(check));
     let Some(exchange) = exchanges.first() else {
         return Err(Failure::failed("the check has no exchange to run"));
     };
@@ -62,14 +63,15 @@ pub(crate) async fn run(
         loop {
             match timeout_at(deadline, socket.recv(&mut response)).await {
                 Ok(Ok(n)) => {
+                    let response = secrets.redact(&response[..n]);
                     let is_match = match &exchange.expect {
-                        Some(expect) => pattern::is_expected(expect, &response[..n], &mut budget).await?,
+                        Some(expect) => pattern::is_expected(expect, &response, &mut budget).await?,
                         None => true,
                     };
                     match kind {
                         ValueKind::Boolean if is_match => return Ok("1".to_owned().into()),
                         _ if is_match => {
-                            return pattern::to_value(&response[..n], kind).map(ProbeValue::from);
+                            return pattern::to_value(&response, kind, &exchanges).map(ProbeValue::from);
                         }
                         _ => last_error = format!("no response from {peer} contained the expected text"),
                     }

@@ -1,6 +1,8 @@
 //! The audit log. Its table was added in schema 4. During a rolling update, a newer version may run against a
 //! database without the table; changes are then recorded only in the process log.
 
+pub(crate) mod erase;
+
 use crate::agent_info::is_schema_outdated;
 use crate::bulk::truncate;
 use crate::columns::Reader;

@@ -3,8 +3,8 @@
 use crate::auth::sessions::hex;
 use aws_lc_rs::digest;
 use elpis_api::config::SecretReference;
-use elpis_monitor::channel::redact_target;
 use elpis_monitor::setting::{FieldType, Setting};
+use elpis_store::secrets::redact_stored_target;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 
@@ -15,16 +15,16 @@ const HASH_SEPARATOR: &str = "__";
 
 /// Returns whether a setting's value may be a reference.
 pub(super) fn accepts_reference(name: &str, field_type: FieldType) -> bool {
-    field_type == FieldType::Secret || TARGET_SETTINGS.contains(&name)
+    matches!(field_type, FieldType::Secret | FieldType::Sensitive) || TARGET_SETTINGS.contains(&name)
 }
 
 /// Returns a reference if the setting's value is or may contain a secret.
 pub(super) fn reference_for<T>(setting: &Setting<T>, value: &str, path: &[&str]) -> Option<Value> {
-    if value.is_empty() || !accepts_reference(setting.name, setting.field_type) {
-        return None;
+    if setting.field_type.hides(value) {
+        return Some(reference(path, None));
     }
-    let hint = (setting.field_type != FieldType::Secret).then(|| redact_target(value));
-    (hint.as_deref() != Some(value)).then(|| reference(path, hint))
+    let hint = TARGET_SETTINGS.contains(&setting.name).then(|| redact_stored_target(value))?;
+    (hint != value).then(|| reference(path, Some(hint)))
 }
 
 /// Returns a reference to the variable for `path`, such as `ELPIS_CHANNEL_PAGER_SECRET`. Its name ends with a hash

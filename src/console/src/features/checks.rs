@@ -2,6 +2,7 @@
 
 mod agent;
 pub(crate) mod api;
+pub(crate) mod default_names;
 pub(crate) mod page;
 pub mod parse;
 pub(crate) mod service;

@@ -18,7 +18,9 @@ fn schema(field: &Field) -> Value {
         FieldType::Boolean => json!({ "type": "boolean" }),
         FieldType::Choice(choices) => json!({ "type": "string", "enum": choices }),
         FieldType::Secret => json!({ "type": "string", "format": "password" }),
-        FieldType::Text | FieldType::Multiline | FieldType::Range => json!({ "type": "string" }),
+        FieldType::Text | FieldType::Multiline | FieldType::Range | FieldType::Sensitive => {
+            json!({ "type": "string" })
+        }
     };
     schema["description"] = field.help.into();
     schema

@@ -43,6 +43,8 @@ operations! {
     PutCompound = "alert compound set";
     PutRule = "alert rule set";
     PutChannel = "alert way set";
+    AddCredential = "credential add";
+    SetCredential = "credential set";
     AddSyncRemote = "sync add";
     SetSyncRemote = "sync set";
 }
@@ -114,7 +116,7 @@ impl<O: OperationMarker> Args for Settings<O> {
                 FieldType::Secret => argument
                     .value_name("FILE")
                     .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
-                FieldType::Text | FieldType::Multiline => {
+                FieldType::Text | FieldType::Multiline | FieldType::Sensitive => {
                     argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
                 }
             })

@@ -270,7 +270,7 @@ pub static MODULE_SETTINGS: &[Setting<Module>] = &[
         name: "send",
         label: "Send",
         help: "Text to send; ^M is a line break, and | separates exchanges",
-        field_type: FieldType::Text,
+        field_type: FieldType::Sensitive,
         applies_to: is_tcp_or_udp,
         get: |m| check_of(m).send,
         set: |m, input| {

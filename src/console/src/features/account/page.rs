@@ -89,7 +89,7 @@ const NO_REFRESH: LiveUpdate = LiveUpdate::Refresh(0);
 
 impl View {
     /// Renders the account page. `error` is the reason why the password was not changed, or empty.
-    /// `metrics_token` is the bearer token that `/metrics` requires.
+    /// `metrics_token` is the bearer token that `/metrics` requires. Only administrators see it.
     pub(crate) fn account_page(&self, error: &str, changed: bool, metrics_token: &str) -> Response {
         let name = &self.person.name;
         let body = html! {
@@ -112,9 +112,11 @@ impl View {
             p.muted.account { "To reset a lost password, run " code { "elpis user reset-password " (name) } " on a node, or press " kbd { "w" } " on an appliance's screen." }
             @if !self.person.must_change {
                 (time_zone_panel(self))
-                section.panel.account {
-                    header { h2 { "Prometheus metrics" } span.muted { "for this node; each node has its own token" } }
-                    div.pad { p { code { "GET /metrics" } " with the header" } p { code { "Authorization: Bearer " (metrics_token) } } }
+                @if self.caller.can_change() {
+                    section.panel.account {
+                        header { h2 { "Prometheus metrics" } span.muted { "for this node; each node has its own token" } }
+                        div.pad { p { code { "GET /metrics" } " with the header" } p { code { "Authorization: Bearer " (metrics_token) } } }
+                    }
                 }
             }
         };

@@ -170,7 +170,7 @@ fn render(
     let fields = html! {
         (view.csrf())
         (form.field("check", "Check").placeholder("ping 10.0.0.1").required()
-            .hint("The type and the target, as in the examples.").text())
+            .hint("The type and the target, as in the examples. For a stored password or SNMP community, write ${credential:NAME}.").text())
         (form.field("agent", "Agent (optional)").hint("Defaults to an agent named after the target.").picker(Picker::Agent))
         (preview_region("check-agent", &html! { @match destination {
             Some(Destination { name, notice: Some(notice) }) => {
@@ -180,7 +180,7 @@ fn render(
             Some(Destination { name, notice: None }) => p.muted { "The check will be added to the existing agent " (name) "." },
             None => {}
         } }))
-        (form.field("name", "Name (optional)").hint("Defaults to the check itself.").text())
+        (form.field("name", "Name (optional)").hint("Defaults to the check itself, without the text to send.").text())
         (form.field("interval", "Interval").hint("How often the check runs. Leave empty for the agent's interval.").duration())
         div.tools {
             button.button.main disabled[!view.writable] { "Add check" }

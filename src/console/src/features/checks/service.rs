@@ -1,6 +1,7 @@
 //! Logic for network checks that the API and the pages share.
 
 use super::agent::{AgentIndex, MissingAgent};
+use super::default_names::{DefaultNames, omits_text, stored_checks};
 use super::parse;
 use crate::app::App;
 use crate::auth::Caller;
@@ -29,7 +30,7 @@ pub(super) async fn parse_requests(
 ) -> Result<(Vec<NewCheck>, BTreeMap<String, MissingAgent>), ApiError> {
     let is_bulk = requests.len() > 1;
     let (agents, mut missing) = (AgentIndex::new(store.agent_names().await?), BTreeMap::new());
-    let mut checks = Vec::with_capacity(requests.len());
+    let (mut checks, mut unnamed) = (Vec::with_capacity(requests.len()), Vec::new());
     for (number, request) in (1..).zip(requests) {
         let interval_s =
             request.interval_s.duration("interval_s", Unit::Seconds, 0..=parse::MAX_INTERVAL_S)?;
@@ -47,7 +48,16 @@ pub(super) async fn parse_requests(
             }
             missing.insert(agent.clone(), absent);
         }
+        if request.name.is_none() && omits_text(&module) {
+            unnamed.push((checks.len(), agent.clone()));
+        }
         checks.push(NewCheck { agent: Some(agent), module });
+    }
+    if !unnamed.is_empty() {
+        let mut names = DefaultNames::new(&stored_checks(store).await?);
+        for (index, agent) in unnamed {
+            names.assign(&agent, &mut checks[index].module);
+        }
     }
     Ok((checks, missing))
 }

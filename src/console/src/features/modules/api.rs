@@ -21,8 +21,10 @@ use elpis_api::modules::{
 };
 use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
 use elpis_monitor::{ModuleId, SettingValues};
+use elpis_store::credentials::is_only_references;
 use elpis_store::{
     DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ServerKind, SetModules, SettingsUpdate,
+    displayed_value,
 };
 use std::sync::Arc;
 
@@ -59,10 +61,11 @@ fn to_module(row: &ModuleRow) -> Module {
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let row = find_by_id(&caller.store(&app)?, parse_module_id(&id)?).await?;
-    let readable = MODULE_SETTINGS
-        .iter()
-        .filter(|one| (one.applies_to)(&row.module) && one.field_type != FieldType::Secret);
-    let settings = readable.map(|one| (one.name.to_owned(), (one.get)(&row.module))).collect();
+    let readable = MODULE_SETTINGS.iter().filter(|one| {
+        let is_readable = one.field_type != FieldType::Secret || is_only_references(&(one.get)(&row.module));
+        (one.applies_to)(&row.module) && is_readable
+    });
+    let settings = readable.map(|one| (one.name.to_owned(), displayed_value(one, &row.module))).collect();
     Ok(json_response(&ModuleDetail { module: to_module(&row), settings }))
 }
 

@@ -15,6 +15,7 @@ use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, badge, ellipsize, flash, format, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
+use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{ModuleId, ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
 use elpis_store::{
     CompoundAlert, EventFilter, EventRow, ModuleAlert, ModuleRow, NotificationFilter, NotificationRow,
@@ -231,7 +232,9 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>) -> Markup {
             @if let Some(check) = &module.check {
                 dt { "Target" } dd.mono { (checks::service::target(row)) }
                 @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) } }
-                @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono { (ellipsize(&check.send, 120)) } }
+                @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono {
+                    @if may_contain_secret(&check.send) { (elpis_store::HIDDEN_VALUE) } @else { (ellipsize(&check.send, 120)) }
+                } }
                 @if !check.expect.is_empty() { dt { "Expects" } dd.mono { (ellipsize(&check.expect, 120)) } }
             }
             @if let Some(parent) = parent { dt { "Parent module" } dd { a href={"/modules/" (parent.module.id)} { (parent.module.name) } } }

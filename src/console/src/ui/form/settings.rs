@@ -61,7 +61,7 @@ impl FormState {
         current: &str,
         input: impl FnOnce(Field<'_>) -> Markup,
     ) -> Markup {
-        let has_secret = setting.field_type == FieldType::Secret && !current.is_empty();
+        let has_secret = setting.field_type.hides(current);
         let current = if has_secret { SECRET_PLACEHOLDER } else { current };
         let original_name = format!("{ORIGINAL_PREFIX}{}", setting.name);
         let hint = format!("{}.", setting.help);
@@ -80,6 +80,7 @@ pub(crate) fn default_input<T>(setting: &Setting<T>, field: Field<'_>) -> Markup
         (FieldType::Multiline, _) => field.multiline(),
         (FieldType::Number, _) => field.number(),
         (FieldType::Secret, _) => field.secret(),
+        (FieldType::Sensitive, _) => field.text(),
         (FieldType::Text, "group") => field.picker(Picker::Group),
         (FieldType::Text, "agent") => field.picker(Picker::Agent),
         (FieldType::Text, "module") => field.picker(Picker::ModuleName),

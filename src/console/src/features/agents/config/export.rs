@@ -116,7 +116,9 @@ fn export_modules(
         if only_changes && !module.is_check() && has_only_reported_settings(&item) && !is_overridden() {
             continue;
         }
-        if let Some(community) = item.get_mut("community").filter(|_| shares_community) {
+        if let Some(community) =
+            item.get_mut("community").filter(|value| shares_community && value.is_object())
+        {
             *community = Exporter::reference(&["agent", agent_name, "community"]);
         }
         item.insert("name".to_owned(), module.name.clone().into());

@@ -3,23 +3,23 @@
 use super::default_module;
 use crate::config::{Object, Plan, take_text};
 use crate::features::checks;
+use crate::features::checks::default_names::{DefaultNames, StoredChecks, omits_text, stored_checks};
 use crate::http::error::ApiError;
 use elpis_monitor::setting::compat::released_key;
 use elpis_monitor::setting::{AGENT_SETTINGS, MODULE_SETTINGS};
 use elpis_monitor::{AgentId, Check, Module, ModuleType, SettingValues, normalize_name};
-use elpis_store::{Config, ConfigAgent, ConfigModule, ConfigStep, ModuleFilter, ServerKind};
+use elpis_store::{Config, ConfigAgent, ConfigModule, ConfigStep};
 use serde_json::Value;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 /// The keys of an agent's lists of modules.
 const MODULE_LISTS: [&str; 2] = ["modules", "checks"];
 
-/// The stored checks by agent name and normalized module name.
-type StoredChecks = HashMap<(String, String), Module>;
-
 pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let list = Plan::list(value)?;
-    let stored = if has_references(&list) { stored_checks(plan).await? } else { StoredChecks::new() };
+    let stored =
+        if needs_stored_checks(&list) { stored_checks(&plan.store).await? } else { StoredChecks::new() };
+    let mut default_names = DefaultNames::new(&stored);
     let compounds = plan.remaining.get("compounds").and_then(Value::as_array).into_iter().flatten();
     let compounds: HashSet<String> =
         compounds.filter_map(|one| one["name"].as_str()).map(normalize_name).collect();
@@ -32,7 +32,7 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         for key in MODULE_LISTS {
             let list = Plan::list(object.remove(key).unwrap_or_default());
             for item in plan.check(&format!("{subject}: {key}"), list).unwrap_or_default() {
-                let module = parse_module(plan, &name, item, &stored);
+                let module = parse_module(plan, &name, item, &stored, &mut default_names);
                 modules.extend(plan.check(&subject, module));
             }
         }
@@ -58,21 +58,17 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
     Ok(())
 }
 
-fn has_references(agents: &[Value]) -> bool {
+/// Returns whether a module has a reference to a secret, or a default name that depends on the existing checks.
+fn needs_stored_checks(agents: &[Value]) -> bool {
+    let has_reference =
+        |module: &Value| module.as_object().is_some_and(|keys| keys.values().any(Value::is_object));
+    let sends_text = |module: &Value| {
+        let definition = module.as_str().or(module["check"].as_str()).unwrap_or_default();
+        checks::parse::parse(definition, None, 0).is_ok_and(|check| omits_text(&check))
+    };
     let lists =
         agents.iter().flat_map(|agent| MODULE_LISTS.map(|key| &agent[key])).filter_map(Value::as_array);
-    lists.flatten().filter_map(Value::as_object).any(|module| module.values().any(Value::is_object))
-}
-
-/// Loads the checks, which are the only modules that have secrets.
-async fn stored_checks(plan: &mut Plan) -> Result<StoredChecks, ApiError> {
-    let filter = ModuleFilter { kind: Some(ServerKind::Network), ..ModuleFilter::default() };
-    let (rows, agents) = tokio::try_join!(plan.store.modules(&filter), plan.store.agent_names())?;
-    let names: HashMap<AgentId, String> = agents.into_iter().map(|(id, name, _)| (id, name)).collect();
-    let checks = rows.into_iter().filter_map(|row| {
-        Some(((names.get(&row.module.agent)?.clone(), normalize_name(&row.module.name)), row.module))
-    });
-    Ok(checks.collect())
+    lists.flatten().any(|module| has_reference(module) || sends_text(module))
 }
 
 /// Parses a module, given either by its type or, for a check, in check syntax: `check: ping 10.0.0.1`.
@@ -81,6 +77,7 @@ fn parse_module(
     agent: &str,
     item: Value,
     stored: &StoredChecks,
+    default_names: &mut DefaultNames,
 ) -> Result<ConfigModule, ApiError> {
     let mut object = match item {
         Value::String(check) => Object::from_iter([("check".to_owned(), Value::from(check))]),
@@ -88,7 +85,14 @@ fn parse_module(
     };
     let name = take_text(&mut object, "name").filter(|name| !name.is_empty());
     let mut module = match object.remove("check") {
-        Some(Value::String(definition)) => from_definition(&definition, name.as_deref())?,
+        Some(Value::String(definition)) => {
+            let assign_name = |base: &mut Module| {
+                if name.is_none() {
+                    default_names.assign(agent, base);
+                }
+            };
+            from_definition(&definition, name.as_deref(), assign_name)?
+        }
         flag => {
             let name = name.ok_or_else(|| ApiError::bad_request("each module needs a name"))?;
             from_type(&name, take_text(&mut object, "type"), flag == Some(Value::Bool(true)))?
@@ -102,9 +106,14 @@ fn parse_module(
     Ok(module)
 }
 
-fn from_definition(definition: &str, name: Option<&str>) -> Result<ConfigModule, ApiError> {
-    let base = checks::parse::parse(definition, name, 0)
+fn from_definition(
+    definition: &str,
+    name: Option<&str>,
+    assign_name: impl FnOnce(&mut Module),
+) -> Result<ConfigModule, ApiError> {
+    let mut base = checks::parse::parse(definition, name, 0)
         .map_err(|error| ApiError::bad_request(format!("{definition}: {error}")))?;
+    assign_name(&mut base);
     // Settings implied by the check definition also apply to an existing module.
     let defaults = default_module(&base);
     let implied = MODULE_SETTINGS
