@@ -13,13 +13,17 @@ use tokio::time::{Duration, Instant};
 
 /// Lifetime of a session, in seconds.
 pub(crate) const LIFETIME_S: i64 = 12 * 3600;
-/// How long a cached session is trusted without a database lookup. A sign-out on another node takes up to
-/// this long to apply here.
-const CACHE_TTL: Duration = Duration::from_secs(10);
+/// How long a cached session is trusted without a database lookup. A sign-out, or a change to the user, on
+/// another node takes up to this long to apply here.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// How long a cached session stays valid while lookups hang. It covers the time until an outage is detected.
+const STALLED_CACHE_TTL: Duration = Duration::from_secs(10);
+/// How often [`wait_until_changed`] checks a session.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a cached session stays valid while the database is unavailable, which is when operators need the
 /// cluster page.
 const OUTAGE_CACHE_TTL: Duration = Duration::from_secs(3600);
-/// How long [`find_promptly`] waits for the database.
+/// How long a lookup waits for the database if it can do without it.
 const PROMPT_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of cached sessions.
 const MAX_CACHED_SESSIONS: usize = 1_000;
@@ -122,15 +126,16 @@ impl SessionCache {
         (entry.expires > now && entry.cached_at.elapsed() < max_age).then(|| entry.user.clone())
     }
 
-    pub(crate) fn insert(&self, user: SessionUser, expires: i64) {
+    /// Caches a session. `read_at` is when its lookup began, so that a slow lookup does not prolong a revoked session.
+    pub(crate) fn insert(&self, user: SessionUser, expires: i64, read_at: Instant) {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.len() >= MAX_CACHED_SESSIONS {
-            cached.retain(|_, entry| entry.cached_at.elapsed() < CACHE_TTL);
+            cached.retain(|_, entry| entry.cached_at.elapsed() < STALLED_CACHE_TTL);
         }
         if cached.len() >= MAX_CACHED_SESSIONS {
             cached.clear();
         }
-        cached.insert(user.token.hash(), CachedSession { user, expires, cached_at: Instant::now() });
+        cached.insert(user.token.hash(), CachedSession { user, expires, cached_at: read_at });
     }
 
     /// Evicts all sessions of `user` except the one with the hash `keep`.
@@ -151,7 +156,7 @@ pub(crate) fn role(is_admin: bool) -> Role {
 
 /// Looks a session up in the database, and updates the cache.
 pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
-    let store = app.db.store()?;
+    let (store, read_at) = (app.db.store()?, Instant::now());
     let Some(session) = store.session(&token.hash(), app.now()).await? else {
         app.sessions.evict(&token.hash());
         return Ok(None);
@@ -163,7 +168,7 @@ pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Opti
         name: session.user,
         token,
     };
-    app.sessions.insert(user.clone(), session.expires);
+    app.sessions.insert(user.clone(), session.expires, read_at);
     Ok(Some(user))
 }
 
@@ -174,11 +179,27 @@ pub(crate) async fn find(app: &App, token: SessionToken) -> Result<Option<Sessio
     if let Some(user) = app.sessions.cached(&hash, now, CACHE_TTL).filter(|user| !user.must_change) {
         return Ok(Some(user));
     }
-    let result = match app.health.check_responsive() {
-        Ok(()) => find_uncached(app, token).await,
-        Err(error) => Err(error),
+    let result = match (app.health.check_responsive(), app.sessions.cached(&hash, now, STALLED_CACHE_TTL)) {
+        (Err(error), _) => Err(error),
+        (Ok(()), None) => find_uncached(app, token).await,
+        (Ok(()), recent) => {
+            tokio::time::timeout(PROMPT_LOOKUP_TIMEOUT, find_uncached(app, token)).await.unwrap_or(Ok(recent))
+        }
     };
     result.or_else(|error| app.sessions.cached(&hash, now, OUTAGE_CACHE_TTL).map(Some).ok_or(error))
+}
+
+/// Returns when a session has ended or its user's permissions have changed. A database outage does not count, because live
+/// pages are needed most then.
+pub(crate) async fn wait_until_changed(app: &App, user: &SessionUser) {
+    loop {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        let is_same =
+            |current: SessionUser| (current.role, current.must_change) == (user.role, user.must_change);
+        if find(app, user.token.clone()).await.is_ok_and(|current| !current.is_some_and(is_same)) {
+            return;
+        }
+    }
 }
 
 /// Like [`find`], but waits only briefly for the database. For notices and error pages, which must be prompt

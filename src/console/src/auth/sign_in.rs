@@ -132,7 +132,7 @@ async fn authenticate(app: &App, request: &mut Request, path: &str) -> Result<()
             true => Ok(()),
             false => Err(ApiError::new(
                 StatusCode::UNAUTHORIZED,
-                "send `Authorization: Bearer TOKEN`; the token is shown on this node's Account page",
+                "send `Authorization: Bearer TOKEN`; administrators find the token on this node's Account page",
             )
             .into_response()),
         };
@@ -256,8 +256,10 @@ pub(crate) async fn sign_in(
 ) -> Response {
     let next = safe_redirect_path(form.next.as_deref());
     let address = peer.0.map_or_else(|| "local".to_owned(), |ip| ip.to_string());
-    let attempt = create_session(&app, &form.name, &form.password, &address);
-    match rate_limited(&app, &address, &form.name, StatusCode::UNAUTHORIZED, attempt).await {
+    let mut user_exists = false;
+    let attempt = create_session(&app, &form.name, &form.password, &address, &mut user_exists);
+    let result = rate_limited(&app, &address, &form.name, StatusCode::UNAUTHORIZED, attempt).await;
+    match result {
         Ok(token) => {
             tracing::info!(user = %form.name, %address, "signed in");
             let value = format!(
@@ -269,7 +271,9 @@ pub(crate) async fn sign_in(
         Err(error) => {
             app.metrics.sign_in_failed();
             let name: String = form.name.chars().take(150).collect();
-            tracing::warn!(user = ?name, %address, reason = %error.message, "sign-in failed");
+            // Any other text could be a password that was typed into the wrong field.
+            let user = if user_exists { name.as_str() } else { "(unknown)" };
+            tracing::warn!(?user, %address, reason = %error.message, "sign-in failed");
             let message = match app.health.fault() {
                 Some(_) if error.status.is_server_error() => {
                     "You cannot sign in on this node until it has recovered. Try another node.".to_owned()
@@ -334,15 +338,19 @@ pub(crate) async fn hash_password(
     result.map(Secret::new).ok_or_else(|| ApiError::internal("cannot hash the password"))
 }
 
+/// Verifies a user's password and opens a session. Sets `user_exists` once the user has been found.
 async fn create_session(
     app: &App,
     name: &str,
     password: &str,
     address: &str,
+    user_exists: &mut bool,
 ) -> Result<SessionToken, ApiError> {
     let now = app.now();
     app.health.check_responsive()?;
+    let read_at = tokio::time::Instant::now();
     let user = app.db.store()?.user(name).await?;
+    *user_exists = user.is_some();
     let stored_hash = user.as_ref().map_or(DUMMY_HASH, |user| user.password.expose());
     let is_valid = verify_password(app, password, stored_hash).await?;
     let Some(user) = user.filter(|_| is_valid) else {
@@ -369,7 +377,7 @@ async fn create_session(
     let role = sessions::role(user.is_admin);
     let zones = app.db.store()?.user_time_zones(&user.name).await?;
     let signed_in = SessionUser { name: user.name.clone(), token: token.clone(), must_change, role, zones };
-    app.sessions.insert(signed_in, session.expires);
+    app.sessions.insert(signed_in, session.expires, read_at);
     Ok(token)
 }
 

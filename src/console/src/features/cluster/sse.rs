@@ -15,14 +15,11 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of ticks between session checks, which end the stream of a user who has signed out.
-const SESSION_CHECK_TICKS: u32 = 20;
 
 struct StreamState {
     app: Arc<App>,
     view: View,
     last: String,
-    ticks: u32,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -33,26 +30,22 @@ pub(crate) async fn cluster_stream(State(app): State<Arc<App>>, view: View) -> R
         )
         .into_response();
     };
-    let stop = app.stop.clone();
-    let state = StreamState { app, view, last: String::new(), ticks: 0, _permit: permit };
-    let events = stream::unfold(state, next_event).take_until(stop.cancelled_owned());
+    // After a change of role, the browser reconnects and gets a stream for the new one.
+    let (watcher, user) = (app.clone(), view.person.clone());
+    let end = async move {
+        watcher.stop.run_until_cancelled(Box::pin(sessions::wait_until_changed(&watcher, &user))).await;
+    };
+    let state = StreamState { app, view, last: String::new(), _permit: permit };
+    let events = stream::unfold(state, next_event).take_until(end);
     Sse::new(events).keep_alive(KeepAlive::new().interval(Duration::from_secs(10))).into_response()
 }
 
-/// Returns the next page fragment that differs from the previous one, or `None` when the session has ended.
+/// Returns the next page fragment that differs from the previous one.
 async fn next_event(mut state: StreamState) -> Option<(Result<Event, Infallible>, StreamState)> {
     loop {
-        if state.ticks > 0 {
+        if !state.last.is_empty() {
             tokio::time::sleep(TICK_INTERVAL).await;
         }
-        if state.ticks % SESSION_CHECK_TICKS == SESSION_CHECK_TICKS - 1 {
-            let lookup = sessions::find(&state.app, state.view.person.token.clone());
-            // A hanging database must not hold up the stream, which is needed most during an outage.
-            if matches!(tokio::time::timeout(TICK_INTERVAL * 2, lookup).await, Ok(Ok(None))) {
-                return None;
-            }
-        }
-        state.ticks = state.ticks.wrapping_add(1);
         state.view.refresh(&state.app, "/cluster").await;
         let view = &state.view;
         let badge = layout::cluster_badge_template(view.cluster.as_deref(), view.fault.is_some());

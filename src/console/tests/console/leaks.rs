@@ -1,0 +1,212 @@
+//! Tests that secrets do not reach viewers, logs or the audit log, and that revoked access ends promptly.
+
+use crate::support::fixtures;
+use crate::support::node::{World, socket_request};
+use crate::support::web::WebClient;
+use serde_json::{Value, json};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+use tracing::span;
+
+/// A revocation must apply on all nodes within this time.
+const REVOCATION_TIME: Duration = Duration::from_secs(2);
+
+async fn api(world: &World, method: &str, path: &str, body: Value) -> Value {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let (status, text) = socket_request(&world.api_socket(), method, path, &body).await;
+    assert!((200..300).contains(&status), "{method} {path}: {status} {text}");
+    serde_json::from_str(&text).unwrap()
+}
+
+/// Starts a console, and signs in as its administrator and as the viewer `kim`.
+async fn start() -> (World, WebClient, WebClient) {
+    let world = World::start().await;
+    let admin = WebClient::signed_in(&world).await;
+    api(&world, "POST", "/api/v1/users", json!({"name": "kim", "password": "correct-horse"})).await;
+    let mut viewer = WebClient::open(&world).await;
+    assert_eq!(viewer.post("/sign-in", "name=kim&password=correct-horse").await.status, 303);
+    (world, admin, viewer)
+}
+
+async fn assert_absent(web: &mut WebClient, secret: &str, paths: &[&str]) {
+    for path in paths {
+        let response = web.get(path).await;
+        assert_eq!(response.status, 200, "{path}: {}", response.text);
+        assert!(!response.text.contains(secret), "{path}: {}", response.text);
+    }
+}
+
+async fn send_texts(world: &World) -> Vec<String> {
+    let rows = world.db.store().await.unwrap().modules(&elpis_store::ModuleFilter::default()).await.unwrap();
+    let mut texts: Vec<String> = rows.into_iter().filter_map(|row| Some(row.module.check?.send)).collect();
+    texts.sort();
+    texts
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn send_text_is_never_shown_and_survives_editing() {
+    let (world, mut admin, mut viewer) = start().await;
+    let add = async |text: &str| {
+        api(&world, "POST", "/api/v1/checks", json!({"check": format!("tcp 127.0.0.1:1 send {text}")})).await
+    };
+    let (first, second, again) = (add("hush-1").await, add("hush-2").await, add("hush-2").await);
+    assert_eq!([&first["name"], &second["name"]], ["tcp 127.0.0.1:1 send …", "tcp 127.0.0.1:1 send … (2)"]);
+    assert_eq!((&again["id"], &again["new"]), (&second["id"], &json!(false)));
+    let (page, module) = (format!("/modules/{}", first["id"]), format!("/api/v1/modules/{}", first["id"]));
+    let form = format!("{page}/settings");
+    api(&world, "PATCH", &module, json!({"send": "hush-3"})).await;
+
+    let paths =
+        [&page, &module, "/modules", "/api/v1/checks", "/api/v1/config", "/api/v1/audit", "/api/v1/events"];
+    assert_absent(&mut viewer, "hush", &paths).await;
+    assert_absent(&mut admin, "hush", &[&paths[..], &[form.as_str()]].concat()).await;
+    let audit = world.db.rows("SELECT CONCAT(summary, detail) FROM taudit").await.unwrap().concat();
+    assert!(audit.contains("changed: send") && !audit.contains("hush"), "{audit}");
+
+    // The placeholders of the API, the form and an export all keep the text.
+    let shown = api(&world, "GET", &module, Value::Null).await["settings"]["send"].clone();
+    assert_eq!(shown, "(hidden)");
+    api(&world, "PATCH", &module, json!({"send": shown, "port": 2})).await;
+    let session: Value = serde_json::from_str(&admin.get("/api/v1/session").await.text).unwrap();
+    let csrf = session["csrf"].as_str().unwrap();
+    assert!(admin.get(&form).await.text.contains(r#"name="was.send" value="(unchanged)""#));
+    let edit = format!("csrf={csrf}&send=(unchanged)&was.send=(unchanged)&port=3&was.port=2");
+    assert_eq!(admin.post(&form, &edit).await.status, 303);
+    let export = api(&world, "GET", "/api/v1/config", Value::Null).await;
+    assert_eq!(api(&world, "POST", "/api/v1/config", export).await["objects"], json!([]));
+    let file =
+        json!({"version": 1, "agents": [{"name": "127.0.0.1", "checks": ["tcp 127.0.0.1:1 send hush-2"]}]});
+    assert_eq!(api(&world, "POST", "/api/v1/config", file).await["objects"], json!([]));
+
+    let conflict = admin.post(&form, &format!("csrf={csrf}&send=new&was.send=old")).await;
+    assert!(conflict.status == 409 && !conflict.text.contains("hush"), "{}", conflict.text);
+    assert_eq!(send_texts(&world).await, ["hush-2", "hush-3"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn send_text_in_old_audit_entries_is_erased() {
+    let world = World::start().await;
+    let detail = r#"[{"kind":"module","id":1,"name":"pop","act":"changed","changes":[["port","1","2"],["send","","hush"]]}]"#;
+    let insert = format!(
+        "INSERT INTO taudit (id_audit, order_key, utimestamp, id_user, means, operation, summary, detail) \
+         SELECT seq, seq, 1, 'kim', 'api', 'module set', 'send hush', '{detail}' FROM seq_500_to_3500_step_1500"
+    );
+    world.db.execute(&insert).await.unwrap();
+    let start = Instant::now();
+    while world
+        .db
+        .rows("SELECT COUNT(*) FROM taudit WHERE CONCAT(summary, detail) LIKE '%hush%'")
+        .await
+        .unwrap()
+        != ["0"]
+    {
+        assert!(start.elapsed() < Duration::from_secs(60), "timed out waiting for the text to be erased");
+        sleep(Duration::from_millis(200)).await;
+    }
+    let summaries = world.db.rows("SELECT summary FROM taudit WHERE id_user='kim'").await.unwrap();
+    assert_eq!(summaries, [r#"module pop changed: port "1" → "2", send"#; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_administrators_see_the_metrics_token_and_command_output() {
+    let (world, mut admin, mut viewer) = start().await;
+    let token = std::fs::read_to_string(world.dir.path().join("metrics.token")).unwrap();
+    assert!(admin.get("/account").await.text.contains(token.trim()));
+    assert_absent(&mut viewer, token.trim(), &["/account"]).await;
+
+    fixtures::fill(&world, 3).await;
+    fixtures::add_alerts(&world).await;
+    let fail = "UPDATE tmessage SET state='held', result='page: exit code 1; output: key hush is wrong'";
+    world.db.execute(fail).await.unwrap();
+    let log = ["/api/v1/alerts/notifications", "/notifications"];
+    for path in log {
+        assert!(admin.get(path).await.text.contains("key hush is wrong"), "{path}");
+        assert!(viewer.get(path).await.text.contains("page: exit code 1"), "{path}");
+    }
+    assert_absent(&mut viewer, "hush", &[&log[..], &["/", "/api/v1/problems"]].concat()).await;
+    let found = viewer.get("/notifications?q=hush").await.text;
+    assert!(!found.contains("exit code 1"), "{found}");
+}
+
+/// The warnings of all sign-ins in this process.
+static SIGN_IN_LOG: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+struct SignInRecorder;
+
+impl tracing::Subscriber for SignInRecorder {
+    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
+        metadata.is_event() && metadata.target().ends_with("::sign_in")
+    }
+    fn event(&self, event: &tracing::Event<'_>) {
+        let mut fields = Vec::new();
+        event.record(&mut |field: &tracing::field::Field, value: &dyn std::fmt::Debug| {
+            fields.push(format!("{field}={value:?}"));
+        });
+        SIGN_IN_LOG.lock().unwrap().push(fields.join(" "));
+    }
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_sign_in_logs_only_names_of_existing_users() {
+    tracing::subscriber::set_global_default(SignInRecorder).unwrap();
+    let (world, ..) = start().await;
+    let mut web = WebClient::open(&world).await;
+    let known = web.post("/sign-in", "name=kim&password=wrong").await;
+    let unknown = web.post("/sign-in", "name=hush&password=wrong").await;
+    assert_eq!((known.status, unknown.status), (401, 401));
+    assert_eq!(known.text.replace("\"kim\"", "\"hush\""), unknown.text);
+    while web.post("/sign-in", "name=hush&password=wrong").await.status == 401 {}
+    let log = SIGN_IN_LOG.lock().unwrap().join("\n");
+    assert!(log.contains(r#"sign-in failed user="kim""#) && log.contains(r#"user="(unknown)""#), "{log}");
+    assert!(log.contains("Too many failed attempts") && !log.contains("hush"), "{log}");
+    let stored =
+        world.db.rows("SELECT CONCAT(id_user, summary) FROM taudit UNION ALL SELECT event FROM tevent").await;
+    assert!(!stored.unwrap().concat().contains("hush"));
+}
+
+/// Each change is made directly in the database, as another node's console makes it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_on_another_node_reach_requests_and_streams_promptly() {
+    let (world, ..) = start().await;
+    for (change, status, expected) in [
+        ("UPDATE tuser SET is_admin=1 WHERE id_user='kim'", 200, r#""admin""#),
+        ("UPDATE tuser SET is_admin=0 WHERE id_user='kim'", 200, r#""reader""#),
+        ("DELETE FROM tsession WHERE id_user='kim'", 401, "authentication required"),
+        ("UPDATE tuser SET disabled=1 WHERE id_user='kim'", 401, "authentication required"),
+    ] {
+        let (mut web, mut live) = (WebClient::open(&world).await, WebClient::open(&world).await);
+        assert_eq!(web.post("/sign-in", "name=kim&password=correct-horse").await.status, 303);
+        live.cookie.clone_from(&web.cookie);
+        let mut stream = std::pin::pin!(live.get("/live/cluster"));
+        let is_open = timeout(Duration::from_millis(1500), &mut stream).await.is_err();
+        assert!(is_open, "the stream of an unchanged session should stay open");
+        assert_eq!(web.get("/api/v1/session").await.status, 200);
+
+        world.db.execute(change).await.unwrap();
+        let ended = timeout(REVOCATION_TIME, stream).await.unwrap_or_else(|_| panic!("{change}: still open"));
+        assert!(ended.text.contains("event: part"), "{}", ended.text);
+        let session = web.get("/api/v1/session").await;
+        assert!(session.status == status && session.text.contains(expected), "{change}: {}", session.text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recent_session_stays_valid_while_its_lookup_hangs() {
+    let (world, _, mut viewer) = start().await;
+    assert_eq!(viewer.get("/api/v1/session").await.status, 200);
+    let _lock = world.db.lock_table("tsession").await.unwrap();
+    let start = Instant::now();
+    while start.elapsed() < REVOCATION_TIME {
+        let response = timeout(Duration::from_secs(3), viewer.get("/api/v1/session")).await.unwrap();
+        assert_eq!(response.status, 200, "{}", response.text);
+        sleep(Duration::from_millis(100)).await;
+    }
+}
