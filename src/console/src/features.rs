@@ -19,6 +19,7 @@ pub(crate) mod cluster;
 pub(crate) mod cluster_actions;
 pub(crate) mod collections;
 pub(crate) mod config;
+pub(crate) mod credentials;
 pub(crate) mod downtimes;
 pub(crate) mod drills;
 pub(crate) mod emergency;
@@ -40,6 +41,7 @@ pub(crate) mod restore;
 pub(crate) mod retention;
 pub(crate) mod run_history;
 pub(crate) mod search;
+pub(crate) mod secrets;
 pub(crate) mod servers;
 pub(crate) mod settings;
 pub(crate) mod storage;
@@ -62,6 +64,7 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &modules::FEATURE,
     &graphs::FEATURE,
     &checks::FEATURE,
+    &credentials::FEATURE,
     &groups::FEATURE,
     &problems::FEATURE,
     &downtimes::FEATURE,
@@ -91,6 +94,7 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &join::FEATURE,
     &update::FEATURE,
     &certificate::FEATURE,
+    &secrets::FEATURE,
     &emergency::FEATURE,
     &search::FEATURE,
     &suggestions::FEATURE,

@@ -9,8 +9,10 @@ mod cluster;
 mod compat;
 #[cfg(test)]
 mod compat_tests;
+mod credentials;
 mod daemons;
 mod dev;
+mod encryption;
 pub(crate) mod enrollment;
 mod help;
 mod history;
@@ -33,11 +35,13 @@ pub(crate) use cluster::{
     AddressAction, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, LogLevel, NodeAction,
     NodeCommand, Purge, Recover, Retention, Update, User,
 };
+pub(crate) use credentials::CredentialCommand;
 pub(crate) use daemons::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
     NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,
 };
 pub(crate) use dev::{Demo, Dev, Feed, Up};
+pub(crate) use encryption::SecretCommand;
 pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
 pub(crate) use monitor::{
@@ -159,6 +163,9 @@ pub(crate) enum Command {
     /// Show who is on call, and put somebody else on call for a time
     #[command(subcommand)]
     OnCall(OnCall),
+    /// Store passwords and SNMP communities that checks refer to by name
+    #[command(subcommand)]
+    Credential(CredentialCommand),
     /// Fetch reports from collection points in isolated networks
     #[command(subcommand)]
     Sync(SyncCommand),
@@ -196,6 +203,9 @@ pub(crate) enum Command {
         #[command(subcommand)]
         subcommand: Option<Certificate>,
     },
+    /// Manage the encryption of stored credentials
+    #[command(subcommand)]
+    Secret(SecretCommand),
     /// Send and fetch files over Tentacle
     ///
     /// Without a subcommand, it takes the options of Pandora FMS's client, as in `elpis tentacle-client -a HOST FILE`;

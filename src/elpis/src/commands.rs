@@ -9,9 +9,11 @@ mod certificate;
 mod check_test;
 pub(crate) mod cluster;
 mod config;
+mod credentials;
 pub(crate) mod database;
 mod drill;
 mod edit;
+mod encryption;
 mod enrollment;
 mod history;
 mod housekeeping;
@@ -51,6 +53,7 @@ pub(crate) enum AdminCommand {
     Alert(cli::Alert),
     Downtime(cli::Downtime),
     OnCall(cli::OnCall),
+    Credential(cli::CredentialCommand),
     Sync(cli::SyncCommand),
     History(cli::History),
     Group(cli::Group),
@@ -62,6 +65,7 @@ pub(crate) enum AdminCommand {
     User(cli::User),
     Update(Option<cli::Update>),
     Certificate(Option<cli::Certificate>),
+    Secret(cli::SecretCommand),
     RunHistory(cli::RunHistory),
     Database(cli::Database),
     Backup(cli::Backup),
@@ -113,6 +117,9 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Certificate(command) => {
             certificate::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
+        AdminCommand::Secret(command) => {
+            encryption::run(&ClusterClient::locate(scope)?, scope, command).await?;
+        }
         AdminCommand::Group(command) => edit::group(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Settings(command) => {
             edit::global_settings(&ClusterClient::locate(scope)?, scope, command).await?;
@@ -132,6 +139,9 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
             alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::OnCall(command) => on_call::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Credential(command) => {
+            credentials::run(&ClusterClient::locate(scope)?, scope, command).await?;
+        }
         AdminCommand::Sync(command) => sync::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::History(command) => {
             history::run(&ClusterClient::locate(scope)?, scope, command).await?;

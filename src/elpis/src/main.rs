@@ -92,6 +92,9 @@ fn main() -> ExitCode {
         Command::OnCall(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::OnCall(subcommand))
         }
+        Command::Credential(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Credential(subcommand))
+        }
         Command::Sync(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Sync(subcommand)),
         Command::Event(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Event(subcommand)),
         Command::Job(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Job(subcommand)),
@@ -101,6 +104,9 @@ fn main() -> ExitCode {
         Command::User(subcommand) => commands::main(&cli.globals, commands::AdminCommand::User(subcommand)),
         Command::Certificate { subcommand } => {
             commands::main(&cli.globals, commands::AdminCommand::Certificate(subcommand))
+        }
+        Command::Secret(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Secret(subcommand))
         }
         Command::Update { subcommand } => {
             commands::main(&cli.globals, commands::AdminCommand::Update(subcommand))

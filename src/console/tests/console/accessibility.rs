@@ -28,6 +28,7 @@ const PAGES: &[&str] = &[
     "/agents/legacy/config",
     "/agents/legacy/config/versions/2",
     "/collections",
+    "/collections/mail/files/queue.sh/delete",
     "/modules",
     "/modules/20",
     "/agents/1/graphs",
@@ -45,6 +46,10 @@ const PAGES: &[&str] = &[
     "/downtimes/new",
     "/downtimes/1/edit",
     "/downtimes/1/end",
+    "/credentials",
+    "/credentials/new",
+    "/credentials/lab/edit",
+    "/credentials/lab/delete",
     "/sync",
     "/sync/new",
     "/sync/plant/delete",
@@ -76,6 +81,7 @@ const PAGES: &[&str] = &[
     "/settings/audit",
     "/settings/retention",
     "/settings/history",
+    "/settings/encryption",
     "/account",
     "/cluster",
     "/cluster/jobs",
@@ -110,6 +116,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     fixtures::fill(&world, 60).await;
     fixtures::add_alerts(&world).await;
     crate::sync::add_remotes(&world).await;
+    crate::credentials::add_used_credential(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
     crate::agent_config::add_configuration(&world).await;

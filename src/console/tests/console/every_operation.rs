@@ -51,6 +51,8 @@ POST /checks/test {"check": "tcp $SERVER"}
 POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
 PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
+POST /credentials {"name": "lab", "secret": "hush", "targets": "*"}
+PATCH /credentials/lab {"targets": "10.0.0.0/8"}
 POST /enrollment/tokens {"server": "$SERVER", "uses": 2}
 POST /enrollment/tokens/1/revoke
 POST /enrollment/identities/web-1/revoke
@@ -71,6 +73,7 @@ POST /collections/mail/files/b.sh/approve {"sha256": "0"}
 POST /collections/mail/files/c.sh/reject
 PUT /collections/approval {"required": true}
 GET /collections/mail/files/a.sh
+GET /collections/mail/files/a.sh/usage
 DELETE /collections/mail/files/a.sh
 POST /drills {"node": "n2"}
 GET /drills/1
@@ -81,6 +84,11 @@ PUT /account/timezone {"timezone": "Europe/Madrid"}
 PATCH /settings {"graph_res": 4}
 POST /config {"version": 1, "groups": [{"name": "Lab"}]}
 POST /backups/key
+POST /secrets/decrypt
+POST /secrets/encrypt
+POST /secrets/rotate {"key": "$DATA_KEY"}
+POST /secrets/recover {"key": "$DATA_KEY"}
+POST /secrets/discard {"confirm": true}
 POST /retention {"texts": 3}
 POST /database/purge {"agent": "new-1", "older_than": 30, "dry_run": true}
 POST /history/test {"url": "$HISTORY"}
@@ -102,6 +110,7 @@ DELETE /history
 DELETE /history/hold
 DELETE /users/kim
 DELETE /sync/remotes/plant
+DELETE /credentials/lab
 DELETE /downtimes/1
 DELETE /on-call/overrides/1
 DELETE /alerts/compounds/Both
@@ -177,6 +186,7 @@ async fn every_operation_matches_its_schemas() {
     let constants = [
         ("$HISTORY", history.endpoint().url.replace("mysql://", "mysql://root@")),
         ("$PEM", Value::from(add_certificate(&world, "n9").await).to_string()),
+        ("$DATA_KEY", "5a".repeat(32)),
         ("$SERVER", serve_image().await),
         ("$PASSWORD", world.password().await),
     ];

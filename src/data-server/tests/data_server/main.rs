@@ -5,6 +5,7 @@ mod admission;
 mod alerts;
 mod bad_input;
 mod changes;
+mod credentials;
 mod expensive_reports;
 mod fake_node;
 mod fake_snmp_agent;

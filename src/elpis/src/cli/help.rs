@@ -8,11 +8,11 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ("Daily operation", &["status", "problem", "event", "downtime", "on-call"]),
     (
         "Monitoring configuration",
-        &["agent", "module", "check", "group", "sync", "alert", "settings", "config"],
+        &["agent", "module", "check", "credential", "group", "sync", "alert", "settings", "config"],
     ),
     ("Data", &["database", "history", "backup", "housekeeping", "run-history"]),
     ("Cluster", &["cluster", "join", "node", "job", "update", "appliance"]),
-    ("Access", &["user", "audit", "certificate"]),
+    ("Access", &["user", "audit", "certificate", "secret"]),
     ("Tools", &["support-bundle", "tentacle-client", "dev", "completion"]),
     (
         "Daemons (started by systemd)",
