@@ -5,9 +5,11 @@ use crate::statements::statements;
 use crate::{CommitError, Store, Writer};
 
 statements! {
-    /// The aggregates yield a row even if the agent does not exist.
+    /// The agent may not exist. An aggregate would also yield one row, but MariaDB rejects it from the second execution
+    /// of the prepared statement on.
     REFUSAL_EVENT = "INSERT INTO tevent (id_agent, id_group, utimestamp, event_type, severity, event) \
-        SELECT COALESCE(MAX(id_agent), 0), COALESCE(MAX(id_group), 0), ?, 'error', 3, ? FROM tagent WHERE name=?";
+        SELECT COALESCE(a.id_agent, 0), COALESCE(a.id_group, 0), ?, 'error', 3, ? FROM (SELECT 1) one_row \
+        LEFT JOIN tagent a ON a.name=?";
 }
 
 impl Store {
