@@ -106,19 +106,16 @@ fn copy_program() -> Result<PathBuf> {
 fn remove_dir(dir: &Path) -> Result<Option<String>> {
     let shown = dir.display();
     let is_empty = || fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none());
-    let remove = || {
-        match fs::remove_dir_all(dir) {
+    let note = |error: io::Error| {
+        let cause = "probably because a terminal is open in it";
+        format!("The empty directory {shown} remains until Windows restarts, {cause}: {error}")
+    };
+    let remove = || match fs::remove_dir_all(dir) {
         Ok(()) => Ok(None),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         // Windows deletes only an empty directory at its start, so a later installation is safe.
-        Err(error) if is_empty() => storage::delete_at_restart(dir).map(|()| {
-            Some(format!(
-                "The empty directory {shown} remains until Windows restarts, probably because a terminal is open in \
-                 it: {error}"
-            ))
-        }),
+        Err(error) if is_empty() => storage::delete_at_restart(dir).map(|()| Some(note(error))),
         Err(error) => Err(error),
-    }
     };
     retry(remove)
         .with_context(|| format!("cannot delete {shown}; close the programs that use it, and delete it"))
