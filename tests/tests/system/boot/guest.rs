@@ -198,6 +198,15 @@ impl Guest {
     /// Boots a guest with its own address on the shared switch. `extra_options` are additional kernel
     /// options.
     pub(crate) fn on_switch(switch_port: &SwitchPort, extra_options: &str) -> Guest {
+        Guest::on_switch_with_processors(switch_port, extra_options, 1)
+    }
+
+    /// Like [`Guest::on_switch`], for tests with so few guests that one can have several processors.
+    pub(crate) fn on_switch_with_processors(
+        switch_port: &SwitchPort,
+        extra_options: &str,
+        processors: u32,
+    ) -> Guest {
         let options =
             format!("elpis.name=guest-{0} elpis.address=10.9.0.{0}/24 {extra_options}", switch_port.number);
         Guest::start(MachineConfig {
@@ -205,7 +214,7 @@ impl Guest {
             switch_port: Some(switch_port),
             options: Some(&options),
             memory_mib: 1536,
-            processors: 1,
+            processors,
             ..DEFAULT_CONFIG
         })
     }
