@@ -181,7 +181,8 @@ fn check_ssh(guest: &Guest, key: &SshKey, logs: &LogServer) {
 /// Installs an alert command as the manual describes, on the disk from which nothing else is executed, and
 /// runs it in its sandbox.
 fn check_alert_command(guest: &Guest, key: &SshKey) {
-    let install = "printf '#!/bin/sh\\necho \"$(id -un) got $# of $1\"\\n' >/run/page-me && \
+    // The script prints only the length of its argument, because arguments are removed from the stored output.
+    let install = "printf '#!/bin/sh\\necho \"$(id -un) got $# of length ${#1}\"\\n' >/run/page-me && \
                    install -m 755 /run/page-me /etc/elpis/commands/ && \
                    elpis alert way set Pager --to 'command: page-me \"two words\"'";
     key.run(guest, install).unwrap();
@@ -189,7 +190,7 @@ fn check_alert_command(guest: &Guest, key: &SshKey) {
     let test = "elpis alert test Pager --wait 300 2>&1; elpis alert messages --limit 1 --json";
     guest.wait_until("the alert command has run", BOOT_TIMEOUT, || {
         let output = key.run(guest, test).unwrap_or_else(|error| error);
-        output.contains("elpis-command got 1 of two words")
+        output.contains("elpis-command got 1 of length 9")
     });
 }
 
