@@ -19,6 +19,7 @@ pub(crate) mod recent_commands;
 mod revoked_agents;
 mod secret_file;
 pub(crate) mod secrets;
+pub(crate) mod security_log;
 pub(crate) mod sessions;
 pub(crate) mod sign_in;
 
@@ -44,12 +45,11 @@ use aws_lc_rs::rand;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use elpis_monitor::{Permission, Role};
+use elpis_access::{Access, Permission};
 use elpis_node_api::{Method, NodeApiError};
 use elpis_store::secrets::redact_stored_target;
 use elpis_store::{
-    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, Scope, ScopedStore,
-    Store,
+    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, ScopedStore, Store,
 };
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -67,7 +67,7 @@ pub(crate) struct Principal {
     pub(crate) auth_method: &'static str,
     /// The client's IP address; empty for the local socket.
     pub(crate) address: String,
-    pub(crate) role: Role,
+    pub(crate) access: Arc<Access>,
 }
 
 /// A principal who is authorized to perform the requested operation.
@@ -97,18 +97,19 @@ impl Caller {
         address: Option<IpAddr>,
     ) -> Caller {
         let address = address.map_or_else(String::new, |ip| ip.to_string());
-        let principal = Principal { name: name.to_owned(), auth_method: "link", address, role: Role::Viewer };
+        let access = Arc::new(Access::in_all_groups(&[operation.permission]));
+        let principal = Principal { name: name.to_owned(), auth_method: "link", address, access };
         Caller { principal, operation }
     }
 
     /// Creates the caller for rendering an error page, which may be needed before any operation is authorized.
     pub(crate) fn for_error_page(user: &SessionUser) -> Caller {
-        static ERROR_PAGE: Operation = Operation::without_api("error page", Permission::Read);
+        static ERROR_PAGE: Operation = Operation::without_api("error page", Permission::SignedIn);
         let principal = Principal {
             name: user.name.clone(),
             auth_method: "page",
             address: String::new(),
-            role: user.role,
+            access: user.access.clone(),
         };
         Caller { principal, operation: &ERROR_PAGE }
     }
@@ -122,7 +123,7 @@ impl Caller {
     /// Returns a caller for a further operation within the same request, if the principal may perform it.
     pub(crate) fn for_operation(&self, operation: &'static Operation) -> Result<Caller, ApiError> {
         let caller = Caller { operation, ..self.clone() };
-        match caller.principal.role.has_permission(operation.permission) {
+        match caller.may(operation) {
             true => Ok(caller),
             false => Err(guard::denial(&caller)),
         }
@@ -135,7 +136,17 @@ impl Caller {
     /// Returns whether the caller has write permission, and therefore whether pages show controls that make
     /// changes.
     pub(crate) fn can_change(&self) -> bool {
-        self.principal.role.has_permission(Permission::Change)
+        self.access().is_administrator()
+    }
+
+    /// Returns the caller's permissions, and the groups in which they apply.
+    pub(crate) fn access(&self) -> &Access {
+        &self.principal.access
+    }
+
+    /// Returns whether the caller may perform `operation` in at least one group.
+    pub(crate) fn may(&self, operation: &Operation) -> bool {
+        self.access().has(operation.permission)
     }
 
     /// Returns the store for reading on behalf of this caller.
@@ -151,9 +162,10 @@ impl Caller {
         Ok(self.scoped(app.db.store()?))
     }
 
-    /// Limits the store to the groups that this caller may access. Roles currently apply to all groups.
+    /// Limits the store to the groups that this caller may access.
     fn scoped(&self, store: Store) -> ScopedStore {
-        ScopedStore::new(store, Scope::All)
+        let access = self.access();
+        ScopedStore::new(store, access.scope(Permission::View), access.scope(self.operation.permission))
     }
 
     /// Returns the notification channels. For viewers, URLs are reduced to their host, because they often
@@ -176,7 +188,7 @@ impl Caller {
     }
 
     fn audit_context(&self) -> Result<AuditContext, ApiError> {
-        if self.operation.permission == Permission::Read {
+        if self.operation.permission.is_read_only() {
             return Err(ApiError::internal(format!(
                 "{} is a read-only operation and cannot make changes",
                 self.operation.name

@@ -106,7 +106,6 @@ pub(crate) static FEATURES: &[&Feature] = &[
 mod tests {
     use super::*;
     use crate::operations::{OPERATIONS, ParamLocation};
-    use elpis_monitor::Permission;
     use std::collections::HashSet;
 
     #[test]
@@ -130,12 +129,7 @@ mod tests {
                 .map(|field| field.name)
                 .collect();
             assert_eq!(in_path, declared, "{}", operation.name);
-            assert_eq!(
-                operation.method == "GET",
-                operation.permission == Permission::Read,
-                "{}",
-                operation.name
-            );
+            assert!(operation.method == "GET" || !operation.permission.is_read_only(), "{}", operation.name);
         }
     }
 
@@ -179,7 +173,7 @@ mod tests {
         for form in FEATURES.iter().flat_map(|feature| feature.forms) {
             let actions = form.actions.iter().map(|(_, operation)| *operation);
             for operation in actions.chain([form.operation]) {
-                assert_ne!(operation.permission, Permission::Read, "{}: {}", form.path, operation.name);
+                assert!(!operation.permission.is_read_only(), "{}: {}", form.path, operation.name);
             }
         }
     }

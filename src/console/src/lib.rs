@@ -55,7 +55,7 @@ pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 use app::App;
 use auth::{secrets, sign_in};
-use elpis_monitor::Role as Rights;
+use elpis_access::Preset;
 use elpis_node_api::NodeApiError;
 use elpis_tls::{CertResolver, custom_cert};
 use features::FEATURES;
@@ -218,8 +218,8 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             app.db.clone().follow(link.clone(), shutdown.clone()),
             cert_resolver.watch(shutdown.clone()),
             sign_in::bootstrap_admin(app.clone(), config.admin_password.clone(), origin),
-            serve::local(Some(local), Rights::Admin, router::local(app.clone()), shutdown.clone()),
-            serve::local(viewer_socket, Rights::Viewer, router::local(app.clone()), shutdown.clone()),
+            serve::local(Some(local), Preset::Administrator, router::local(app.clone()), shutdown.clone()),
+            serve::local(viewer_socket, Preset::Viewer, router::local(app.clone()), shutdown.clone()),
             health::monitor(&app),
             auth::sync_cluster_audit(&app),
             auth::erase_audit_secrets(&app),

@@ -7,7 +7,6 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod access;
 mod agent_info;
 pub mod alert;
 mod auto_disable;
@@ -40,7 +39,6 @@ mod threshold_preview;
 mod threshold_range;
 pub mod time;
 
-pub use access::{Permission, Role};
 pub use agent_info::{AgentInfo, Remark, normalize_name};
 pub use auto_disable::auto_disable;
 pub use clock_skew::{CLOCK_SKEW_WARNING_S, ClockSkewTracker, ReportTime, ReportTiming};

@@ -34,6 +34,9 @@ pub enum StoreError {
     /// The agent, module, event or other object does not exist.
     #[error("there is no {0}")]
     NotFound(String),
+    /// The caller lacks a permission. The message says which, and names nothing that the caller may not see.
+    #[error("{0}")]
+    Forbidden(String),
     /// A newer session or incarnation of this writer is registered.
     #[error("writer {0} has been superseded by a newer session or process and must stop")]
     Superseded(String),
@@ -73,6 +76,13 @@ impl From<sqlx::Error> for StoreError {
 }
 
 impl StoreError {
+    /// Returns the error for a request that concerns all groups, from a caller who is limited to some.
+    pub fn needs_all_groups() -> StoreError {
+        StoreError::Forbidden(
+            "Permission denied: this concerns all groups, but your role is limited to some. Ask an administrator".to_owned(),
+        )
+    }
+
     /// Returns the server's error number, if this is a server error.
     pub fn number(&self) -> Option<u16> {
         match self {

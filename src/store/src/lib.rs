@@ -124,7 +124,7 @@ pub use states::{LastSamples, States};
 pub use storage::{DailyGrowth, PartitionSize, SampleSizes};
 pub use sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 pub use timezone::{local_offset_s, zone};
-pub use users::{ActiveSession, Session, User, UserRow, UserTimeZones};
+pub use users::{ActiveSession, Session, User, UserAccess, UserRow, UserTimeZones};
 
 use elpis_monitor::{Agent, AgentInfo, AgentOverrides, Module, ModuleState};
 

@@ -43,6 +43,12 @@ const MAIN_MIGRATIONS: &[(i64, &str, &str)] = &[
     (19, "agent files", include_str!("../../../migrations/main/0019_agent_files.sql")),
     (20, "secrets", include_str!("../../../migrations/main/0020_secrets.sql")),
     (21, "credentials", include_str!("../../../migrations/main/0021_credentials.sql")),
+    (22, "access", include_str!("../../../migrations/main/0022_access.sql")),
+    (23, "group owners", include_str!("../../../migrations/main/0023_group_owners.sql")),
+    (24, "api tokens", include_str!("../../../migrations/main/0024_api_tokens.sql")),
+    (25, "sign in", include_str!("../../../migrations/main/0025_sign_in.sql")),
+    (26, "identity providers", include_str!("../../../migrations/main/0026_identity_providers.sql")),
+    (27, "audit chain", include_str!("../../../migrations/main/0027_audit_chain.sql")),
 ];
 
 const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[

@@ -19,22 +19,20 @@ use std::collections::{BTreeMap, HashMap};
 
 type Result<T, E = StoreError> = std::result::Result<T, E>;
 
-/// The agent groups that a caller may read and change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
-    /// All groups.
-    All,
-}
+pub use elpis_access::Scope;
 
 /// A store that is limited to a [`Scope`]. It deliberately gives no access to the underlying [`Store`].
 #[derive(Clone, Debug)]
 pub struct ScopedStore {
     pub(crate) store: Store,
+    /// The groups that the caller may read.
     pub(crate) scope: Scope,
+    /// The groups in which the caller holds the permission of the current operation.
+    pub(crate) write_scope: Scope,
 }
 
-/// Declares reads that delegate to the method of the same name on `$target`. Every match on the scope in this
-/// file is exhaustive, so a new variant does not compile until each read and command handles it.
+/// Declares reads that need access to all groups. They delegate to the method of the same name on `$target`, and fail
+/// with [`StoreError::Forbidden`] for any other scope.
 macro_rules! reads {
     ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
         #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ") within the scope.")]
@@ -42,16 +40,34 @@ macro_rules! reads {
             let $store = &self.store;
             match self.scope {
                 $crate::Scope::All => $target.$name($($arg),*).await,
+                $crate::Scope::Groups(_) => Err($crate::StoreError::needs_all_groups()),
             }
         }
     )+};
 }
 pub(crate) use reads;
 
+/// Declares reads whose results reveal nothing about any group, and are therefore the same in every scope.
+macro_rules! ungrouped_reads {
+    ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
+        #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ").")]
+        pub async fn $name(&self, $($arg: $arg_type),*) -> $output {
+            let $store = &self.store;
+            $target.$name($($arg),*).await
+        }
+    )+};
+}
+pub(crate) use ungrouped_reads;
+
 impl ScopedStore {
-    /// Limits `store` to `scope`.
-    pub fn new(store: Store, scope: Scope) -> ScopedStore {
-        ScopedStore { store, scope }
+    /// Limits the reads of `store` to `scope`, and its commands to `write_scope`.
+    pub fn new(store: Store, scope: Scope, write_scope: Scope) -> ScopedStore {
+        ScopedStore { store, scope, write_scope }
+    }
+
+    ungrouped_reads! {
+        Store, |store| store;
+        time_zone() -> Result<TimeZone>;
     }
 
     /// Executes a command within the scope.
@@ -65,8 +81,9 @@ impl ScopedStore {
         command: &C,
         now: i64,
     ) -> Result<CommandResult<C::Output>, CommitError> {
-        match self.scope {
+        match self.write_scope {
             Scope::All => self.store.execute(writer, context, command, now).await,
+            Scope::Groups(_) => Err(CommitError::NotCommitted(StoreError::needs_all_groups())),
         }
     }
 
@@ -80,8 +97,9 @@ impl ScopedStore {
         command: &C,
         now: i64,
     ) -> Result<Applied<C::Output>, CommitError> {
-        match self.scope {
+        match self.write_scope {
             Scope::All => self.store.dry_run(writer, command, now).await,
+            Scope::Groups(_) => Err(CommitError::NotCommitted(StoreError::needs_all_groups())),
         }
     }
 
@@ -162,7 +180,6 @@ impl ScopedStore {
         status_overview(now: i64) -> Result<Overview>;
         suggest_module_names(words: &[&str]) -> Result<Vec<String>>;
         suggest_modules(words: &[&str]) -> Result<Vec<(ModuleId, String, String)>>;
-        time_zone() -> Result<TimeZone>;
         undelivered(now: i64) -> Result<Vec<UndeliveredSummary>>;
         user(name: &str) -> Result<Option<User>>;
         users() -> Result<Vec<UserRow>>;

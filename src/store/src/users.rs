@@ -87,7 +87,28 @@ pub struct UserTimeZones {
     pub cluster: String,
 }
 
+/// What a user's roles add up to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserAccess {
+    /// The user's permissions; none if the user does not exist.
+    pub access: elpis_access::Access,
+    /// Whether one of the user's roles requires a second factor.
+    pub requires_second_factor: bool,
+}
+
 impl Store {
+    /// Returns what a user's roles add up to.
+    pub async fn user_access(&self, name: &str) -> Result<UserAccess, StoreError> {
+        use elpis_access::{Access, Preset};
+        let access = match self.user(name).await? {
+            Some(user) => {
+                Access::of_preset(if user.is_admin { Preset::Administrator } else { Preset::Viewer })
+            }
+            None => Access::from_grants(&[], &[]),
+        };
+        Ok(UserAccess { access, requires_second_factor: false })
+    }
+
     /// Returns the time zones that apply to a user.
     pub async fn user_time_zones(&self, name: &str) -> Result<UserTimeZones, StoreError> {
         let mut conn = self.acquire().await?;

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-node-api", &[]),
     ("elpis-regex", &[]),
+    ("elpis-access", &[]),
+    ("elpis-identity", &["elpis-tls"]),
     ("elpis-age", &[]),
     ("elpis-secrets", &["elpis-age"]),
     ("elpis-monitor", &["elpis-regex"]),
@@ -22,7 +24,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-vip", &["elpis-node-api"]),
     ("elpis-log-forwarder", &["elpis-node-api", "elpis-tls"]),
     ("elpis-agentxml", &["elpis-monitor"]),
-    ("elpis-store", &["elpis-age", "elpis-agent-protocol", "elpis-monitor", "elpis-secrets"]),
+    ("elpis-store", &["elpis-access", "elpis-age", "elpis-agent-protocol", "elpis-monitor", "elpis-secrets"]),
     ("elpis-probe", &["elpis-monitor", "elpis-regex"]),
     ("elpis-source-api", &["elpis-monitor"]),
     ("elpis-sources", &["elpis-node-api", "elpis-monitor", "elpis-source-api", "elpis-probe"]),
@@ -57,6 +59,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-console",
         &[
+            "elpis-access",
+            "elpis-identity",
             "elpis-age",
             "elpis-agent-config",
             "elpis-agentxml",

@@ -121,7 +121,7 @@ impl EnrolledAgent {
 
     /// Returns the store for reading. The handler must limit its response to this agent's own data.
     pub(crate) fn store(&self) -> ScopedStore {
-        ScopedStore::new(self.store.clone(), Scope::All)
+        ScopedStore::new(self.store.clone(), Scope::All, Scope::All)
     }
 
     /// Runs an idempotent write of this agent's own state, without an audit log entry.

@@ -7,14 +7,14 @@ use crate::app::App;
 use crate::http::error::ApiError;
 use crate::http::operation::Operation;
 use axum::http::StatusCode;
-use elpis_monitor::{Permission, Role};
+use elpis_access::{Access, Permission};
 use elpis_store::Secret;
 use elpis_store::enrollment::{Authority, EnrollAgent, Identity, Token, TokenState};
 use std::net::IpAddr;
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
-static ENROLL: Operation = Operation::without_api("agent enroll", Permission::Change);
+static ENROLL: Operation = Operation::without_api("agent enroll", Permission::EnrollAgents);
 
 /// Explains why a token cannot be used. `None` stands for an unknown token.
 pub(crate) fn unusable_token(state: Option<TokenState>) -> ApiError {
@@ -64,7 +64,7 @@ pub(crate) async fn enroll(
         name: format!("enrollment token {}", token.id),
         auth_method: "token",
         address: request.address.map_or_else(String::new, |ip| ip.to_string()),
-        role: Role::Viewer,
+        access: Access::in_all_groups(&[ENROLL.permission]).into(),
     };
     let result = Caller { principal, operation: &ENROLL }.execute(app, command).await;
     result.and_then(|result| result.output.map_err(unusable_token)).inspect_err(|error| {

@@ -1,6 +1,7 @@
 //! Permission check before each operation. Unauthorized callers get 403, and denied attempts to make a change
 //! are audited.
 
+use super::security_log::{self, SecurityEvent};
 use super::{Caller, Principal};
 use crate::app::App;
 use crate::feature::FormActions;
@@ -19,10 +20,6 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a denied request waits for its audit log entry to be written.
-const AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 struct GuardState {
@@ -59,7 +56,7 @@ async fn authorize(State(guard): State<GuardState>, request: Request, next: Next
         Err(error) => return error_response(uri.path(), error),
     };
     let caller = Caller { principal, operation };
-    if caller.principal.role.has_permission(operation.permission) {
+    if caller.may(operation) {
         request.extensions_mut().insert(caller);
         return request_limits::run(operation, request, next).await;
     }
@@ -105,32 +102,21 @@ pub(super) fn denial(caller: &Caller) -> ApiError {
     ApiError::new(StatusCode::FORBIDDEN, text)
 }
 
-/// Audits a denied request without delaying the response for long. If the database is unavailable, only the
-/// journal records it.
-async fn audit_denial(app: &App, caller: &Caller, text: &str) {
-    tracing::warn!(user = %caller.name(), operation = caller.operation.name, "permission denied: the user has read-only access");
-    let Ok(audit) = caller.new_audit_context() else { return };
-    let (audit, now) = (&audit, app.now());
-    let write =
-        app.db.write(|store, writer| async move { store.record_rejection(&writer, audit, text, now).await });
-    match tokio::time::timeout(AUDIT_TIMEOUT, write).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => {
-            tracing::warn!(why = %error.message, "cannot write the denied request to the audit log");
-        }
-        Err(_) => {
-            tracing::warn!("cannot write the denied request to the audit log: the database did not respond");
-        }
-    }
+async fn audit_denial(app: &App, caller: &Caller, summary: &str) {
+    let (Principal { name: user, auth_method: source, address, .. }, operation) =
+        (&caller.principal, caller.operation.name);
+    tracing::warn!(%user, operation, "permission denied");
+    security_log::record(app, SecurityEvent { user, source, address, operation, is_refused: true, summary })
+        .await;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_monitor::Permission;
+    use elpis_access::Permission;
 
-    static SET: Operation = Operation::without_api("user set", Permission::Change);
-    static DELETE: Operation = Operation::without_api("user delete", Permission::Change);
+    static SET: Operation = Operation::without_api("user set", Permission::ManageUsers);
+    static DELETE: Operation = Operation::without_api("user delete", Permission::ManageUsers);
     static ACTIONS: FormActions = &[("delete", &DELETE)];
 
     fn form(body: &str) -> Request {

@@ -5,10 +5,10 @@ use super::sign_in::{PasswordOrigin, origin};
 use crate::app::App;
 use crate::http::error::ApiError;
 use aws_lc_rs::{constant_time, digest, hmac, rand};
-use elpis_monitor::Role;
+use elpis_access::Access;
 use elpis_store::UserTimeZones;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::{Duration, Instant};
 
 /// Lifetime of a session, in seconds.
@@ -35,7 +35,7 @@ pub(crate) struct SessionUser {
     pub(crate) token: SessionToken,
     /// Whether the password was generated. If so, the user can do nothing but change it.
     pub(crate) must_change: bool,
-    pub(crate) role: Role,
+    pub(crate) access: Arc<Access>,
     pub(crate) zones: UserTimeZones,
 }
 
@@ -149,11 +149,6 @@ impl SessionCache {
     }
 }
 
-/// Converts the database's `is_admin` flag to a role.
-pub(crate) fn role(is_admin: bool) -> Role {
-    if is_admin { Role::Admin } else { Role::Viewer }
-}
-
 /// Looks a session up in the database, and updates the cache.
 pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
     let (store, read_at) = (app.db.store()?, Instant::now());
@@ -163,7 +158,7 @@ pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Opti
     };
     let user = SessionUser {
         must_change: origin(session.password.expose()) == PasswordOrigin::Generated,
-        role: role(session.is_admin),
+        access: Arc::new(store.user_access(&session.user).await?.access),
         zones: store.user_time_zones(&session.user).await?,
         name: session.user,
         token,
@@ -195,7 +190,7 @@ pub(crate) async fn wait_until_changed(app: &App, user: &SessionUser) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         let is_same =
-            |current: SessionUser| (current.role, current.must_change) == (user.role, user.must_change);
+            |current: SessionUser| (&current.access, current.must_change) == (&user.access, user.must_change);
         if find(app, user.token.clone()).await.is_ok_and(|current| !current.is_some_and(is_same)) {
             return;
         }

@@ -178,7 +178,7 @@ async fn authenticate(app: &App, request: &mut Request, path: &str) -> Result<()
         name: user.name.clone(),
         auth_method: if api { "api" } else { "page" },
         address: from.map_or_else(String::new, |ip| ip.to_string()),
-        role: user.role,
+        access: user.access.clone(),
     };
     request.extensions_mut().insert(principal);
     request.extensions_mut().insert(user);
@@ -374,9 +374,9 @@ async fn create_session(
         _ => error,
     })?;
     let must_change = origin(user.password.expose()) == PasswordOrigin::Generated;
-    let role = sessions::role(user.is_admin);
+    let access = Arc::new(app.db.store()?.user_access(&user.name).await?.access);
     let zones = app.db.store()?.user_time_zones(&user.name).await?;
-    let signed_in = SessionUser { name: user.name.clone(), token: token.clone(), must_change, role, zones };
+    let signed_in = SessionUser { name: user.name.clone(), token: token.clone(), must_change, access, zones };
     app.sessions.insert(signed_in, session.expires, read_at);
     Ok(token)
 }
@@ -444,7 +444,7 @@ pub(crate) async fn sign_out(
 
 pub(crate) async fn session(Extension(user): Extension<SessionUser>) -> Response {
     json_response(&elpis_api::users::Session {
-        role: user.role.as_str().to_owned(),
+        role: if user.access.is_administrator() { "admin" } else { "reader" }.to_owned(),
         csrf: SecretString(user.token.csrf_token()),
         must_change_password: user.must_change,
         user: user.name,

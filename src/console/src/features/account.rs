@@ -10,8 +10,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, Operation, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ChangeOwn, SignedIn};
 use elpis_api::users::{AccountTimeZone, ChangePasswordRequest, ChangedPassword};
-use elpis_monitor::Permission::{ChangeOwn, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -34,7 +34,7 @@ operations! {
         .body::<AccountTimeZone>().response::<AccountTimeZone>();
 }
 
-static SHOW: Operation = Operation::without_api("account", Read);
+static SHOW: Operation = Operation::without_api("account", SignedIn);
 
 fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
     Box::pin(async move { Ok(Some(format!("password and time zone of {}", caller.name()))) })

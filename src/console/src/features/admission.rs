@@ -11,9 +11,9 @@ use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_access::Permission::{EnrollAgents, View};
 use elpis_api::admission::{ApproveAgentsRequest, PendingAgent, PendingAgentsRequest};
 use elpis_api::common::{Changes, PageQuery};
-use elpis_monitor::Permission::{Change, Read};
 
 /// The path of the list of pending agents.
 pub(crate) const PATH: &str = "/agents/pending";
@@ -37,16 +37,16 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("agent pending", GET "/api/v1/pending-agents", Read, api::list, NO_PARAMS,
+    LIST = op!("agent pending", GET "/api/v1/pending-agents", View, api::list, NO_PARAMS,
         "List the agents that wait for approval, and those that were rejected")
         .query::<PageQuery>().response::<Vec<PendingAgent>>();
-    APPROVE = op!("agent approve", POST "/api/v1/pending-agents/approve", Change, api::approve, NO_PARAMS,
+    APPROVE = op!("agent approve", POST "/api/v1/pending-agents/approve", EnrollAgents, api::approve, NO_PARAMS,
         "Approve pending agents, which creates them and processes their held reports")
         .body::<ApproveAgentsRequest>().response::<Changes>();
-    REJECT = op!("agent reject", POST "/api/v1/pending-agents/reject", Change, api::reject, NO_PARAMS,
+    REJECT = op!("agent reject", POST "/api/v1/pending-agents/reject", EnrollAgents, api::reject, NO_PARAMS,
         "Reject pending agents, which deletes their held reports and refuses further ones")
         .body::<PendingAgentsRequest>().response::<Changes>();
-    FORGET = op!("agent forget", POST "/api/v1/pending-agents/forget", Change, api::forget, NO_PARAMS,
+    FORGET = op!("agent forget", POST "/api/v1/pending-agents/forget", EnrollAgents, api::forget, NO_PARAMS,
         "Remove agents and their held reports from the pending list, so that they are new if they report again")
         .body::<PendingAgentsRequest>().response::<Changes>();
 }

@@ -7,11 +7,11 @@ mod log_page;
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations, path};
 use axum::routing::get;
+use elpis_access::Permission::View;
 use elpis_api::agent_inventory::{
     AddressChange, AgentLogLine, AgentLogQuery, InventoryItem, InventorySection,
 };
 use elpis_api::common::PageQuery;
-use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -24,16 +24,16 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SECTIONS = op!("agent inventory", GET "/api/v1/agents/{agent}/inventory", Read, api::sections, || vec![AGENT_NAME],
+    SECTIONS = op!("agent inventory", GET "/api/v1/agents/{agent}/inventory", View, api::sections, || vec![AGENT_NAME],
         "List the sections of an agent's inventory")
         .query::<PageQuery>().response::<Vec<InventorySection>>();
-    ITEMS = op!("agent inventory section", GET "/api/v1/agents/{agent}/inventory/{section}", Read, api::items,
+    ITEMS = op!("agent inventory section", GET "/api/v1/agents/{agent}/inventory/{section}", View, api::items,
         || vec![AGENT_NAME, path("section", "Name of the section")], "List the items in a section of an agent's inventory")
         .query::<PageQuery>().response::<Vec<InventoryItem>>();
-    LOGS = op!("agent logs", GET "/api/v1/agents/{agent}/logs", Read, api::logs, || vec![AGENT_NAME],
+    LOGS = op!("agent logs", GET "/api/v1/agents/{agent}/logs", View, api::logs, || vec![AGENT_NAME],
         "List the log lines that an agent has reported, newest first")
         .query::<AgentLogQuery>().response::<Vec<AgentLogLine>>();
-    ADDRESSES = op!("agent addresses", GET "/api/v1/agents/{agent}/addresses", Read, api::addresses, || vec![AGENT_NAME],
+    ADDRESSES = op!("agent addresses", GET "/api/v1/agents/{agent}/addresses", View, api::addresses, || vec![AGENT_NAME],
         "List the changes of an agent's reported address, newest first")
         .query::<PageQuery>().response::<Vec<AddressChange>>();
 }

@@ -17,11 +17,11 @@ use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_access::Permission::{EditChecks, View};
 use elpis_api::agents::{
     AddAgentRequest, AddedAgent, Agent, AgentDetail, BulkSetRequest, CopiedChecks, CopyChecksRequest,
 };
 use elpis_api::common::{BulkChanges, Changes, Deleted, PageQuery};
-use elpis_monitor::Permission::{Change, Read};
 use elpis_monitor::setting::AGENT_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -52,28 +52,28 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("agent list", GET "/api/v1/agents", Read, api::list, NO_PARAMS, "List all agents")
+    LIST = op!("agent list", GET "/api/v1/agents", View, api::list, NO_PARAMS, "List all agents")
         .query::<PageQuery>().response::<Vec<Agent>>();
-    SHOW = op!("agent show", GET "/api/v1/agents/{agent}", Read, api::show, || vec![AGENT_NAME],
+    SHOW = op!("agent show", GET "/api/v1/agents/{agent}", View, api::show, || vec![AGENT_NAME],
         "Show an agent, its settings, and any parts of its reports that could not be interpreted")
         .response::<AgentDetail>()
         .response_settings(|| settings(ParamLocation::Settings, AGENT_SETTINGS).collect());
-    ADD = op!("agent add", POST "/api/v1/agents", Change, api::add,
+    ADD = op!("agent add", POST "/api/v1/agents", EditChecks, api::add,
         || settings(ParamLocation::Settings, AGENT_SETTINGS).collect(),
         "Add an agent that has not reported yet")
         .body::<AddAgentRequest>().response::<AddedAgent>();
-    SET = op!("agent set", PATCH "/api/v1/agents/{agent}", Change, api::set,
+    SET = op!("agent set", PATCH "/api/v1/agents/{agent}", EditChecks, api::set,
         || std::iter::once(AGENT_NAME).chain(settings(ParamLocation::Body, AGENT_SETTINGS)).collect(),
         "Change an agent's settings")
         .response::<Changes>();
-    SET_MANY = op!("agent set many", POST "/api/v1/agents/set", Change, api::set_many,
+    SET_MANY = op!("agent set many", POST "/api/v1/agents/set", EditChecks, api::set_many,
         || settings(ParamLocation::Settings, AGENT_SETTINGS).collect(),
         "Change the settings of several agents at once")
         .body::<BulkSetRequest>().response::<BulkChanges>();
-    COPY_CHECKS = op!("agent copy-checks", POST "/api/v1/agents/{agent}/copy-checks", Change, api::copy_checks,
+    COPY_CHECKS = op!("agent copy-checks", POST "/api/v1/agents/{agent}/copy-checks", EditChecks, api::copy_checks,
         || vec![AGENT_NAME], "Copy another agent's checks to an agent")
         .body::<CopyChecksRequest>().response::<CopiedChecks>();
-    DELETE = op!("agent delete", DELETE "/api/v1/agents/{agent}", Change, api::delete,
+    DELETE = op!("agent delete", DELETE "/api/v1/agents/{agent}", EditChecks, api::delete,
         || vec![path("agent", "Agent name, or an ID such as id:12")], "Delete an agent and its modules")
         .response::<Deleted>();
 }

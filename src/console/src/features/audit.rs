@@ -7,9 +7,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{EditChecks, ViewAudit};
 use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
 use elpis_api::common::ChangedObject;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -22,13 +22,13 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("audit list", GET "/api/v1/audit", Read, api::list, NO_PARAMS,
+    LIST = op!("audit list", GET "/api/v1/audit", ViewAudit, api::list, NO_PARAMS,
         "List audit log entries, newest first")
         .query::<AuditQuery>().response::<Vec<AuditEntry>>();
-    SHOW = op!("audit show", GET "/api/v1/audit/{id}", Read, api::show, || vec![path("id", "Audit entry ID")],
+    SHOW = op!("audit show", GET "/api/v1/audit/{id}", ViewAudit, api::show, || vec![path("id", "Audit entry ID")],
         "Show an audit log entry with its old and new values")
         .response::<Vec<ChangedObject>>();
-    UNDO = op!("undo", POST "/api/v1/audit/{id}/undo", Change, api::undo, || vec![path("id", "Audit entry ID")],
+    UNDO = op!("undo", POST "/api/v1/audit/{id}/undo", EditChecks, api::undo, || vec![path("id", "Audit entry ID")],
         "Undo a settings change, unless the settings have been changed again since")
         .response::<Undone>();
 }

@@ -14,8 +14,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, Operation, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::ManageCluster;
 use elpis_api::settings::BackupKeyPair;
-use elpis_monitor::Permission::Change;
 use health::BackupOverview;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -38,12 +38,12 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    GENERATE_KEY = op!("backup key", POST "/api/v1/backups/key", Change, key::generate_api, NO_PARAMS,
+    GENERATE_KEY = op!("backup key", POST "/api/v1/backups/key", ManageCluster, key::generate_api, NO_PARAMS,
         "Generate a key pair for encrypting backups; save the key file, then set backup_key to the public key")
         .response::<BackupKeyPair>();
 }
 
-static TEST_DESTINATION: Operation = Operation::without_api("backup test", Change);
+static TEST_DESTINATION: Operation = Operation::without_api("backup test", ManageCluster);
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
     Box::pin(async move {

@@ -9,9 +9,9 @@ use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::certificates::{Certificate, CertificateSummary, SetCertificateRequest};
 use elpis_api::common::PageQuery;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -37,15 +37,15 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("certificate show", GET "/api/v1/certificate", Read, api::show, NO_PARAMS, "Show this node's certificate")
+    SHOW = op!("certificate show", GET "/api/v1/certificate", ViewSystem, api::show, NO_PARAMS, "Show this node's certificate")
         .response::<Certificate>();
-    SET = op!("certificate set", POST "/api/v1/certificate", Change, api::set, NO_PARAMS,
+    SET = op!("certificate set", POST "/api/v1/certificate", ManageSecurity, api::set, NO_PARAMS,
         "Install a custom certificate on this node")
         .body::<SetCertificateRequest>().response::<Certificate>();
-    LIST_STORED = op!("certificate kept", GET "/api/v1/certificates", Read, api::list, NO_PARAMS,
+    LIST_STORED = op!("certificate kept", GET "/api/v1/certificates", ViewSystem, api::list, NO_PARAMS,
         "List the other custom certificates that are stored in the database and its backups")
         .query::<PageQuery>().response::<Vec<CertificateSummary>>();
-    REMOVE = op!("certificate remove", DELETE "/api/v1/certificate", Change, api::reset, NO_PARAMS,
+    REMOVE = op!("certificate remove", DELETE "/api/v1/certificate", ManageSecurity, api::reset, NO_PARAMS,
         "Revert to the node's self-signed certificate")
         .response::<Certificate>();
 }

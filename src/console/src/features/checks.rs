@@ -11,11 +11,11 @@ mod test_run;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use axum::routing::{get, post};
+use elpis_access::Permission::{EditChecks, View};
 use elpis_api::checks::{
     AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, Check, CheckTest, TestCheckRequest,
 };
 use elpis_api::common::PageQuery;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -26,15 +26,15 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("check list", GET "/api/v1/checks", Read, api::list, NO_PARAMS, "List network checks with their targets and intervals")
+    LIST = op!("check list", GET "/api/v1/checks", View, api::list, NO_PARAMS, "List network checks with their targets and intervals")
         .query::<PageQuery>().response::<Vec<Check>>();
-    ADD = op!("check add", POST "/api/v1/checks", Change, api::add, NO_PARAMS,
+    ADD = op!("check add", POST "/api/v1/checks", EditChecks, api::add, NO_PARAMS,
         "Add a network check")
         .body::<AddCheckRequest>().response::<AddedCheck>();
-    TEST = op!("check test", POST "/api/v1/checks/test", Change, api::test, NO_PARAMS,
+    TEST = op!("check test", POST "/api/v1/checks/test", EditChecks, api::test, NO_PARAMS,
         "Run a network check once and show its value or error, without saving it")
         .body::<TestCheckRequest>().response::<CheckTest>();
-    ADD_MANY = op!("check add many", POST "/api/v1/checks/bulk", Change, api::add_many, NO_PARAMS,
+    ADD_MANY = op!("check add many", POST "/api/v1/checks/bulk", EditChecks, api::add_many, NO_PARAMS,
         "Add several network checks at once")
         .body::<BulkAddRequest>().response::<AddedChecks>();
 }

@@ -13,8 +13,8 @@ use crate::http::json::not_found;
 use crate::http::operation::{NO_PARAMS, Operation, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::get;
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::node_documents::ClusterStatus;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -34,8 +34,8 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    STATUS = op!("cluster status", GET "/api/v1/cluster", Read, api::status, NO_PARAMS, "Show nodes, leases, shards and failovers")
+    STATUS = op!("cluster status", GET "/api/v1/cluster", ViewSystem, api::status, NO_PARAMS, "Show nodes, leases, shards and failovers")
         .response::<ClusterStatus>();
 }
 
-static NODE_COMMAND: Operation = Operation::without_api("node order", Change);
+static NODE_COMMAND: Operation = Operation::without_api("node order", ManageCluster);

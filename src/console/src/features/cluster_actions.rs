@@ -9,9 +9,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::ManageCluster;
 use elpis_api::cluster::ActionRequest;
 use elpis_api::node_documents::ActionResult;
-use elpis_monitor::Permission::Change;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -27,7 +27,7 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    PERFORM = op!("cluster order", POST "/api/v1/cluster/{order}", Change, api::perform,
+    PERFORM = op!("cluster order", POST "/api/v1/cluster/{order}", ManageCluster, api::perform,
         || vec![path("order", "Action: add-node, drain, undrain, switchover, replace, remove, add-address, remove-address or \
             roles")],
         "Perform an administrative action on the cluster")

@@ -9,6 +9,7 @@ use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_access::Permission::{UploadExecutables, View};
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
 use elpis_api::agent_config::ApproveUploadRequest;
 use elpis_api::collections::{
@@ -16,7 +17,6 @@ use elpis_api::collections::{
     FileUsage, SetApprovalRequest, UploadFileRequest,
 };
 use elpis_api::common::{Changes, Deleted, PageQuery};
-use elpis_monitor::Permission::{ManageCollections, Read};
 
 /// Maximum size of a request with a file, in bytes. It allows for Base64.
 const MAX_UPLOAD_BYTES: usize = MAX_FILE_BYTES / 2 * 3;
@@ -46,32 +46,32 @@ fn file_in_path() -> Vec<Field> {
 }
 
 operations! {
-    LIST = op!("agent collection list", GET "/api/v1/collections", Read, api::list, NO_PARAMS,
+    LIST = op!("agent collection list", GET "/api/v1/collections", View, api::list, NO_PARAMS,
         "List the files of all collections")
         .query::<PageQuery>().response::<Vec<CollectionFile>>();
-    UPLOAD = op!("agent collection upload", PUT "/api/v1/collections/{collection}/files/{name}", ManageCollections,
+    UPLOAD = op!("agent collection upload", PUT "/api/v1/collections/{collection}/files/{name}", UploadExecutables,
         api::upload, file_in_path, "Add a file to a collection, or replace one", false,
         |route| route.layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
         .body::<UploadFileRequest>().response::<CollectionFile>();
-    DOWNLOAD = op!("agent collection download", GET "/api/v1/collections/{collection}/files/{name}", Read, api::download,
+    DOWNLOAD = op!("agent collection download", GET "/api/v1/collections/{collection}/files/{name}", View, api::download,
         file_in_path, "Get the content of a collection's file")
         .query::<CollectionFileQuery>().response::<CollectionContent>();
     APPROVE = op!("agent collection approve", POST "/api/v1/collections/{collection}/files/{name}/approve",
-        ManageCollections, api::approve, file_in_path, "Approve a file that another user has uploaded")
+        UploadExecutables, api::approve, file_in_path, "Approve a file that another user has uploaded")
         .body::<ApproveUploadRequest>().response::<Changes>();
     REJECT = op!("agent collection reject", POST "/api/v1/collections/{collection}/files/{name}/reject",
-        ManageCollections, api::reject, file_in_path, "Delete a file that awaits approval")
+        UploadExecutables, api::reject, file_in_path, "Delete a file that awaits approval")
         .response::<Deleted>();
-    DELETE = op!("agent collection delete", DELETE "/api/v1/collections/{collection}/files/{name}", ManageCollections,
+    DELETE = op!("agent collection delete", DELETE "/api/v1/collections/{collection}/files/{name}", UploadExecutables,
         api::delete, file_in_path, "Delete an active file of a collection, and list the agents that used it")
         .response::<DeletedCollectionFile>();
-    USAGE = op!("agent collection usage", GET "/api/v1/collections/{collection}/files/{name}/usage", Read, api::usage,
+    USAGE = op!("agent collection usage", GET "/api/v1/collections/{collection}/files/{name}/usage", View, api::usage,
         file_in_path, "List the agents that use an active file of a collection")
         .response::<FileUsage>();
-    APPROVAL = op!("agent collection approval show", GET "/api/v1/collections/approval", Read, api::approval, NO_PARAMS,
+    APPROVAL = op!("agent collection approval show", GET "/api/v1/collections/approval", View, api::approval, NO_PARAMS,
         "Show whether uploads to collections need a second user's approval")
         .response::<CollectionApproval>();
-    SET_APPROVAL = op!("agent collection approval", PUT "/api/v1/collections/approval", ManageCollections,
+    SET_APPROVAL = op!("agent collection approval", PUT "/api/v1/collections/approval", UploadExecutables,
         api::set_approval, NO_PARAMS, "Require a second user's approval of uploads, or ask to stop requiring it")
         .body::<SetApprovalRequest>().response::<CollectionApproval>();
 }

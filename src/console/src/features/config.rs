@@ -9,9 +9,9 @@ use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, View};
 use elpis_api::common::ChangesWithNotice;
 use elpis_api::config::{ConfigExport, Document, ExportQuery};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -31,10 +31,10 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    EXPORT = op!("config export", GET "/api/v1/config", Read, api::export, NO_PARAMS,
+    EXPORT = op!("config export", GET "/api/v1/config", View, api::export, NO_PARAMS,
         "Export the configuration as one document, with references in place of secrets")
         .query::<ExportQuery>().response::<ConfigExport>();
-    APPLY = op!("config apply", POST "/api/v1/config", Change, api::apply, NO_PARAMS,
+    APPLY = op!("config apply", POST "/api/v1/config", ManageCluster, api::apply, NO_PARAMS,
         "Apply a configuration document; anything that it omits is left unchanged")
         .body::<Document>().with_config_sections().response::<ChangesWithNotice>();
 }

@@ -10,9 +10,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCredentials, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::credentials::Credential;
-use elpis_monitor::Permission::{Change, Read};
 use elpis_store::credentials::CREDENTIAL_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -46,17 +46,17 @@ fn new_credential_fields() -> Vec<Field> {
 }
 
 operations! {
-    LIST = op!("credential list", GET "/api/v1/credentials", Read, api::list, NO_PARAMS,
+    LIST = op!("credential list", GET "/api/v1/credentials", View, api::list, NO_PARAMS,
         "List the credentials with the checks that use them, without their secrets")
         .query::<PageQuery>().response::<Vec<Credential>>();
-    ADD = op!("credential add", POST "/api/v1/credentials", Change, api::add, new_credential_fields,
+    ADD = op!("credential add", POST "/api/v1/credentials", ManageCredentials, api::add, new_credential_fields,
         "Add a credential that checks can refer to")
         .response::<Changes>();
-    SET = op!("credential set", PATCH "/api/v1/credentials/{name}", Change, api::set,
+    SET = op!("credential set", PATCH "/api/v1/credentials/{name}", ManageCredentials, api::set,
         || name_in_path().into_iter().chain(settings(ParamLocation::Body, CREDENTIAL_SETTINGS)).collect(),
         "Change a credential or replace its secret")
         .response::<Changes>();
-    DELETE = op!("credential delete", DELETE "/api/v1/credentials/{name}", Change, api::delete, name_in_path,
+    DELETE = op!("credential delete", DELETE "/api/v1/credentials/{name}", ManageCredentials, api::delete, name_in_path,
         "Delete a credential that no check uses")
         .response::<Deleted>();
 }

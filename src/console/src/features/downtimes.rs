@@ -14,11 +14,11 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ScheduleDowntimes, View};
 use elpis_api::common::{Changes, PageQuery};
 use elpis_api::downtimes::{
     AddedDowntime, Downtime, DowntimeChanges, DowntimeRequest, EndedDowntime, ExtendRequest, ExtendedDowntime,
 };
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -44,21 +44,21 @@ pub(super) static FEATURE: Feature = Feature {
 const ID: fn() -> Vec<Field> = || vec![path("id", "Downtime ID")];
 
 operations! {
-    LIST = op!("downtime list", GET "/api/v1/downtimes", Read, api::list, NO_PARAMS, "List scheduled downtimes")
+    LIST = op!("downtime list", GET "/api/v1/downtimes", View, api::list, NO_PARAMS, "List scheduled downtimes")
         .query::<PageQuery>().response::<Vec<Downtime>>();
-    ADD = op!("downtime add", POST "/api/v1/downtimes", Change, api::add, NO_PARAMS,
+    ADD = op!("downtime add", POST "/api/v1/downtimes", ScheduleDowntimes, api::add, NO_PARAMS,
         "Schedule a downtime, which suppresses alerts, starting now or later")
         .body::<DowntimeRequest>().response::<AddedDowntime>();
-    SET = op!("downtime set", PATCH "/api/v1/downtimes/{id}", Change, api::set, ID,
+    SET = op!("downtime set", PATCH "/api/v1/downtimes/{id}", ScheduleDowntimes, api::set, ID,
         "Change a downtime, or the whole series of a recurring one")
         .body::<DowntimeChanges>().response::<Changes>();
-    EXTEND = op!("downtime extend", POST "/api/v1/downtimes/{id}/extend", Change, api::extend, ID,
+    EXTEND = op!("downtime extend", POST "/api/v1/downtimes/{id}/extend", ScheduleDowntimes, api::extend, ID,
         "Extend a downtime, or the active occurrence of a recurring one")
         .body::<ExtendRequest>().response::<ExtendedDowntime>();
-    END = op!("downtime end", DELETE "/api/v1/downtimes/{id}", Change, api::end, ID,
+    END = op!("downtime end", DELETE "/api/v1/downtimes/{id}", ScheduleDowntimes, api::end, ID,
         "End an active downtime, cancel a scheduled one, or delete a recurring series")
         .response::<EndedDowntime>();
-    END_OCCURRENCE = op!("downtime end occurrence", DELETE "/api/v1/downtimes/{id}/occurrence", Change, api::end_occurrence, ID,
+    END_OCCURRENCE = op!("downtime end occurrence", DELETE "/api/v1/downtimes/{id}/occurrence", ScheduleDowntimes, api::end_occurrence, ID,
         "End the active occurrence of a recurring downtime; later ones remain")
         .response::<EndedDowntime>();
 }

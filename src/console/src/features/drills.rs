@@ -9,9 +9,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::PageQuery;
 use elpis_api::drills::{Drill, DrillPrecondition, DrillRequest, PreconditionsQuery};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -27,15 +27,15 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("drill list", GET "/api/v1/drills", Read, api::list, NO_PARAMS, "List failover drills, newest first")
+    LIST = op!("drill list", GET "/api/v1/drills", ViewSystem, api::list, NO_PARAMS, "List failover drills, newest first")
         .query::<PageQuery>().response::<Vec<Drill>>();
-    START = op!("drill start", POST "/api/v1/drills", Change, api::start, NO_PARAMS,
+    START = op!("drill start", POST "/api/v1/drills", ManageCluster, api::start, NO_PARAMS,
         "Start a failover drill, unless the cluster cannot tolerate it")
         .body::<DrillRequest>().response::<Drill>();
-    PRECONDITIONS = op!("drill preconditions", GET "/api/v1/drills/preconditions", Read, api::preconditions, NO_PARAMS,
+    PRECONDITIONS = op!("drill preconditions", GET "/api/v1/drills/preconditions", ViewSystem, api::preconditions, NO_PARAMS,
         "Check whether the cluster can tolerate a failover drill")
         .query::<PreconditionsQuery>().response::<Vec<DrillPrecondition>>();
-    SHOW = op!("drill show", GET "/api/v1/drills/{id}", Read, api::show, || vec![path("id", "Drill ID")],
+    SHOW = op!("drill show", GET "/api/v1/drills/{id}", ViewSystem, api::show, || vec![path("id", "Drill ID")],
         "Show the progress or the report of a failover drill")
         .response::<Drill>();
 }

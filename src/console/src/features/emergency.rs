@@ -10,8 +10,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::emergency::EmergencyLogin;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -24,12 +24,12 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("emergency-login show", GET "/api/v1/emergency-login", Read, api::show, NO_PARAMS,
+    SHOW = op!("emergency-login show", GET "/api/v1/emergency-login", ViewSystem, api::show, NO_PARAMS,
         "Show whether an emergency login code exists for this machine's screen")
         .response::<EmergencyLogin>();
-    CREATE = op!("emergency-login make", POST "/api/v1/emergency-login", Change, api::create, NO_PARAMS, "Create a single-use emergency login code")
+    CREATE = op!("emergency-login make", POST "/api/v1/emergency-login", ManageSecurity, api::create, NO_PARAMS, "Create a single-use emergency login code")
         .response::<EmergencyLogin>();
-    REVOKE = op!("emergency-login remove", DELETE "/api/v1/emergency-login", Change, api::revoke, NO_PARAMS,
+    REVOKE = op!("emergency-login remove", DELETE "/api/v1/emergency-login", ManageSecurity, api::revoke, NO_PARAMS,
         "Revoke the emergency login code")
         .response::<EmergencyLogin>();
 }

@@ -17,11 +17,11 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{EnrollAgents, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::enrollment::{
     AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, IdentityQuery, NewEnrollmentToken,
 };
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -51,22 +51,22 @@ fn name_in_path() -> Vec<Field> {
 }
 
 operations! {
-    LIST_TOKENS = op!("agent token list", GET "/api/v1/enrollment/tokens", Read, api::list_tokens, NO_PARAMS,
+    LIST_TOKENS = op!("agent token list", GET "/api/v1/enrollment/tokens", View, api::list_tokens, NO_PARAMS,
         "List the enrollment tokens, without their secrets")
         .query::<PageQuery>().response::<Vec<EnrollmentToken>>();
-    CREATE_TOKEN = op!("agent token create", POST "/api/v1/enrollment/tokens", Change, api::create_token, NO_PARAMS,
+    CREATE_TOKEN = op!("agent token create", POST "/api/v1/enrollment/tokens", EnrollAgents, api::create_token, NO_PARAMS,
         "Create an enrollment token, and return the command that installs an agent with it")
         .body::<NewEnrollmentToken>().response::<CreatedEnrollmentToken>();
-    REVOKE_TOKEN = op!("agent token revoke", POST "/api/v1/enrollment/tokens/{id}/revoke", Change, api::revoke_token,
+    REVOKE_TOKEN = op!("agent token revoke", POST "/api/v1/enrollment/tokens/{id}/revoke", EnrollAgents, api::revoke_token,
         || vec![path("id", "Token ID")], "Revoke an enrollment token; the agents that it has enrolled are not affected")
         .response::<Changes>();
-    LIST_IDENTITIES = op!("agent identity list", GET "/api/v1/enrollment/identities", Read, api::list_identities, NO_PARAMS,
+    LIST_IDENTITIES = op!("agent identity list", GET "/api/v1/enrollment/identities", View, api::list_identities, NO_PARAMS,
         "List the identities of enrolled agents")
         .query::<IdentityQuery>().response::<Vec<AgentIdentity>>();
-    REVOKE_IDENTITY = op!("agent identity revoke", POST "/api/v1/enrollment/identities/{name}/revoke", Change,
+    REVOKE_IDENTITY = op!("agent identity revoke", POST "/api/v1/enrollment/identities/{name}/revoke", EnrollAgents,
         api::revoke_identity, name_in_path, "Revoke an agent's identity; all reports in its name are refused until it enrolls again")
         .response::<Changes>();
-    DELETE_IDENTITY = op!("agent identity delete", DELETE "/api/v1/enrollment/identities/{name}", Change,
+    DELETE_IDENTITY = op!("agent identity delete", DELETE "/api/v1/enrollment/identities/{name}", EnrollAgents,
         api::delete_identity, name_in_path, "Delete an agent's identity; unsigned reports in its name are accepted again")
         .response::<Deleted>();
 }

@@ -7,8 +7,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::{get, post};
+use elpis_access::Permission::{Acknowledge, View};
 use elpis_api::events::{Event, EventQuery, MarkRequest, MarkedEvents};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -20,10 +20,10 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("event list", GET "/api/v1/events", Read, api::list, NO_PARAMS,
+    LIST = op!("event list", GET "/api/v1/events", View, api::list, NO_PARAMS,
         "List the newest events")
         .query::<EventQuery>().response::<Vec<Event>>();
-    MARK = op!("event mark", POST "/api/v1/events/{id}", Change, api::mark,
+    MARK = op!("event mark", POST "/api/v1/events/{id}", Acknowledge, api::mark,
         || vec![path("id", "Event ID, or several IDs separated by commas")],
         "Set an event's status or add a note to it")
         .body::<MarkRequest>().response::<MarkedEvents>();

@@ -14,8 +14,8 @@ pub(crate) mod service;
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, op, operations};
 use axum::routing::get;
+use elpis_access::Permission::View;
 use elpis_api::modules::{Series, SeriesQuery};
-use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -28,7 +28,7 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    DATA = op!("module data", GET "/api/v1/modules/{id}/data", Read, api::show, || vec![MODULE_ID],
+    DATA = op!("module data", GET "/api/v1/modules/{id}/data", View, api::show, || vec![MODULE_ID],
         "Show a module's history as a time series, with the minimum, average and maximum of each \
          interval")
         .query::<SeriesQuery>().response::<Series>();

@@ -12,9 +12,9 @@ use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, pa
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::groups::{AddedGroup, Group};
-use elpis_monitor::Permission::{Change, Read};
 use elpis_store::GROUP_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -35,16 +35,16 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("group list", GET "/api/v1/groups", Read, api::list, NO_PARAMS, "List agent groups")
+    LIST = op!("group list", GET "/api/v1/groups", View, api::list, NO_PARAMS, "List agent groups")
         .query::<PageQuery>().response::<Vec<Group>>();
-    ADD = op!("group add", POST "/api/v1/groups", Change, api::add,
+    ADD = op!("group add", POST "/api/v1/groups", EditChecks, api::add,
         || settings(ParamLocation::Body, GROUP_SETTINGS).map(|field| Field { required: field.name == "name", ..field }).collect(), "Add a group")
         .response::<AddedGroup>();
-    SET = op!("group set", PATCH "/api/v1/groups/{group}", Change, api::set,
+    SET = op!("group set", PATCH "/api/v1/groups/{group}", EditChecks, api::set,
         || std::iter::once(path("group", "Group name")).chain(settings(ParamLocation::Body, GROUP_SETTINGS)).collect(),
         "Rename a group or change its settings")
         .response::<Changes>();
-    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", Change, api::delete,
+    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", EditChecks, api::delete,
         || vec![path("group", "Group name")], "Delete an empty group")
         .response::<Deleted>();
 }

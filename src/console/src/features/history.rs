@@ -12,9 +12,9 @@ use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings}
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::ChangesWithNotice;
 use elpis_api::history::{HistoryFlags, HistoryOffQuery, HistoryStatus, HistoryTest};
-use elpis_monitor::Permission::{Change, Read};
 use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -33,23 +33,23 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    STATUS = op!("history status", GET "/api/v1/history", Read, api::status, NO_PARAMS,
+    STATUS = op!("history status", GET "/api/v1/history", ViewSystem, api::status, NO_PARAMS,
         "Show whether the history database is reachable, and the progress of archiving samples and \
          events")
         .response::<HistoryStatus>();
-    SET = op!("history set", PATCH "/api/v1/history", Change, api::set,
+    SET = op!("history set", PATCH "/api/v1/history", ManageCluster, api::set,
         || settings(ParamLocation::Body, HISTORY_SETTINGS).chain(settings(ParamLocation::Body, HISTORY_RETENTION_SETTINGS)).collect(),
         "Archive old samples and events to a history database, or change the archiving settings")
         .query::<HistoryFlags>().response::<ChangesWithNotice>();
-    TEST = op!("history test", POST "/api/v1/history/test", Change, api::test,
+    TEST = op!("history test", POST "/api/v1/history/test", ManageCluster, api::test,
         || settings(ParamLocation::Body, HISTORY_SETTINGS).collect(),
         "Test whether a history database is usable and list any missing privileges, without changing \
          anything")
         .response::<HistoryTest>();
-    OFF = op!("history off", DELETE "/api/v1/history", Change, api::off, NO_PARAMS,
+    OFF = op!("history off", DELETE "/api/v1/history", ManageCluster, api::off, NO_PARAMS,
         "Stop archiving; samples that are already archived remain visible")
         .query::<HistoryOffQuery>().response::<ChangesWithNotice>();
-    RELEASE_HOLD = op!("history release-hold", DELETE "/api/v1/history/hold", Change, api::release_hold, NO_PARAMS,
+    RELEASE_HOLD = op!("history release-hold", DELETE "/api/v1/history/hold", ManageCluster, api::release_hold, NO_PARAMS,
         "Let retention delete data that was waiting to be archived when archiving stopped")
         .response::<ChangesWithNotice>();
 }

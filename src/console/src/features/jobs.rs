@@ -8,9 +8,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::PageQuery;
 use elpis_api::jobs::{HousekeepingRequest, HousekeepingRun, Job, JobRun};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -22,13 +22,13 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("job list", GET "/api/v1/jobs", Read, api::list, NO_PARAMS,
+    LIST = op!("job list", GET "/api/v1/jobs", ViewSystem, api::list, NO_PARAMS,
         "List the cluster-wide jobs with their last and next runs")
         .query::<PageQuery>().response::<Vec<Job>>();
-    RUN = op!("job run", POST "/api/v1/jobs/{name}/run", Change, api::run, || vec![path("name", "Job name")],
+    RUN = op!("job run", POST "/api/v1/jobs/{name}/run", ManageCluster, api::run, || vec![path("name", "Job name")],
         "Run a job now, on its assigned node")
         .response::<JobRun>();
-    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/housekeeping", Change, api::run_housekeeping, NO_PARAMS,
+    RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/housekeeping", ManageCluster, api::run_housekeeping, NO_PARAMS,
         "Run the hourly housekeeping now; the job list shows the result")
         .body::<HousekeepingRequest>().response::<HousekeepingRun>();
 }

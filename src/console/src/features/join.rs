@@ -8,8 +8,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::cluster::{JoinRequest, JoinStatus, NodeDocument};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -21,10 +21,10 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    PROGRESS = op!("cluster accepted", GET "/api/v1/cluster/accept", Read, api::progress, NO_PARAMS,
+    PROGRESS = op!("cluster accepted", GET "/api/v1/cluster/accept", ViewSystem, api::progress, NO_PARAMS,
         "List the machines that are waiting to join, and the progress of the latest join")
         .response::<JoinStatus>();
-    ACCEPT = op!("cluster accept", POST "/api/v1/cluster/accept", Change, api::start, NO_PARAMS,
+    ACCEPT = op!("cluster accept", POST "/api/v1/cluster/accept", ManageCluster, api::start, NO_PARAMS,
         "Add a waiting appliance to the cluster")
         .body::<JoinRequest>().response::<NodeDocument>();
 }

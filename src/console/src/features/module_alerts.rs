@@ -7,9 +7,9 @@ pub(crate) mod page;
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, op, operations, path};
 use axum::routing::post;
+use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::alerts::{ForcedAlert, ModeRequest, ModuleAlert};
 use elpis_api::common::Changes;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -23,14 +23,14 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("alert status", GET "/api/v1/modules/{id}/alerts", Read, api::list, || vec![MODULE_ID],
+    LIST = op!("alert status", GET "/api/v1/modules/{id}/alerts", View, api::list, || vec![MODULE_ID],
         "List the rules that apply to a module, and whether each has fired")
         .response::<Vec<ModuleAlert>>();
-    SET_MODE = op!("alert mode", PATCH "/api/v1/modules/{id}/alerts/{rule}", Change, api::set_mode,
+    SET_MODE = op!("alert mode", PATCH "/api/v1/modules/{id}/alerts/{rule}", EditAlerts, api::set_mode,
         || vec![MODULE_ID, path("rule", "Rule name")],
         "Enable or disable a rule for one module, or put it on standby")
         .body::<ModeRequest>().response::<Changes>();
-    FORCE = op!("alert force", POST "/api/v1/modules/{id}/alerts/{rule}/force", Change, api::force,
+    FORCE = op!("alert force", POST "/api/v1/modules/{id}/alerts/{rule}/force", EditAlerts, api::force,
         || vec![MODULE_ID, path("rule", "Rule name")],
         "Fire a rule for a module once, regardless of its state: all of the rule's channels receive a \
          trigger and then a resolve")

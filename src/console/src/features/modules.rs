@@ -15,12 +15,12 @@ use crate::ui::menu::{Menu, MenuEntry};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 
+use elpis_access::Permission::{Acknowledge, EditChecks, View};
 use elpis_api::common::{BulkChanges, Changes};
 use elpis_api::modules::{
     AgentQuery, BulkSetRequest, DeletedModule, HistoryQuery, Module, ModuleDetail, ModuleRun, Sample,
     ThresholdPreview,
 };
-use elpis_monitor::Permission::{Change, Read};
 use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -52,31 +52,31 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("module list", GET "/api/v1/modules", Read, api::list, NO_PARAMS,
+    LIST = op!("module list", GET "/api/v1/modules", View, api::list, NO_PARAMS,
         "List modules and their states")
         .query::<AgentQuery>().response::<Vec<Module>>();
-    SHOW = op!("module show", GET "/api/v1/modules/{id}", Read, api::show, || vec![MODULE_ID],
+    SHOW = op!("module show", GET "/api/v1/modules/{id}", View, api::show, || vec![MODULE_ID],
         "Show a module and its settings")
         .response::<ModuleDetail>()
         .response_settings(|| settings(ParamLocation::Settings, MODULE_SETTINGS).collect());
-    HISTORY = op!("module history", GET "/api/v1/modules/{id}/history", Read, api::history, || vec![MODULE_ID],
+    HISTORY = op!("module history", GET "/api/v1/modules/{id}/history", View, api::history, || vec![MODULE_ID],
         "List a module's stored samples, newest first")
         .query::<HistoryQuery>().response::<Vec<Sample>>();
-    PREVIEW = op!("module try", GET "/api/v1/modules/{id}/try", Read, api::preview,
+    PREVIEW = op!("module try", GET "/api/v1/modules/{id}/try", View, api::preview,
         || vec![MODULE_ID, query("warning", FieldType::Range, "Warning threshold to preview"), query("critical", FieldType::Range, "Critical threshold to preview")],
         "Preview thresholds: show how often a module would have been warning or critical in the last \
          day")
         .response::<ThresholdPreview>();
-    SET = op!("module set", PATCH "/api/v1/modules/{id}", Change, api::set,
+    SET = op!("module set", PATCH "/api/v1/modules/{id}", EditChecks, api::set,
         || std::iter::once(MODULE_ID).chain(settings(ParamLocation::Body, MODULE_SETTINGS)).collect(),
         "Change the settings and thresholds of a module or check")
         .response::<Changes>();
-    SET_MANY = op!("module set many", POST "/api/v1/modules/set", Change, api::set_many,
+    SET_MANY = op!("module set many", POST "/api/v1/modules/set", EditChecks, api::set_many,
         || settings(ParamLocation::Settings, MODULE_SETTINGS).collect(),
         "Change the settings of several modules at once")
         .body::<BulkSetRequest>().response::<BulkChanges>();
-    RUN = op!("module run", POST "/api/v1/modules/{id}/run", Change, api::run, || vec![MODULE_ID], "Run a network check now")
+    RUN = op!("module run", POST "/api/v1/modules/{id}/run", Acknowledge, api::run, || vec![MODULE_ID], "Run a network check now")
         .response::<ModuleRun>();
-    DELETE = op!("module delete", DELETE "/api/v1/modules/{id}", Change, api::delete, || vec![MODULE_ID], "Delete a module")
+    DELETE = op!("module delete", DELETE "/api/v1/modules/{id}", EditChecks, api::delete, || vec![MODULE_ID], "Delete a module")
         .response::<DeletedModule>();
 }

@@ -7,9 +7,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::alerts::{Notification, NotificationQuery};
 use elpis_api::common::Changes;
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -25,13 +25,13 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    RESEND = op!("alert message resend", POST "/api/v1/alerts/notifications/{id}/resend", Change, api::resend,
+    RESEND = op!("alert message resend", POST "/api/v1/alerts/notifications/{id}/resend", EditAlerts, api::resend,
         || vec![path("id", "Notification ID")], "Resend a notification that failed or needs review")
         .response::<Changes>();
-    DISMISS = op!("alert message dismiss", POST "/api/v1/alerts/notifications/{id}/dismiss", Change, api::dismiss,
+    DISMISS = op!("alert message dismiss", POST "/api/v1/alerts/notifications/{id}/dismiss", EditAlerts, api::dismiss,
         || vec![path("id", "Notification ID")], "Dismiss a notification that failed or needs review")
         .response::<Changes>();
-    LIST = op!("alert messages", GET "/api/v1/alerts/notifications", Read, api::list, NO_PARAMS,
+    LIST = op!("alert messages", GET "/api/v1/alerts/notifications", View, api::list, NO_PARAMS,
         "List notifications with their recipients and delivery status, newest first")
         .query::<NotificationQuery>().response::<Vec<Notification>>();
 }

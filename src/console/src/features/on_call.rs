@@ -13,9 +13,9 @@ use crate::features::alerts::SET_CHANNEL;
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::common::PageQuery;
 use elpis_api::on_call::{AddedOverride, DeletedOverride, OnCall, OnCallOverride, OverrideRequest};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -38,16 +38,16 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("on-call list", GET "/api/v1/on-call", Read, api::list, NO_PARAMS,
+    LIST = op!("on-call list", GET "/api/v1/on-call", View, api::list, NO_PARAMS,
         "Show who is on call now and next in each rotation")
         .query::<PageQuery>().response::<Vec<OnCall>>();
-    LIST_OVERRIDES = op!("on-call override list", GET "/api/v1/on-call/overrides", Read, api::list_overrides, NO_PARAMS,
+    LIST_OVERRIDES = op!("on-call override list", GET "/api/v1/on-call/overrides", View, api::list_overrides, NO_PARAMS,
         "List the current and future overrides of on-call rotations")
         .query::<PageQuery>().response::<Vec<OnCallOverride>>();
-    ADD_OVERRIDE = op!("on-call override add", POST "/api/v1/on-call/overrides", Change, api::add_override, NO_PARAMS,
+    ADD_OVERRIDE = op!("on-call override add", POST "/api/v1/on-call/overrides", EditAlerts, api::add_override, NO_PARAMS,
         "Put another channel on call in a rotation for a time")
         .body::<OverrideRequest>().response::<AddedOverride>();
-    DELETE_OVERRIDE = op!("on-call override delete", DELETE "/api/v1/on-call/overrides/{id}", Change, api::delete_override,
+    DELETE_OVERRIDE = op!("on-call override delete", DELETE "/api/v1/on-call/overrides/{id}", EditAlerts, api::delete_override,
         || vec![path("id", "Override ID")], "Delete an override of an on-call rotation")
         .response::<DeletedOverride>();
 }

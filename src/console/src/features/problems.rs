@@ -14,8 +14,8 @@ use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::Router;
 use axum::routing::{get, post};
+use elpis_access::Permission::{Acknowledge, View};
 use elpis_api::problems::{AckRequest, Acknowledged, Problem, ProblemListQuery, Unacknowledged};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -33,15 +33,15 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("problem list", GET "/api/v1/problems", Read, api::list, NO_PARAMS,
+    LIST = op!("problem list", GET "/api/v1/problems", View, api::list, NO_PARAMS,
         "List current problems, most severe and newest first, with their acknowledgements and \
          notifications")
         .query::<ProblemListQuery>().response::<Vec<Problem>>();
-    ACK = op!("problem ack", POST "/api/v1/problems/{id}/ack", Change, api::acknowledge,
+    ACK = op!("problem ack", POST "/api/v1/problems/{id}/ack", Acknowledge, api::acknowledge,
         || vec![path("id", "Problem ID")],
         "Acknowledge a problem, which stops its notifications")
         .body::<AckRequest>().response::<Acknowledged>();
-    UNACK = op!("problem release", DELETE "/api/v1/problems/{id}/ack", Change, api::unacknowledge,
+    UNACK = op!("problem release", DELETE "/api/v1/problems/{id}/ack", Acknowledge, api::unacknowledge,
         || vec![path("id", "Problem ID")], "Unacknowledge a problem")
         .response::<Unacknowledged>();
 }

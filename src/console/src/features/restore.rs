@@ -7,9 +7,9 @@ pub(crate) mod service;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use axum::routing::post;
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::ChangesWithNotice;
 use elpis_api::restore::{RestoreStatus, ResumeRequest};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -19,10 +19,10 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    STATUS = op!("backup paused", GET "/api/v1/restore", Read, api::status, NO_PARAMS,
+    STATUS = op!("backup paused", GET "/api/v1/restore", ViewSystem, api::status, NO_PARAMS,
         "Show what is still paused since the database was restored from a backup")
         .response::<RestoreStatus>();
-    RESUME = op!("backup resume", POST "/api/v1/restore/resume", Change, api::resume, NO_PARAMS,
+    RESUME = op!("backup resume", POST "/api/v1/restore/resume", ManageCluster, api::resume, NO_PARAMS,
         "Resume the heartbeat after a restore, and decide on the notifications that were queued in the backup")
         .body::<ResumeRequest>().response::<ChangesWithNotice>();
 }

@@ -13,8 +13,8 @@ use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::database::{PurgeRequest, PurgeSummary, Retention, RetentionRequest};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -35,12 +35,12 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("database keep show", GET "/api/v1/retention", Read, api::show, NO_PARAMS, "Show the data retention periods, in days")
+    SHOW = op!("database keep show", GET "/api/v1/retention", ViewSystem, api::show, NO_PARAMS, "Show the data retention periods, in days")
         .response::<Retention>();
-    SET = op!("database keep", POST "/api/v1/retention", Change, api::set, NO_PARAMS,
+    SET = op!("database keep", POST "/api/v1/retention", ManageCluster, api::set, NO_PARAMS,
         "Set the data retention periods, in days")
         .body::<RetentionRequest>().response::<Retention>();
-    PURGE = op!("database purge", POST "/api/v1/database/purge", Change, api::purge, NO_PARAMS,
+    PURGE = op!("database purge", POST "/api/v1/database/purge", ManageCluster, api::purge, NO_PARAMS,
         "Delete old samples and events of the selected modules, in small batches")
         .body::<PurgeRequest>().response::<PurgeSummary>();
 }

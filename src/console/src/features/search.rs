@@ -5,7 +5,7 @@ pub(crate) mod page;
 use crate::feature::{Feature, page};
 use crate::http::operation::Operation;
 use axum::routing::get;
-use elpis_monitor::Permission::Read;
+use elpis_access::Permission::{SignedIn, View};
 
 pub(super) static FEATURE: Feature = Feature {
     pages: &[page!("/search", &SEARCH, get(page::show)), page!("/keys", &SHORTCUTS, get(page::keys))],
@@ -13,5 +13,5 @@ pub(super) static FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
-static SEARCH: Operation = Operation::without_api("search", Read);
-static SHORTCUTS: Operation = Operation::without_api("keys", Read);
+static SEARCH: Operation = Operation::without_api("search", View);
+static SHORTCUTS: Operation = Operation::without_api("keys", SignedIn);

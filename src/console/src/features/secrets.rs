@@ -10,8 +10,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::secrets::{DiscardRequest, EncryptionStatus, RecoverKeysRequest, RotateKeyRequest};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -30,22 +30,22 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    STATUS = op!("secret status", GET "/api/v1/secrets", Read, api::status, NO_PARAMS,
+    STATUS = op!("secret status", GET "/api/v1/secrets", ViewSystem, api::status, NO_PARAMS,
         "Show whether the stored credentials are encrypted, and with which keys")
         .response::<EncryptionStatus>();
-    ENCRYPT = op!("secret encrypt", POST "/api/v1/secrets/encrypt", Change, api::encrypt, NO_PARAMS,
+    ENCRYPT = op!("secret encrypt", POST "/api/v1/secrets/encrypt", ManageSecurity, api::encrypt, NO_PARAMS,
         "Start encrypting the stored credentials now")
         .response::<EncryptionStatus>();
-    ROTATE = op!("secret rotate", POST "/api/v1/secrets/rotate", Change, api::rotate, NO_PARAMS,
+    ROTATE = op!("secret rotate", POST "/api/v1/secrets/rotate", ManageSecurity, api::rotate, NO_PARAMS,
         "Replace the data key, and start encrypting the stored credentials with the new one")
         .body::<RotateKeyRequest>().response::<EncryptionStatus>();
-    DECRYPT = op!("secret decrypt", POST "/api/v1/secrets/decrypt", Change, api::decrypt, NO_PARAMS,
+    DECRYPT = op!("secret decrypt", POST "/api/v1/secrets/decrypt", ManageSecurity, api::decrypt, NO_PARAMS,
         "Start converting the stored credentials to clear text for seven days, to allow a rollback")
         .response::<EncryptionStatus>();
-    RECOVER = op!("secret recover", POST "/api/v1/secrets/recover", Change, api::recover, NO_PARAMS,
+    RECOVER = op!("secret recover", POST "/api/v1/secrets/recover", ManageSecurity, api::recover, NO_PARAMS,
         "Make the data keys of another cluster readable by this one")
         .body::<RecoverKeysRequest>().response::<EncryptionStatus>();
-    DISCARD = op!("secret discard", POST "/api/v1/secrets/discard", Change, api::discard, NO_PARAMS,
+    DISCARD = op!("secret discard", POST "/api/v1/secrets/discard", ManageSecurity, api::discard, NO_PARAMS,
         "Remove the unreadable values that cannot be entered again, and replace unreadable enrollment keys")
         .body::<DiscardRequest>().response::<EncryptionStatus>();
 }

@@ -8,8 +8,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::get;
+use elpis_access::Permission::ViewSystem;
 use elpis_api::cluster::{Health, Server};
-use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -20,10 +20,10 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    HEALTH = op!("cluster health", GET "/api/v1/health", Read, api::show, NO_PARAMS,
+    HEALTH = op!("cluster health", GET "/api/v1/health", ViewSystem, api::show, NO_PARAMS,
         "Show whether this node can confirm that monitoring works, and if not, why")
         .response::<Health>();
-    SERVERS = op!("cluster servers", GET "/api/v1/servers", Read, api::servers, NO_PARAMS,
+    SERVERS = op!("cluster servers", GET "/api/v1/servers", ViewSystem, api::servers, NO_PARAMS,
         "List the data server and network server of each node, with status, queue and lag")
         .response::<Vec<Server>>();
 }

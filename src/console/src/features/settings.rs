@@ -10,9 +10,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, Operation, ParamLocation, op, operations, settings};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, SignedIn, ViewSystem};
 use elpis_api::common::Changes;
 use elpis_api::settings::GeneralSettings;
-use elpis_monitor::Permission::{Change, Read};
 use elpis_store::GENERAL_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -33,12 +33,12 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("settings show", GET "/api/v1/settings", Read, api::show, NO_PARAMS, "Show the general settings, which apply to all agents and nodes")
+    SHOW = op!("settings show", GET "/api/v1/settings", ViewSystem, api::show, NO_PARAMS, "Show the general settings, which apply to all agents and nodes")
         .response::<GeneralSettings>()
         .response_settings(|| settings(ParamLocation::Body, GENERAL_SETTINGS).collect());
-    SET = op!("settings set", PATCH "/api/v1/settings", Change, api::set, || settings(ParamLocation::Body, GENERAL_SETTINGS).collect(),
+    SET = op!("settings set", PATCH "/api/v1/settings", ManageCluster, api::set, || settings(ParamLocation::Body, GENERAL_SETTINGS).collect(),
         "Change the general settings, which apply to all agents and nodes")
         .response::<Changes>();
 }
 
-static INDEX: Operation = Operation::without_api("settings", Read);
+static INDEX: Operation = Operation::without_api("settings", SignedIn);

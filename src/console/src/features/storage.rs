@@ -8,8 +8,8 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::routing::get;
+use elpis_access::Permission::ViewSystem;
 use elpis_api::database::DatabaseInfo;
-use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -20,7 +20,7 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    SHOW = op!("database show", GET "/api/v1/database", Read, api::show, NO_PARAMS,
+    SHOW = op!("database show", GET "/api/v1/database", ViewSystem, api::show, NO_PARAMS,
         "Show the database's version and size, and the time until the disks are full")
         .response::<DatabaseInfo>();
 }

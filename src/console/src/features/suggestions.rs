@@ -11,7 +11,7 @@ use crate::ui::form::Picker;
 use crate::ui::format::group_label;
 use axum::extract::State;
 use axum::routing::get;
-use elpis_monitor::Permission::Read;
+use elpis_access::Permission::View;
 use elpis_monitor::format::natural_cmp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const MAX_SEARCH_LEN: usize = 200;
 pub(super) static FEATURE: Feature =
     Feature { pages: &[page!("/suggestions", &SUGGEST, get(suggest))], ..Feature::EMPTY };
 
-static SUGGEST: Operation = Operation::without_api("suggestions", Read);
+static SUGGEST: Operation = Operation::without_api("suggestions", View);
 
 #[derive(Deserialize)]
 struct SuggestionQuery {

@@ -10,9 +10,9 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::sync::{SyncRemote, SyncTest};
-use elpis_monitor::Permission::{Change, Read};
 use elpis_store::SYNC_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -41,21 +41,21 @@ fn name_in_path() -> Vec<Field> {
 }
 
 operations! {
-    LIST = op!("sync list", GET "/api/v1/sync/remotes", Read, api::list, NO_PARAMS, "List the sync remotes with their status")
+    LIST = op!("sync list", GET "/api/v1/sync/remotes", ViewSystem, api::list, NO_PARAMS, "List the sync remotes with their status")
         .query::<PageQuery>().response::<Vec<SyncRemote>>();
-    ADD = op!("sync add", POST "/api/v1/sync/remotes", Change, api::add,
+    ADD = op!("sync add", POST "/api/v1/sync/remotes", ManageCluster, api::add,
         || name_in_path().into_iter().map(|name| Field { location: ParamLocation::Body, ..name })
             .chain(settings(ParamLocation::Body, SYNC_SETTINGS).map(|field| Field { required: field.name == "address", ..field })).collect(),
         "Add a sync remote, which is polled from then on")
         .response::<Changes>();
-    SET = op!("sync set", PATCH "/api/v1/sync/remotes/{name}", Change, api::set,
+    SET = op!("sync set", PATCH "/api/v1/sync/remotes/{name}", ManageCluster, api::set,
         || name_in_path().into_iter().chain(settings(ParamLocation::Body, SYNC_SETTINGS)).collect(),
         "Change the settings of a sync remote")
         .response::<Changes>();
-    TEST = op!("sync test", POST "/api/v1/sync/remotes/{name}/test", Change, api::test, name_in_path,
+    TEST = op!("sync test", POST "/api/v1/sync/remotes/{name}/test", ManageCluster, api::test, name_in_path,
         "Connect to a sync remote and count its reports, without fetching any")
         .response::<SyncTest>();
-    DELETE = op!("sync delete", DELETE "/api/v1/sync/remotes/{name}", Change, api::delete, name_in_path,
+    DELETE = op!("sync delete", DELETE "/api/v1/sync/remotes/{name}", ManageCluster, api::delete, name_in_path,
         "Delete a sync remote; its agents and their data remain")
         .response::<Deleted>();
 }

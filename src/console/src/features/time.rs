@@ -4,13 +4,13 @@ pub(crate) mod api;
 
 use crate::feature::Feature;
 use crate::http::operation::{NO_PARAMS, op, operations};
+use elpis_access::Permission::SignedIn;
 use elpis_api::time::{ResolvedTime, TimeRangeQuery};
-use elpis_monitor::Permission::Read;
 
 pub(super) static FEATURE: Feature = Feature { operations: OPERATIONS, ..Feature::EMPTY };
 
 operations! {
-    RESOLVE = op!("time", GET "/api/v1/time", Read, api::resolve, NO_PARAMS,
+    RESOLVE = op!("time", GET "/api/v1/time", SignedIn, api::resolve, NO_PARAMS,
         "Show the cluster's time and time zone, and how a time range is interpreted")
         .query::<TimeRangeQuery>().response::<ResolvedTime>();
 }

@@ -10,9 +10,9 @@ use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::cluster::DownloadRequest;
 use elpis_api::node_documents::{UpdateImage, UpdateOptions, UpdatePlan};
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -36,15 +36,15 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    PLAN = op!("update plan", GET "/api/v1/update", Read, api::plan, NO_PARAMS, "Show what an update would do")
+    PLAN = op!("update plan", GET "/api/v1/update", ViewSystem, api::plan, NO_PARAMS, "Show what an update would do")
         .response::<UpdatePlan>();
-    IMAGE = op!("update image", PUT "/api/v1/update/image", Change, api::upload, NO_PARAMS, "Upload an update image", false,
+    IMAGE = op!("update image", PUT "/api/v1/update/image", ManageCluster, api::upload, NO_PARAMS, "Upload an update image", false,
         |route| route.layer(DefaultBodyLimit::disable()))
         .binary_body().response::<UpdateImage>();
-    FETCH = op!("update fetch", POST "/api/v1/update/fetch", Change, api::download, NO_PARAMS,
+    FETCH = op!("update fetch", POST "/api/v1/update/fetch", ManageCluster, api::download, NO_PARAMS,
         "Download an update image to this node")
         .body::<DownloadRequest>().response::<UpdateImage>();
-    CONTROL = op!("update order", POST "/api/v1/update/{order}", Change, api::action,
+    CONTROL = op!("update order", POST "/api/v1/update/{order}", ManageCluster, api::action,
         || vec![path("order", "Action: start or stop")], "Start or stop an update")
         .body::<UpdateOptions>().response::<UpdatePlan>();
 }

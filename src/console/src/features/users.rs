@@ -11,11 +11,11 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::routing::{get, post};
+use elpis_access::Permission::{ManageUsers, ViewSystem};
 use elpis_api::common::{Deleted, PageQuery};
 use elpis_api::users::{
     AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest, User, UserRole,
 };
-use elpis_monitor::Permission::{Change, Read};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -35,19 +35,19 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 operations! {
-    LIST = op!("user list", GET "/api/v1/users", Read, api::list, NO_PARAMS, "List users")
+    LIST = op!("user list", GET "/api/v1/users", ViewSystem, api::list, NO_PARAMS, "List users")
         .query::<PageQuery>().response::<Vec<User>>();
-    ADD = op!("user add", POST "/api/v1/users", Change, api::add, NO_PARAMS,
+    ADD = op!("user add", POST "/api/v1/users", ManageUsers, api::add, NO_PARAMS,
         "Add a user")
         .body::<AddUserRequest>().response::<AddedUser>();
-    SET = op!("user set", PATCH "/api/v1/users/{name}", Change, api::set,
+    SET = op!("user set", PATCH "/api/v1/users/{name}", ManageUsers, api::set,
         || vec![path("name", "User name")],
         "Change a user's role or time zone")
         .body::<SetUserRequest>().response::<UserRole>();
-    DELETE = op!("user delete", DELETE "/api/v1/users/{name}", Change, api::delete, || vec![path("name", "User name")],
+    DELETE = op!("user delete", DELETE "/api/v1/users/{name}", ManageUsers, api::delete, || vec![path("name", "User name")],
         "Delete a user and end all of their sessions")
         .response::<Deleted>();
-    RESET_PASSWORD = op!("user reset-password", POST "/api/v1/users/{name}/password", Change, api::reset_password,
+    RESET_PASSWORD = op!("user reset-password", POST "/api/v1/users/{name}/password", ManageUsers, api::reset_password,
         || vec![path("name", "User name")],
         "Reset a lost password", true, |route| route)
         .body::<ResetPasswordRequest>().response::<ResetPassword>();

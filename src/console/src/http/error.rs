@@ -62,6 +62,7 @@ impl From<StoreError> for ApiError {
         match &error {
             StoreError::NotFound(_) => ApiError::not_found(error.to_string()),
             StoreError::Invalid(_) => ApiError::bad_request(error.to_string()),
+            StoreError::Forbidden(_) => ApiError::new(StatusCode::FORBIDDEN, error.to_string()),
             StoreError::Conflict(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
             error if error.is_transient() => {
                 ApiError { is_transient: true, ..ApiError::unavailable(error.to_string()) }

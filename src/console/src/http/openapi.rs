@@ -6,7 +6,6 @@ use crate::{compat, config};
 use elpis_api::config::SecretReference;
 use elpis_api::schema::{REFERENCE_PREFIX, ResponseSchemas};
 use elpis_api::users::Session;
-use elpis_monitor::Permission;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::setting::compat::current_name;
 use serde_json::{Map, Value, json};
@@ -180,7 +179,7 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
             operation["requestBody"] =
                 json!({ "required": true, "content": { "application/octet-stream": file } });
         }
-        if op.permission != Permission::Read {
+        if op.method != "GET" {
             operation["security"] = json!([{ "session": [], "csrf": [] }]);
         }
         let mut add = |path: &str, name: &str, mut operation: Value| {

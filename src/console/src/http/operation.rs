@@ -3,8 +3,8 @@
 
 use crate::app::App;
 use axum::routing::MethodRouter;
+use elpis_access::Permission;
 use elpis_api::schema::{JsonSchema, RequestSchema, ResponseSchemas};
-use elpis_monitor::Permission;
 use elpis_monitor::setting::{FieldType, Setting};
 use serde::de::DeserializeOwned;
 use serde_json::Value;

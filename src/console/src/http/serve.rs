@@ -4,7 +4,7 @@
 use crate::auth::Principal;
 use axum::body::Body;
 use axum::{Extension, Router};
-use elpis_monitor::Role;
+use elpis_access::{Access, Preset};
 use elpis_node_api::{ClusterMap, NodeClient};
 use elpis_regex::Budget;
 use hyper::server::conn::http1;
@@ -55,7 +55,7 @@ pub(crate) fn bind_socket(path: &Path) -> std::io::Result<UnixListener> {
 /// Serves a local socket, if there is one, until shutdown. Anyone who can open the socket gets `role`.
 pub(crate) async fn local(
     listener: Option<UnixListener>,
-    role: Role,
+    role: Preset,
     routes: Router,
     stop: CancellationToken,
 ) {
@@ -69,7 +69,7 @@ pub(crate) async fn local(
                     name: peer_user_name(&stream),
                     auth_method: "command",
                     address: String::new(),
-                    role,
+                    access: Arc::new(Access::of_preset(role)),
                 };
                 let routes = routes.clone().layer(Extension(principal));
                 tracker.spawn(serve_connection(stream, Peer(None), routes, permit, stop.clone()));

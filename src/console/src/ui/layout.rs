@@ -177,7 +177,7 @@ impl View {
             header.bar { div {
                 a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" @if !name.is_empty() { " " small { (name) } } }
                 @if !self.person.must_change {
-                    nav aria-label="Main" { @for entry in menu::entries(self.features, Menu::Main, self.person.role) {
+                    nav aria-label="Main" { @for entry in menu::entries(self.features, Menu::Main, self.caller.access()) {
                         a href=(entry.path) aria-current=[(nav_entry == entry.label).then_some("page")] {
                             @if entry.label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref(), self.fault.is_some())) } } @else { (entry.label) }
                         }

@@ -4,7 +4,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::Feature;
 use crate::http::error::ApiError;
-use elpis_monitor::Role;
+use elpis_access::Access;
 use std::pin::Pin;
 
 /// A list of links.
@@ -83,15 +83,12 @@ impl MenuEntry {
     }
 }
 
-/// Returns the entries of a menu whose pages `role` may open, in display order.
-pub(crate) fn entries(features: &[&Feature], menu: Menu, role: Role) -> Vec<&'static MenuEntry> {
+/// Returns the entries of a menu whose pages `access` may open, in display order.
+pub(crate) fn entries(features: &[&Feature], menu: Menu, access: &Access) -> Vec<&'static MenuEntry> {
     let mut entries = Vec::new();
     for feature in features {
         let may_open = |path| {
-            feature
-                .pages
-                .iter()
-                .any(|page| page.path == path && role.has_permission(page.operation.permission))
+            feature.pages.iter().any(|page| page.path == path && access.has(page.operation.permission))
         };
         entries.extend(feature.menu.iter().filter(|entry| entry.menu == menu && may_open(entry.path)));
     }

@@ -3,8 +3,8 @@
 
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
+use elpis_access::{Access, Preset};
 use elpis_console::operations::{OPERATIONS, ParamLocation};
-use elpis_monitor::Role;
 use elpis_monitor::setting::FieldType;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -64,7 +64,9 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
             .unwrap()
     };
     let mut attempted = HashSet::new();
-    for op in OPERATIONS.iter().filter(|op| !Role::Viewer.has_permission(op.permission) && !op.local) {
+    for op in
+        OPERATIONS.iter().filter(|op| !Access::of_preset(Preset::Viewer).has(op.permission) && !op.local)
+    {
         let (path, denied_before) = (fill_path(op.path), denied_count().await);
         let response = web.send(op.method, &path, "{}", &[("x-csrf-token", &token)]).await;
         assert!(

@@ -45,7 +45,7 @@ pub(crate) async fn body(app: &App, view: &View) -> Markup {
 
 /// `staleness` follows each last known state, and says how old it is.
 fn render(view: &View, status: &Status, staleness: &Markup) -> Markup {
-    let (buttons, links): (Vec<_>, Vec<_>) = menu::entries(FEATURES, Menu::Cluster, view.person.role)
+    let (buttons, links): (Vec<_>, Vec<_>) = menu::entries(FEATURES, Menu::Cluster, view.caller.access())
         .into_iter()
         .partition(|entry| entry.path == ADD_NODE_PATH);
     html! {

@@ -23,7 +23,7 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<IndexE
     let mut sections = Vec::new();
     for (topic, heading) in Topic::ALL {
         let mut section = Vec::new();
-        for entry in menu::entries(app.features, Menu::Settings(topic), view.person.role) {
+        for entry in menu::entries(app.features, Menu::Settings(topic), view.caller.access()) {
             if let Some(summary) = entry.summary(&view.caller, app).await? {
                 section.push(IndexEntry { path: entry.path, name: entry.label, summary });
             }

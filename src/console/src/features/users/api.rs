@@ -1,10 +1,11 @@
 //! API handlers for console users.
 
+use super::service::Role;
+use super::service::role;
 use super::service::{add_one, delete_one, parse_role};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::auth::password::{given_or_generated, set_password};
-use crate::auth::sessions::role;
 use crate::auth::sign_in::PasswordOrigin;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response, parse_body};
@@ -19,7 +20,6 @@ use elpis_api::common::{Deleted, PageQuery};
 use elpis_api::users::{
     AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest, User, UserRole,
 };
-use elpis_monitor::Role;
 use elpis_store::{ApplySteps, ConfigStep, SetUser, SetUserTimeZone, UserRow};
 use std::sync::Arc;
 

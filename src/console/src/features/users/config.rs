@@ -1,12 +1,13 @@
 //! The `users` section of configuration files. A file never changes an existing user's password.
 
+use super::service::Role;
 use super::service::parse_role;
 use crate::auth::password::given_or_generated;
 use crate::auth::sign_in::hash_password;
 use crate::config::{Exporter, FollowUp, Object, Plan, Section, schema};
 use crate::http::error::ApiError;
+use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, parse_line};
-use elpis_monitor::{Role, SettingValues};
 use elpis_store::{AddUser, ConfigFullName, Secret, SetUser, SetUserTimeZone, User, UserRow};
 use serde_json::{Value, json};
 

@@ -1,10 +1,11 @@
 //! The Users page: lists, adds and deletes console users, and sets their roles.
 
 use super::service;
+use super::service::Role;
+use super::service::role;
 use super::{ADD, DELETE};
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::auth::sessions::role;
 use crate::http::error::ApiError;
 use crate::ui::form::{ACTION_FIELD, FormState};
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
@@ -13,7 +14,7 @@ use crate::ui::{ErrorPage, flash, url_encode};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_api::users::AddUserRequest;
-use elpis_monitor::{Role, SettingValues};
+use elpis_monitor::SettingValues;
 use elpis_store::UserRow;
 use maud::{Markup, html};
 use std::sync::Arc;

@@ -6,7 +6,6 @@ use crate::auth::password::given_or_generated;
 use crate::auth::sign_in::{PasswordOrigin, hash_password};
 use crate::http::error::ApiError;
 use elpis_api::users::AddUserRequest;
-use elpis_monitor::Role;
 use elpis_store::{AddUser, DeleteUser, SetUser, User};
 
 /// Parses a role name. `viewer` is a synonym of `reader`, the name that JSON responses use.
@@ -59,4 +58,24 @@ mod tests {
         );
         assert!(parse_role("root").is_err());
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Viewer,
+    Admin,
+}
+
+impl Role {
+    pub(crate) fn as_str(self) -> &'static str {
+        if self == Role::Admin { "admin" } else { "reader" }
+    }
+
+    fn from_name(name: &str) -> Option<Role> {
+        [Role::Viewer, Role::Admin].into_iter().find(|role| role.as_str() == name.trim())
+    }
+}
+
+pub(crate) fn role(is_admin: bool) -> Role {
+    if is_admin { Role::Admin } else { Role::Viewer }
 }

@@ -1,0 +1,3 @@
+-- Roles, and their grants to users. Every statement is idempotent.
+
+SELECT 1;

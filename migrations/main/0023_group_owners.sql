@@ -1,0 +1,3 @@
+-- The groups that own channels and other shared objects. Every statement is idempotent.
+
+SELECT 1;

@@ -1,0 +1,3 @@
+-- API tokens. Every statement is idempotent.
+
+SELECT 1;

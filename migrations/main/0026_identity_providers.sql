@@ -1,0 +1,3 @@
+-- Directories and single sign-on. Every statement is idempotent.
+
+SELECT 1;
