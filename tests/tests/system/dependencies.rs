@@ -16,6 +16,7 @@ const ALLOWED_LICENCES: &[&str] = &[
     "0BSD",
     "Zlib",
     "CC0-1.0",
+    "MPL-2.0",
     "Unicode-3.0",
     "CDLA-Permissive-2.0",
     "GPL-2.0-or-later",

@@ -200,3 +200,14 @@ fn parser_follows_github_rules() {
     assert_eq!(repository_path("systemd/elpis-*.service"), Some("systemd/"));
     assert_eq!(repository_path("cluster status"), None);
 }
+
+#[test]
+fn tests_that_the_asvs_assessment_cites_exist() {
+    let sources = read_files(&root().join("src"), "rs").into_values().chain(read_files(&root().join("tests"), "rs").into_values());
+    let sources: String = sources.collect();
+    let assessment = std::fs::read_to_string(root().join("docs/reference/asvs.md")).unwrap();
+    let evidence = assessment.lines().filter_map(|row| row.rsplit('|').nth(1));
+    let names: BTreeSet<&str> = evidence.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let missing: Vec<_> = names.iter().filter(|name| !sources.contains(&format!("fn {name}("))).collect();
+    assert!(!names.is_empty() && missing.is_empty(), "no such tests: {missing:?}");
+}

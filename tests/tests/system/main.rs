@@ -2,6 +2,7 @@
 //! rules.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // tests report failures by panicking
 
+mod advisories;
 mod agent_delivery;
 mod alerts;
 mod architecture;
