@@ -15,6 +15,8 @@ pub struct Credential {
     pub user: String,
     /// The host names, addresses and ranges to which it may be sent, separated by commas; `*` = any.
     pub targets: String,
+    /// The group that owns it; empty = none.
+    pub group: String,
     /// `ok`, or `undecryptable` if the secret cannot be decrypted.
     pub state: String,
     /// The number of checks that refer to it.

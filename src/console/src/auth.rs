@@ -3,6 +3,7 @@
 
 mod agent_credentials;
 mod agent_files;
+pub(crate) mod api_tokens;
 mod audit_secrets;
 mod audit_sync;
 mod certificates;
@@ -14,7 +15,9 @@ pub(crate) mod enrollment;
 mod faults;
 mod guard;
 pub(crate) mod password;
+pub(crate) mod providers;
 pub(crate) mod rate_limit;
+pub(crate) mod read_only;
 pub(crate) mod recent_commands;
 mod revoked_agents;
 mod secret_file;
@@ -22,6 +25,7 @@ pub(crate) mod secrets;
 pub(crate) mod security_log;
 pub(crate) mod sessions;
 pub(crate) mod sign_in;
+pub(crate) mod sso;
 
 pub(crate) use agent_credentials::copy_agent_credentials;
 pub(crate) use agent_files::exchange_agent_files;
@@ -68,6 +72,18 @@ pub(crate) struct Principal {
     /// The client's IP address; empty for the local socket.
     pub(crate) address: String,
     pub(crate) access: Arc<Access>,
+    /// The name of the API token that the request presented.
+    pub(crate) token: Option<String>,
+}
+
+impl Principal {
+    /// Returns the user's name for logs, followed by that of the API token if one is used.
+    pub(crate) fn label(&self) -> String {
+        match &self.token {
+            Some(token) => format!("{} (token {token})", self.name),
+            None => self.name.clone(),
+        }
+    }
 }
 
 /// A principal who is authorized to perform the requested operation.
@@ -98,7 +114,7 @@ impl Caller {
     ) -> Caller {
         let address = address.map_or_else(String::new, |ip| ip.to_string());
         let access = Arc::new(Access::in_all_groups(&[operation.permission]));
-        let principal = Principal { name: name.to_owned(), auth_method: "link", address, access };
+        let principal = Principal { name: name.to_owned(), auth_method: "link", address, access, token: None };
         Caller { principal, operation }
     }
 
@@ -110,6 +126,7 @@ impl Caller {
             auth_method: "page",
             address: String::new(),
             access: user.access.clone(),
+            token: None,
         };
         Caller { principal, operation: &ERROR_PAGE }
     }
@@ -146,7 +163,18 @@ impl Caller {
 
     /// Returns whether the caller may perform `operation` in at least one group.
     pub(crate) fn may(&self, operation: &Operation) -> bool {
-        self.access().has(operation.permission)
+        self.access().has(operation.permission) && (self.principal.token.is_none() || operation.accepts_tokens())
+    }
+
+    /// Returns the name of the signed-in console user; `None` for an API token, and for a system user on a local
+    /// socket, whose name may happen to be that of a console user.
+    pub(crate) fn session_user(&self) -> Option<&str> {
+        matches!(self.principal.auth_method, "page" | "api").then(|| self.name())
+    }
+
+    /// Returns whether the caller may perform `operation` in all groups, and on objects that belong to none.
+    pub(crate) fn may_in_all_groups(&self, operation: &Operation) -> bool {
+        self.may(operation) && self.access().has_everywhere(operation.permission)
     }
 
     /// Returns the store for reading on behalf of this caller.
@@ -168,20 +196,17 @@ impl Caller {
         ScopedStore::new(store, access.scope(Permission::View), access.scope(self.operation.permission))
     }
 
-    /// Returns the notification channels. For viewers, URLs are reduced to their host, because they often
-    /// contain a secret.
+    /// Returns the visible notification channels. Those that the caller may not change are marked as read-only, and
+    /// their targets are redacted or hidden, because they often contain a secret.
     pub(crate) async fn channels(&self, app: &App) -> Result<Vec<NotificationChannel>, ApiError> {
-        let mut channels = self.store(app)?.channels().await?;
-        if !self.can_change() {
-            channels.iter_mut().for_each(|channel| channel.target = redact_stored_target(&channel.target));
-        }
-        Ok(channels)
+        let edit_scope = self.access().scope(Permission::EditAlerts);
+        Ok(self.store(app)?.channels_for_editor(&edit_scope, app.now()).await?)
     }
 
     /// Returns the delivery settings. For viewers, the heartbeat URL is reduced to its host.
     pub(crate) async fn delivery(&self, app: &App) -> Result<DeliverySettings, ApiError> {
         let mut delivery = self.store(app)?.delivery_settings().await?;
-        if !self.can_change() {
+        if !self.access().has(Permission::ManageCluster) {
             delivery.heartbeat = redact_stored_target(&delivery.heartbeat);
         }
         Ok(delivery)
@@ -199,9 +224,9 @@ impl Caller {
 
     fn new_audit_context(&self) -> Result<AuditContext, ApiError> {
         let key = random_audit_key()?;
-        let Principal { name, auth_method, address, .. } = self.principal.clone();
+        let Principal { auth_method, address, .. } = self.principal.clone();
         Ok(AuditContext {
-            user: name,
+            user: self.principal.label(),
             source: auth_method,
             address,
             operation: self.operation.name.to_owned(),
@@ -289,15 +314,15 @@ impl Caller {
 
     async fn audit_in_cluster(&self, app: &App, what: &str) {
         let from = if self.principal.address.is_empty() { "this machine" } else { &self.principal.address };
-        let entry = json!({ "who": format!("{} ({} from {from})", self.principal.name, self.principal.auth_method), "what": what });
+        let entry = json!({ "who": format!("{} ({} from {from})", self.principal.label(), self.principal.auth_method), "what": what });
         if let Err(error) = node_request(app, "/v1/audit", &entry).await {
             tracing::warn!(what, why = %error.message, "cannot write the command to the cluster's audit log");
         }
     }
 
     fn log_command(&self, done: bool) {
-        let Principal { name, auth_method: means, address, .. } = &self.principal;
-        tracing::info!(user = %name, means, %address, operation = self.operation.name, done, "command executed");
+        let Principal { auth_method: means, address, .. } = &self.principal;
+        tracing::info!(user = %self.principal.label(), means, %address, operation = self.operation.name, done, "command executed");
     }
 }
 

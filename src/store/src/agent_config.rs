@@ -6,6 +6,7 @@
 mod approval;
 mod collections;
 mod publish;
+mod scoped;
 mod status;
 mod versions;
 mod zip;

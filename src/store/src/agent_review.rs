@@ -10,7 +10,6 @@ pub use records::{AddressChangeRow, InventorySectionRow, LogFilter, LogLineRow, 
 
 use crate::scoped::reads;
 use crate::{Endpoint, ScopedStore, StoreError};
-use elpis_monitor::AgentId;
 use sqlx::{ConnectOptions, Connection};
 
 /// The console creates the first user as soon as the database is ready.
@@ -18,14 +17,14 @@ const IS_UNUSED: &str = "SELECT NOT EXISTS (SELECT 1 FROM tuser) AND NOT EXISTS 
 const HOLD_NEW_AGENTS: &str = "INSERT IGNORE INTO tconfig (token, value) VALUES ('new_agents', 'hold')";
 
 impl ScopedStore {
+    /// Returns the number of agents that wait for a decision. They belong to no group yet, so a limited scope has none.
+    pub async fn count_undecided_agents(&self) -> Result<u64, StoreError> {
+        if self.scope.is_all() { self.store.count_undecided_agents().await } else { Ok(0) }
+    }
+
     reads! {
         Store, |store| store;
-        address_history(agent: AgentId) -> Result<Vec<AddressChangeRow>, StoreError>;
-        agent_log_lines(agent: AgentId, filter: &LogFilter) -> Result<(Vec<LogLineRow>, u64), StoreError>;
         agents_in_review() -> Result<Vec<PendingAgentRow>, StoreError>;
-        count_undecided_agents() -> Result<u64, StoreError>;
-        inventory_items(agent: AgentId, section: &str) -> Result<Option<Vec<String>>, StoreError>;
-        inventory_sections(agent: AgentId) -> Result<Vec<InventorySectionRow>, StoreError>;
     }
 }
 

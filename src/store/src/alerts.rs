@@ -4,6 +4,7 @@
 
 mod aggregates;
 mod cascade;
+pub(crate) mod channel_access;
 mod compound;
 mod notifications;
 mod on_call;
@@ -12,6 +13,7 @@ pub(crate) mod overrides;
 mod resolves;
 mod rules;
 pub(crate) mod scope_coverage;
+mod scoped;
 mod sparklines;
 mod state;
 
@@ -21,6 +23,7 @@ pub(crate) use compound::read_all as compounds;
 pub use elpis_monitor::alert::AlertingConfig;
 pub use notifications::log::NotificationLogQuery;
 pub use notifications::{NotificationFilter, NotificationRow, UndeliveredSummary, without_command_output};
+pub(crate) use notifications::{VISIBLE_NOTIFICATION, scope::NotificationScope};
 pub(crate) use on_call::wall_clock;
 pub use on_call::{OnCallPeriod, OnCallShift};
 pub(crate) use outbox::read_channels;

@@ -45,7 +45,9 @@ macro_rules! setting {
 }
 
 mod ack_link;
+pub(crate) mod agent_scope;
 mod agents;
+mod audit_stream;
 mod channels;
 mod checks;
 mod compounds;
@@ -67,6 +69,7 @@ mod problems;
 mod restore;
 mod rotation;
 mod rules;
+mod scope;
 mod settings;
 mod sync;
 mod undo;
@@ -74,6 +77,7 @@ mod users;
 
 pub use ack_link::{AcknowledgeByLink, LinkedProblem};
 pub use agents::{AddAgent, SetAgents};
+pub use audit_stream::{AUDIT_STREAM_SETTINGS, AuditStreamSettings, SetAuditStream};
 pub use channels::{CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, PutChannel, TestChannels};
 pub use checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use compounds::{COMPOUND_SETTINGS, DeleteCompound, PutCompound};
@@ -93,7 +97,7 @@ pub use history::{
 };
 pub(crate) use jobs::REQUEST_JOB_RUN;
 pub use jobs::{COMPACTION_JOB, HOUSEKEEPING_JOBS, RunHousekeeping, RunJob};
-pub(crate) use lookup::group as find_group;
+pub(crate) use lookup::{group as find_group, top_group, with_default_group, writable_group};
 pub use module_alerts::{AlertMode, ForceAlert, SetAlertMode};
 pub use modules::{HIDDEN_VALUE, SetModules, displayed_value};
 pub use notifications::ReviewNotification;
@@ -101,10 +105,13 @@ pub use on_call::{AddOverride, DeleteOverride, SaveRotation};
 pub use problems::{Acknowledge, Unacknowledge};
 pub use restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
 pub use rules::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, SetUpAlerts};
-pub use settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral};
+pub use scope::GroupTargets;
+pub(crate) use scope::{CommandScope, denied, name_unavailable};
+pub use settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral, split_node_names};
 pub use sync::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote, find_sync_remote};
 pub use undo::Undo;
-pub use users::{AddUser, DeleteUser, SetPassword, SetUser, SetUserTimeZone};
+pub(crate) use users::validate_user_name;
+pub use users::{AddUser, DeleteUser, SetPassword, SetUserTimeZone};
 
 use crate::audit::{self, AuditContext};
 use crate::batch::{TxAbort, fenced};
@@ -123,7 +130,10 @@ pub(crate) use history::{READ_HISTORY_PASSWORD, READ_HISTORY_SETTINGS};
 pub(crate) use restore::{COUNT_RESTORED, HEARTBEATS, NOTIFICATION_ORIGINS};
 #[cfg(feature = "testdb")]
 pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
+    agent_scope::STATEMENTS,
     agents::STATEMENTS,
+    crate::owner::STATEMENTS,
+    audit_stream::STATEMENTS,
     checks::STATEMENTS,
     compounds::STATEMENTS,
     config::STATEMENTS,
@@ -148,6 +158,7 @@ pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
     delete::STATEMENTS,
     restore::STATEMENTS,
     rules::STATEMENTS,
+    undo::STATEMENTS,
     users::STATEMENTS,
     channels::STATEMENTS,
 ];
@@ -169,6 +180,11 @@ pub trait Command: Sync {
     /// If the values are invalid regardless of the database's content.
     fn check(&self) -> Result<(), StoreError> {
         Ok(())
+    }
+
+    /// Returns what must be within the scope of a caller whose permission is limited to some groups.
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::AllGroups
     }
 
     /// Applies the command within a transaction. `now` is the server clock.
@@ -223,6 +239,9 @@ pub struct AuditChange {
     /// none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub summary: String,
+    /// The settings of a created or deleted object: name and value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<(String, String)>,
 }
 
 impl AuditChange {
@@ -237,11 +256,16 @@ impl AuditChange {
             changes: Vec::new(),
             overrides: Vec::new(),
             summary: String::new(),
+            values: Vec::new(),
         }
     }
 
     pub(crate) fn with_agent(self, agent: &str) -> AuditChange {
         AuditChange { agent_name: agent.to_owned(), ..self }
+    }
+
+    pub(crate) fn with_values(self, values: audit::values::Values) -> AuditChange {
+        AuditChange { values, ..self }
     }
 
     pub(crate) fn with_summary(self, summary: String) -> AuditChange {
@@ -400,7 +424,7 @@ impl Store {
 }
 
 /// Formats IDs as a JSON array for `JSON_TABLE`. They are sorted, because rows are locked in key order.
-fn json_ids(ids: impl Iterator<Item = u32>) -> String {
+pub(crate) fn json_ids(ids: impl Iterator<Item = u32>) -> String {
     let mut ids: Vec<u32> = ids.collect();
     ids.sort_unstable();
     ids.dedup();

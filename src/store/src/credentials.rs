@@ -15,8 +15,8 @@ pub use targets::AllowedTargets;
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::scoped::reads;
-use crate::{ScopedStore, Secret, StoreError};
+use crate::scoped::scoped_reads;
+use crate::{Owner, ScopedStore, Secret, StoreError};
 
 const MAX_NAME_BYTES: usize = 64;
 
@@ -33,6 +33,8 @@ pub struct Credential {
     pub user: String,
     /// The targets to which it may be sent.
     pub targets: AllowedTargets,
+    /// The group that owns it. Checks do not need it at run time, so the services do not read it.
+    pub owner: Owner,
     /// `None` = it cannot be decrypted.
     secret: Option<Secret>,
 }
@@ -69,10 +71,15 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
 }
 
 impl ScopedStore {
-    reads! {
+    scoped_reads! {
         Store, |store| store;
         credentials() -> Result<Vec<CredentialRow>, StoreError>;
-        credentials_of(check: &elpis_monitor::Check) -> Result<CredentialSet, StoreError>;
+    }
+
+    /// Returns the credentials that a check refers to, as far as the caller may use them.
+    pub async fn credentials_of(&self, check: &elpis_monitor::Check) -> Result<CredentialSet, StoreError> {
+        let store = self.store.with_scope(self.write_scope.intersection(&self.scope));
+        store.credentials_of(check).await
     }
 }
 

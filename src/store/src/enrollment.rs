@@ -16,7 +16,7 @@ pub use tokens::{CreateToken, RevokeToken, Token, TokenState};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::scoped::reads;
+use crate::scoped::scoped_reads;
 use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
 
 pub(crate) const PRIVILEGES: TablePrivileges = &[
@@ -42,7 +42,7 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
 }
 
 impl ScopedStore {
-    reads! {
+    scoped_reads! {
         Store, |store| store;
         enrollment_tokens() -> Result<Vec<Token>, StoreError>;
         identity(name: &str) -> Result<Option<Identity>, StoreError>;

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod access;
 pub mod admission;
 pub mod agent_config;
 pub mod agent_files;
@@ -21,6 +22,7 @@ mod agent_info;
 mod agent_overrides;
 pub mod agent_review;
 mod alerts;
+pub mod api_tokens;
 mod audit;
 mod batch;
 mod bulk;
@@ -40,12 +42,14 @@ pub mod enrollment;
 mod error;
 mod fence;
 mod history;
+pub mod identity_providers;
 mod intake;
 mod jobs;
 mod late_samples;
 mod load;
 mod migrate;
 mod module_events;
+mod owner;
 mod pool;
 mod purge;
 mod read;
@@ -56,6 +60,8 @@ mod scoped;
 pub mod secrets;
 mod self_monitoring;
 mod server_list;
+pub mod sign_in;
+mod sso_requests;
 #[cfg(feature = "testdb")]
 mod statement_catalog;
 mod statements;
@@ -69,6 +75,7 @@ mod unknown_periods;
 mod users;
 
 pub use alerts::NotificationLogQuery;
+pub use alerts::channel_access::limiting_group;
 pub use alerts::scope_coverage::ScopeCoverage;
 pub use alerts::{
     AlertChanges, AlertingConfig, CompoundAlert, DeliveryResult, DeliveryState, MAX_AGGREGATE_MODULES,
@@ -76,6 +83,7 @@ pub use alerts::{
     QueuedNotification, UndeliveredSummary, without_command_output,
 };
 pub use alerts::{OnCallOverride, OnCallPeriod};
+pub use audit::chain as audit_chain;
 pub use audit::erase::{AuditSearch, ErasedAuditEntry};
 pub use audit::{AuditContext, AuditFilter, AuditRow};
 pub use batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
@@ -100,6 +108,7 @@ pub use jobs::{INTERRUPTED, JobRow, JobState};
 pub use late_samples::StoredRows;
 pub use migrate::{Migrated, migrate};
 pub use module_events::ModuleEvent;
+pub use owner::Owner;
 pub use pool::{LeaseCheck, Store};
 pub use purge::PurgeOutcome;
 pub use purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
@@ -124,7 +133,7 @@ pub use states::{LastSamples, States};
 pub use storage::{DailyGrowth, PartitionSize, SampleSizes};
 pub use sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 pub use timezone::{local_offset_s, zone};
-pub use users::{ActiveSession, Session, User, UserAccess, UserRow, UserTimeZones};
+pub use users::{User, UserAccess, UserTimeZones};
 
 use elpis_monitor::{Agent, AgentInfo, AgentOverrides, Module, ModuleState};
 

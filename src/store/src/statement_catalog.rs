@@ -70,6 +70,7 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                     ("HISTORY_PASSWORD", command::READ_HISTORY_PASSWORD),
                 ],
                 alerts::test_sql::OUTBOX,
+                &[("CHANNEL_OWNERS", crate::owner::CHANNEL_OWNERS)],
                 alerts::overrides::STATEMENTS,
                 alerts::test_sql::RESOLVES,
                 alerts::test_sql::RULES,
@@ -105,6 +106,7 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                     ],
                     audit::STATEMENTS,
                     audit::erase::STATEMENTS,
+                    audit::values::STATEMENTS,
                     certificates::STATEMENTS,
                     &[("RESCHEDULE", write::RESCHEDULE)],
                     create::STATEMENTS,
@@ -132,6 +134,7 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                     read::agent_list::STATEMENTS,
                     read::module_list::STATEMENTS,
                     read::suggestions::STATEMENTS,
+                    crate::scoped::monitoring::STATEMENTS,
                     &[
                         ("SERVERS", server_list::SERVERS),
                         ("SERVER_STATES", server_list::SERVER_STATES),
@@ -158,13 +161,19 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
     let fixed = fixed.into_iter().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned()));
     let built = built.into_iter().flatten().map(|sql| (sql.chars().take(60).collect(), sql));
     let entities = [
+        crate::access::statements_for,
         crate::admission::statements_for,
         crate::agent_config::statements_for,
         crate::agent_files::statements_for,
         crate::agent_review::statements_for,
+        crate::api_tokens::statements_for,
+        crate::audit::chain::statements_for,
         crate::credentials::statements_for,
         crate::enrollment::statements_for,
+        crate::identity_providers::statements_for,
         crate::secrets::statements_for,
+        crate::sign_in::statements_for,
+        crate::sso_requests::statements_for,
     ];
     fixed.chain(built).chain(entities.into_iter().flat_map(|statements_for| statements_for(role))).collect()
 }

@@ -4,9 +4,11 @@ mod api;
 mod page;
 mod service;
 
+use crate::app::App;
+use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
-use crate::ui::menu::{Menu, MenuEntry, Topic};
+use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 use elpis_access::Permission::{UploadExecutables, View};
@@ -36,10 +38,16 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/collections/{collection}/files/{name}/delete", &DELETE, post(page::delete)),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 35, "/collections", "Collections")
-        .with_summary("plugins and other files for agents")],
+        .with_loader(summary)],
     manual: "how-to/remote-configuration#collections",
     ..Feature::EMPTY
 };
+
+fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move {
+        Ok(caller.may_in_all_groups(&LIST).then(|| "plugins and other files for agents".to_owned()))
+    })
+}
 
 fn file_in_path() -> Vec<Field> {
     vec![path("collection", "Name of the collection"), path("name", "Name of the file")]

@@ -2,11 +2,14 @@
 
 pub(crate) mod api;
 pub(crate) mod page;
+mod permissions;
 pub(crate) mod service;
 
+use crate::app::App;
+use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
-use crate::ui::menu::{Menu, MenuEntry, Topic};
+use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, View};
@@ -26,9 +29,15 @@ pub(super) static FEATURE: Feature = Feature {
         post(page::submit).layer(DefaultBodyLimit::max(page::MAX_FORM_BYTES))
     )],
     menu: &[MenuEntry::new(Menu::Settings(Topic::System), 5, "/settings/config", "Configuration file")
-        .with_summary("export or import everything as YAML")],
+        .with_loader(summary)],
     ..Feature::EMPTY
 };
+
+fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move {
+        Ok(caller.may_in_all_groups(&EXPORT).then(|| "export or import everything as YAML".to_owned()))
+    })
+}
 
 operations! {
     EXPORT = op!("config export", GET "/api/v1/config", View, api::export, NO_PARAMS,

@@ -25,7 +25,7 @@ pub(super) async fn run(
             print_list(
                 scope,
                 &credentials,
-                &["name", "user", "targets", "checks", "state", "description"],
+                &["name", "user", "targets", "group", "checks", "state", "description"],
                 if_empty,
             );
         }

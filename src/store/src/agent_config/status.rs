@@ -168,7 +168,6 @@ impl Store {
 impl ScopedStore {
     reads! {
         Store, |store| store;
-        agent_config(agent: &str) -> Result<AgentConfigRow, StoreError>;
         encrypted_agent_config(agent: &str) -> Result<Option<String>, StoreError>;
     }
 }

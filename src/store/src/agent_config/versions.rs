@@ -3,13 +3,13 @@
 use super::status::{self, ConfigState, Recipient};
 use super::{is_collection_name, lock, lock_if_migrated, publish};
 use crate::batch::TxAbort;
+use crate::command::{CommandScope, GroupTargets, agent_scope, denied};
 use crate::error::or_default_before_migration;
 use crate::pool::run;
-use crate::scoped::reads;
 use crate::secrets::Codec;
 use crate::secrets::columns::{AGENT_CONFIG, config_row};
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, agent_files};
+use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, agent_files};
 use elpis_agent_protocol::remote_config::MAX_TEXT_BYTES;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -126,6 +126,10 @@ impl Command for SaveAgentConfig {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a remote configuration";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         let problem = if self.text.len() > MAX_TEXT_BYTES {
             format!("the configuration is larger than {} KiB; shorten it", MAX_TEXT_BYTES >> 10)
@@ -140,6 +144,7 @@ impl Command for SaveAgentConfig {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let agent = self.agent.as_str();
+        agent_scope::require_name(c, agent).await?;
         let current = lock_config(c, agent).await?;
         if self.is_stock != (current.recipient == Recipient::NotEnrolled) {
             let text =
@@ -179,6 +184,10 @@ impl Command for SaveAgentConfig {
         let previous = used_collections(c, agent).await?;
         let used: Vec<String> =
             self.collections.iter().filter(|name| is_collection_name(name)).cloned().collect();
+        // The agent receives the files, which may be meant for other groups.
+        if CommandScope::current().is_limited() && used.iter().any(|name| !previous.contains(name)) {
+            return Err(denied("adding a collection requires a role for all groups").into());
+        }
         sqlx::query(CLEAR_COLLECTIONS).bind(agent).execute(&mut *c).await?;
         sqlx::query(USE_COLLECTIONS).bind(agent).bind(json!(used).to_string()).execute(&mut *c).await?;
         if self.is_stock {
@@ -206,8 +215,13 @@ impl Command for EnableAgentConfig {
     type Output = ();
     const DESCRIPTION: &'static str = "switching a remote configuration on or off";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let agent = self.agent.as_str();
+        agent_scope::require_name(c, agent).await?;
         let current = lock_config(c, agent).await?;
         if current.is_disabled != self.is_enabled {
             return Ok(Applied { output: (), affected: Vec::new() });
@@ -281,13 +295,5 @@ impl Store {
     pub async fn agent_config_text(&self, agent: &str, version: u32) -> Result<Option<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a version of a remote configuration", |c| Ok(read_text(c, agent, version).await?))
-    }
-}
-
-impl ScopedStore {
-    reads! {
-        Store, |store| store;
-        agent_config_versions(agent: &str) -> Result<Vec<ConfigVersion>, StoreError>;
-        agent_config_text(agent: &str, version: u32) -> Result<Option<String>, StoreError>;
     }
 }

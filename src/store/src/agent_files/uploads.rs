@@ -4,11 +4,10 @@
 use crate::batch::fenced;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
-use crate::scoped::reads;
 use crate::secrets::Codec;
 use crate::secrets::columns::{UPLOADED_CONFIG, upload_row};
 use crate::statements::statements;
-use crate::{CommitError, ScopedStore, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer};
 use elpis_agent_protocol::sha256_hex;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -155,12 +154,5 @@ impl Store {
         now: i64,
     ) -> Result<Vec<UploadOutcome>, CommitError> {
         Ok(fenced!(self, w, "storing uploaded configurations", |c| Ok(save(c, uploads, now).await?))?)
-    }
-}
-
-impl ScopedStore {
-    reads! {
-        Store, |store| store;
-        agent_upload(agent: &str) -> Result<Option<Upload>, StoreError>;
     }
 }

@@ -3,10 +3,11 @@
 use crate::agent_info::is_schema_outdated;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Scope, Store, StoreError};
 use elpis_monitor::alert::{CompoundElement, CompoundOperator, NamedModule, format_elements, is_fired};
 use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlConnection;
+use std::collections::BTreeSet;
 
 statements! {
     // An element is true if its module is critical or unknown, as in cascade protection.
@@ -16,7 +17,7 @@ statements! {
         LEFT JOIN tagent a ON a.id_agent=m.id_agent \
         LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module ORDER BY c.id, e.position LIMIT 50000";
     ALL_COMPOUNDS = "SELECT c.name, c.id_agent_module, a.id_agent, a.name, e.operation, e.id_agent_module, COALESCE(m.name, ''), \
-        m.id_agent, COALESCE(b.name, '') FROM talert_compound c \
+        m.id_agent, COALESCE(b.name, ''), a.id_group, b.id_group FROM talert_compound c \
         JOIN tagent_module o ON o.id_agent_module=c.id_agent_module AND o.delete_pending=0 JOIN tagent a ON a.id_agent=o.id_agent \
         JOIN talert_compound_elements e ON e.id_alert_compound=c.id \
         LEFT JOIN tagent_module m ON m.id_agent_module=e.id_agent_module AND m.delete_pending=0 \
@@ -38,14 +39,23 @@ pub struct CompoundAlert {
     pub when: String,
     /// The modules that the condition refers to. A deleted module appears as `deleted ID` in `when`.
     pub elements: Vec<ModuleId>,
+    /// The groups of its agent and of the agents of its elements.
+    pub groups: BTreeSet<u32>,
+}
+
+impl CompoundAlert {
+    /// Returns whether the alert and all of its elements are in `scope`.
+    pub fn is_within(&self, scope: &Scope) -> bool {
+        self.groups.iter().all(|group| scope.contains(*group))
+    }
 }
 
 pub(crate) async fn read_all(c: &mut MySqlConnection) -> Result<Vec<CompoundAlert>, sqlx::Error> {
-    type Row = (String, u32, u32, String, String, u32, String, Option<u32>, String);
+    type Row = (String, u32, u32, String, String, u32, String, Option<u32>, String, u32, Option<u32>);
     let rows: Vec<Row> = sqlx::query_as(ALL_COMPOUNDS).fetch_all(&mut *c).await?;
     let compound = |rows: &[Row]| {
         let (name, module, agent_id, agent, ..) = rows.first()?;
-        let to_element = |(.., operation, id, module, element_agent_id, element_agent): &Row| {
+        let to_element = |(.., operation, id, module, element_agent_id, element_agent, _, _): &Row| {
             let module = if module.is_empty() { format!("deleted {id}") } else { module.clone() };
             let element_agent =
                 if *element_agent_id == Some(*agent_id) { String::new() } else { element_agent.clone() };
@@ -59,6 +69,7 @@ pub(crate) async fn read_all(c: &mut MySqlConnection) -> Result<Vec<CompoundAler
             agent_id: AgentId(*agent_id),
             when: format_elements(&elements),
             elements: rows.iter().map(|row| ModuleId(row.5)).collect(),
+            groups: rows.iter().flat_map(|row| [Some(row.9), row.10]).flatten().collect(),
         })
     };
     Ok(rows.chunk_by(|a, b| a.1 == b.1).filter_map(compound).collect())

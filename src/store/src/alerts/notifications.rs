@@ -10,6 +10,7 @@ use crate::{NotificationKind, Store, StoreError};
 use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::channel::Target;
 use elpis_monitor::{AgentId, ModuleId};
+use scope::NotificationScope;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::HashMap;
 
@@ -36,19 +37,39 @@ macro_rules! notification_select {
     };
 }
 
+/// The condition that a row of `tmessage` is visible. Bind it with [`NotificationScope::bind`].
+macro_rules! is_visible {
+    ($table:literal) => {
+        concat!(
+            "(? IS NULL OR (FIND_IN_SET(",
+            $table,
+            ".id_alert_action, ?)>0 AND ",
+            $table,
+            ".id_agent IN (SELECT g.id_agent FROM tagent g WHERE FIND_IN_SET(g.id_group, ?)>0)) OR (",
+            $table,
+            ".kind='test' AND FIND_IN_SET(",
+            $table,
+            ".id_alert_action, ?)>0))"
+        )
+    };
+}
+
 // Declared after the macros, which it uses.
 pub(crate) mod log;
+pub(crate) mod scope;
 
 statements! {
-    LIST_NOTIFICATIONS = concat!(notification_select!(), "WHERE m.id<? AND (?='' OR m.state=?) ORDER BY m.id DESC LIMIT ?");
+    LIST_NOTIFICATIONS = concat!(notification_select!(), "WHERE m.id<? AND (?='' OR m.state=?) AND ", is_visible!("m"),
+        " ORDER BY m.id DESC LIMIT ?");
+    VISIBLE_NOTIFICATION = concat!("SELECT 1 FROM tmessage m WHERE m.id=? AND ", is_visible!("m"));
     LIST_FOR_MODULES = concat!(notification_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
-        ON v.id=m.id_agent_module ORDER BY m.id DESC LIMIT ?");
+        ON v.id=m.id_agent_module WHERE ", is_visible!("m"), " ORDER BY m.id DESC LIMIT ?");
     /// Notifications that have failed, need review, or have been undelivered for long enough to count as a
     /// problem.
-    STUCK = "SELECT COALESCE(a.name, ''), COUNT(*), SUBSTRING_INDEX(MAX(m.result), '; output: ', 1) FROM tmessage m \
-        LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE (m.state='failed' AND m.queued_ms>?) OR m.state='held' \
-        OR (m.state IN ('queued', 'claimed', 'handing') AND IF(m.tried_ms=0, m.due_ms, m.tried_ms)<?) \
-        GROUP BY a.name";
+    STUCK = concat!("SELECT COALESCE(a.name, ''), COUNT(*), SUBSTRING_INDEX(MAX(m.result), '; output: ', 1) FROM tmessage m \
+        LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE ((m.state='failed' AND m.queued_ms>?) OR m.state='held' \
+        OR (m.state IN ('queued', 'claimed', 'handing') AND IF(m.tried_ms=0, m.due_ms, m.tried_ms)<?)) \
+        AND ", is_visible!("m"), " GROUP BY a.name");
 }
 
 /// Filter for the notification log.
@@ -211,16 +232,17 @@ impl Store {
     ) -> Result<Vec<NotificationRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading notifications", |c| {
+            let scope = NotificationScope::read(c, self.scope()).await?;
             let rows = if filter.modules.is_empty() {
                 let query = sqlx::query(LIST_NOTIFICATIONS)
                     .bind(filter.before.unwrap_or(u64::MAX))
                     .bind(&filter.state)
                     .bind(&filter.state);
-                query.bind(limit).fetch_all(&mut *c).await
+                scope.bind(query).bind(limit).fetch_all(&mut *c).await
             } else {
                 let ids: Vec<u32> = filter.modules.iter().map(|module| module.0).collect();
                 let ids = serde_json::Value::from(ids).to_string();
-                sqlx::query(LIST_FOR_MODULES).bind(ids).bind(limit).fetch_all(&mut *c).await
+                scope.bind(sqlx::query(LIST_FOR_MODULES).bind(ids)).bind(limit).fetch_all(&mut *c).await
             };
             let rows = match rows {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
@@ -228,7 +250,7 @@ impl Store {
             };
             let (mut notifications, mut codec) = (Vec::new(), Codec::default());
             for row in &rows {
-                notifications.push(parse_row(c, &mut codec, row, false).await?);
+                notifications.push(scope.restrict(parse_row(c, &mut codec, row, false).await?));
             }
             Ok(notifications)
         })
@@ -240,15 +262,18 @@ impl Store {
         let mut conn = self.acquire().await?;
         let now_ms = now * 1000;
         run!(conn, "reading undelivered notifications", |c| {
-            let query = sqlx::query_as(STUCK).bind(now_ms - FAILURE_VISIBLE_MS).bind(now_ms - STUCK_MS);
-            let rows: Vec<(String, i64, String)> = match query.fetch_all(&mut *c).await {
+            let scope = NotificationScope::read(c, self.scope()).await?;
+            let query = sqlx::query(STUCK).bind(now_ms - FAILURE_VISIBLE_MS).bind(now_ms - STUCK_MS);
+            let rows = match scope.bind(query).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
             };
-            Ok(rows
-                .into_iter()
-                .map(|(channel, count, reason)| UndeliveredSummary { channel, count, reason })
-                .collect())
+            let summary = |row: &MySqlRow| -> Result<UndeliveredSummary, sqlx::Error> {
+                let mut r = Reader::new(row);
+                let (channel, count): (String, i64) = (r.take()?, r.take()?);
+                Ok(UndeliveredSummary { reason: scope.result(&channel, r.take()?), channel, count })
+            };
+            Ok(rows.iter().map(summary).collect::<Result<Vec<_>, _>>()?)
         })
     }
 }

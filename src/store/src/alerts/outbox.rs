@@ -126,6 +126,10 @@ pub struct NotificationChannel {
     pub min_interval_s: u32,
     /// For an on-call rotation: its overrides, oldest first.
     pub overrides: Vec<super::OnCallOverride>,
+    /// The group that owns the channel.
+    pub owner: crate::Owner,
+    /// Whether the caller for whom the channel was read may not change it.
+    pub is_read_only: bool,
 }
 
 /// A notification that is waiting in the outbox.
@@ -277,7 +281,9 @@ async fn load_channel_options(
         };
     super::overrides::load(c, channels).await?;
     let intervals = super::rules::min_intervals(c).await?;
+    let mut owners = crate::owner::read(c, crate::owner::CHANNEL_OWNERS).await?;
     for channel in channels {
+        channel.owner = owners.remove(&channel.id).unwrap_or_default();
         channel.expect = expected.remove(&channel.id.into()).unwrap_or_default();
         channel.min_interval_s = intervals.get(&channel.id).copied().unwrap_or(0);
     }

@@ -72,7 +72,12 @@ fn unmatched_entries(list: &str, has_match: impl Fn(&str) -> bool, has_name: boo
     entries.filter(|entry| !has_match(entry)).map(str::to_owned).collect()
 }
 
-pub(crate) async fn read(c: &mut MySqlConnection, scope: &Scope) -> Result<ScopeCoverage, sqlx::Error> {
+/// Counts what `scope` matches among the agents of the groups in `view`.
+pub(crate) async fn read(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    view: &crate::Scope,
+) -> Result<ScopeCoverage, sqlx::Error> {
     let rows: Vec<(u32, String, String, u32)> = sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
     let by_agent = |agents: &str| Scope {
         agents: agents.to_owned(),
@@ -82,7 +87,7 @@ pub(crate) async fn read(c: &mut MySqlConnection, scope: &Scope) -> Result<Scope
     let (selection, mut agents) = (by_agent(&scope.agents), Vec::new());
     for (id, name, alias, group) in rows {
         let agent = Agent { name, alias, group: GroupId(group), ..Agent::default() };
-        if selection.covers(&agent, "") {
+        if view.contains(group) && selection.covers(&agent, "") {
             agents.push((id, agent));
         }
     }
@@ -166,7 +171,7 @@ impl Store {
         let mut conn = self.acquire().await?;
         run!(conn, "counting the modules of a downtime", |c| {
             let groups = super::rules::subtree(c, scope.groups.first().map_or(0, |group| group.0)).await?;
-            Ok(read(c, &Scope { groups, ..scope.clone() }).await?)
+            Ok(read(c, &Scope { groups, ..scope.clone() }, self.scope()).await?)
         })
     }
 }

@@ -4,6 +4,7 @@ use super::checks::default_agent;
 use super::lookup::{self, ensure_no_cycle};
 use super::modules::AGENTS;
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, record_change};
+use super::{CommandScope, GroupTargets, agent_scope, denied};
 use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::{LOCK, insert_agent};
@@ -22,7 +23,7 @@ const MAX_AGENTS: usize = 10_000;
 
 statements! {
     GROUPS = "SELECT id_group, name FROM tgroup";
-    PARENTS = "SELECT a.id_agent, a.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    PARENTS = "SELECT a.id_agent, a.name, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
     UPDATE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', al TEXT PATH '$.al', gr INT UNSIGNED PATH \
         '$.gr', pa INT UNSIGNED PATH '$.pa', co TEXT PATH '$.co', ad TEXT PATH '$.ad', fi TINYINT UNSIGNED PATH '$.fi', \
@@ -55,6 +56,10 @@ impl Command for AddAgent {
     type Output = (AgentId, bool);
     const DESCRIPTION: &'static str = "adding an agent";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         let name = self.name.trim();
         if name.is_empty()
@@ -72,11 +77,15 @@ impl Command for AddAgent {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        let group = self.values.get("group").map_or("", |name| name.trim());
+        let group =
+            agent_scope::claim_names(c, &[self.name.as_str()], group).await?.unwrap_or(lookup::DEFAULT_GROUP);
         if let Some(id) = lookup::exact_agent(c, &self.name).await? {
             return Ok(Applied { output: (id, false), affected: Vec::new() });
         }
         // The agent has never reported.
-        let agent = Agent { address: String::new(), last_contact: 0, ..default_agent(&self.name, now) };
+        let agent =
+            Agent { address: String::new(), last_contact: 0, group, ..default_agent(&self.name, now) };
         let id = insert_agent(c, &agent, "the console", now).await?;
         if !self.values.is_empty() {
             update_agents(c, &[SettingsUpdate::new(id, self.values.clone())], now).await?;
@@ -92,6 +101,10 @@ pub struct SetAgents(pub Vec<SettingsUpdate<AgentId>>);
 impl Command for SetAgents {
     type Output = ();
     const DESCRIPTION: &'static str = "changing agents";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     fn check(&self) -> Result<(), StoreError> {
         match self.0.len() {
@@ -117,10 +130,13 @@ pub(super) async fn update_agents(
 ) -> Result<Vec<AuditChange>, TxAbort> {
     let ids = json_ids(changes.iter().map(|change| change.id.0));
     let rows = sqlx::query(AGENTS).bind(&ids).fetch_all(&mut *c).await?;
-    let current: Vec<Agent> = rows
+    let mut current: Vec<Agent> = rows
         .iter()
         .map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| agent))
         .collect::<Result<_, _>>()?;
+    let scope = CommandScope::current();
+    current.retain(|agent| scope.view.contains(agent.group.0));
+    current.iter().try_for_each(|agent| scope.require_write(agent.group.0))?;
     if let ([only], true) = (changes, current.is_empty()) {
         return Err(
             StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into()
@@ -128,11 +144,13 @@ pub(super) async fn update_agents(
     }
     let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
     let groups: HashMap<u32, String> = groups.into_iter().collect();
-    let parents: Vec<(u32, String)> = sqlx::query_as(PARENTS)
+    let parents: Vec<(u32, String, u32)> = sqlx::query_as(PARENTS)
         .bind(json_ids(current.iter().map(|agent| agent.parent.0)))
         .fetch_all(&mut *c)
         .await?;
-    let parents: HashMap<u32, String> = parents.into_iter().collect();
+    let parents: HashMap<u32, (String, u32)> =
+        parents.into_iter().map(|(id, name, group)| (id, (name, group))).collect();
+    let mut readdressed = Vec::new();
     let mut overrides = agent_overrides::load_by_ids(c, &ids).await?;
     let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
@@ -140,9 +158,11 @@ pub(super) async fn update_agents(
     let mut resolved_parents: HashMap<String, (AgentId, String)> = HashMap::new();
     for agent in current {
         let Some(update) = by_id.get(&agent.id) else { continue };
+        let parent = parents.get(&agent.parent.0);
+        let is_parent_hidden = parent.is_some_and(|(_, group)| !scope.view.contains(*group));
         let before = AgentSettings {
             group: groups.get(&agent.group.0).cloned().unwrap_or_default(),
-            parent: parents.get(&agent.parent.0).cloned().unwrap_or_default(),
+            parent: parent.filter(|_| !is_parent_hidden).map(|(name, _)| name.clone()).unwrap_or_default(),
             overrides: overrides.remove(&agent.id).unwrap_or_default(),
             agent,
         };
@@ -151,6 +171,10 @@ pub(super) async fn update_agents(
             |name: &str| AGENT_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
         update.ensure_unchanged(&subject, value)?;
         let (cleared, values) = update.split(&["interval", "parent"]);
+        let is_set = |name: &str| values.get(name).is_some_and(|value| !value.trim().is_empty());
+        if is_parent_hidden && (is_set("parent") || is_set("cascade_module")) {
+            return Err(denied(&format!("{subject} depends on an agent outside your groups")).into());
+        }
         let mut after = before.clone();
         let mut changed = apply_changes(AGENT_SETTINGS, &mut after, &values)
             .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
@@ -158,7 +182,7 @@ pub(super) async fn update_agents(
             // Record the parent's canonical name instead of the input, because an undo compares against it.
             if !resolved_parents.contains_key(&after.parent) {
                 let id = lookup::agent(c, &after.parent).await?;
-                let (_, name) = sqlx::query_as::<_, (u32, String)>(PARENTS)
+                let (_, name, _) = sqlx::query_as::<_, (u32, String, u32)>(PARENTS)
                     .bind(json_ids(std::iter::once(id.0)))
                     .fetch_one(&mut *c)
                     .await?;
@@ -183,7 +207,10 @@ pub(super) async fn update_agents(
             continue;
         }
         if after.group != before.group {
-            after.agent.group = lookup::group(c, &after.group).await?;
+            after.agent.group = lookup::writable_group(c, &after.group).await?;
+        }
+        if after.agent.address != before.agent.address {
+            readdressed.push(after.agent.id.0);
         }
         if after.parent != before.parent {
             if after.parent.is_empty() {
@@ -218,6 +245,7 @@ pub(super) async fn update_agents(
         affected.push(AuditChange { overrides: new_overrides, ..audit_change });
         agents.push(after.agent);
     }
+    crate::credentials::usage::require_usable_by_agents(c, &readdressed).await?;
     if !agents.is_empty() {
         let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
         // Must run before the update, because it reads the old values.

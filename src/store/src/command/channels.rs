@@ -1,11 +1,15 @@
 //! Commands that create, change, delete and test notification channels.
 
 use super::{Applied, AuditAction, AuditChange, Command, notifications, on_call, rotation, rules};
+use super::{CommandScope, GroupTargets, denied, lookup, name_unavailable};
 use crate::agent_info::is_schema_outdated;
 use crate::alerts::{
     NotificationChannel, NotificationKind, bump_revision, enqueue_notifications, read_channels,
 };
+use crate::alerts::{channel_access, load_alerting};
 use crate::batch::TxAbort;
+use crate::owner;
+use crate::scoped::{BindScope, in_scope};
 use crate::secrets::columns::{CHANNEL_SECRET, CHANNEL_TARGET};
 use crate::secrets::{Codec, redact_stored_target};
 use crate::statements::statements;
@@ -29,6 +33,9 @@ statements! {
     DELETE_LIMITS = "DELETE FROM talert_action_limits WHERE id_alert_action=?";
     ADD_INTERVAL = "INSERT INTO talert_action_intervals (id_alert_action, action_threshold) VALUES (?,?)";
     DELETE_INTERVAL = "DELETE FROM talert_action_intervals WHERE id_alert_action=?";
+    UNDELIVERED_OUTSIDE = concat!("SELECT 1 FROM tmessage m JOIN tagent a ON a.id_agent=m.id_agent \
+        WHERE m.state IN ('queued', 'claimed', 'handing', 'failed', 'held') AND m.id_alert_action=? AND NOT ",
+        in_scope!("a.id_group"), " LIMIT 1");
     SET_EXPECT = "INSERT INTO tdelivery (token, value) VALUES (CONCAT('expect:', ?), ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
@@ -126,6 +133,14 @@ pub static CHANNEL_SETTINGS: &[Setting<ChannelSettings>] = &[
             parse_duration_in(input, Unit::Seconds, 0..=MAX_MIN_INTERVAL_S)?
     ),
     setting!(
+        "group",
+        "Owner group",
+        ..=100,
+        "The group whose users may see, use and change the channel; empty = every group may use it, and \
+         changing it requires a role for all groups",
+        |w| w.channel.owner.name
+    ),
+    setting!(
         "disabled",
         "Disabled",
         FieldType::Boolean,
@@ -183,6 +198,49 @@ pub(super) async fn lock_channels(c: &mut MySqlConnection) -> Result<Vec<Notific
     read_channels(c, LOCK_CHANNELS).await
 }
 
+/// Returns the channels that the caller may see.
+pub(super) fn visible(all: &[NotificationChannel]) -> Vec<NotificationChannel> {
+    let view = CommandScope::current().view;
+    all.iter().filter(|channel| channel.is_available_in(&view)).cloned().collect()
+}
+
+/// Fails unless the caller may send notifications through a channel.
+pub(super) fn require_usable(channel: &NotificationChannel) -> Result<(), StoreError> {
+    match channel.owner.id {
+        0 => Ok(()),
+        group => CommandScope::current().require_write(group),
+    }
+}
+
+/// Fails unless the caller may change the channel with this ID.
+pub(super) async fn require_editable(
+    c: &mut MySqlConnection,
+    all: &[NotificationChannel],
+    id: u32,
+    now: i64,
+) -> Result<(), TxAbort> {
+    let scope = CommandScope::current();
+    if !scope.is_limited() {
+        return Ok(());
+    }
+    scope.require_write(all.iter().find(|channel| channel.id == id).map_or(0, |channel| channel.owner.id))?;
+    // They remain from a rule that no longer uses the channel, and would be sent to its new target.
+    if sqlx::query(UNDELIVERED_OUTSIDE)
+        .bind(id)
+        .bind_scope(&scope.write)
+        .fetch_optional(&mut *c)
+        .await?
+        .is_some()
+    {
+        return Err(denied("this channel has undelivered notifications of other groups").into());
+    }
+    let rules = load_alerting(c, None).await?.unwrap_or_default().rules;
+    match channel_access::editable(all, &rules, &scope.write, now).contains(&id) {
+        true => Ok(()),
+        false => Err(denied("this channel also serves other groups, or runs a command").into()),
+    }
+}
+
 /// Finds a channel by name, ignoring case.
 pub(super) fn find_channel<'a>(
     channels: &'a [NotificationChannel],
@@ -221,6 +279,10 @@ impl Command for PutChannel {
     type Output = u32;
     const DESCRIPTION: &'static str = "changing a notification channel";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         let is_valid_name =
             parse_line(&self.name, 100).is_ok_and(|name| !name.is_empty() && !name.contains(','));
@@ -232,11 +294,20 @@ impl Command for PutChannel {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let name = self.name.trim();
-        let channels = lock_channels(c).await?;
+        let all_channels = lock_channels(c).await?;
+        let channels = visible(&all_channels);
         let existing = find_channel(&channels, name).ok();
+        let values = match existing {
+            Some(channel) => {
+                require_editable(c, &all_channels, channel.id, now).await?;
+                self.values.clone()
+            }
+            None if find_channel(&all_channels, name).is_ok() => return Err(name_unavailable(name).into()),
+            None => lookup::with_default_group(c, &self.values, "group").await?,
+        };
         let mut after = existing.map(|channel| channel.settings(&channels)).unwrap_or_default();
         let zone = crate::timezone::read(c).await?;
-        let changed = rotation::keep_shift(&self.values, existing, now, &zone)
+        let changed = rotation::keep_shift(&values, existing, now, &zone)
             .and_then(|values| apply_changes(CHANNEL_SETTINGS, &mut after, &values))
             .map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
         if after.channel.target.is_empty() {
@@ -251,6 +322,9 @@ impl Command for PutChannel {
             changed.iter().any(|one| ["to", "service", "secret", "expect"].contains(&one.name));
         if has_new_target {
             validate(&after.channel).map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
+        }
+        if CommandScope::current().is_limited() && after.channel.runs_command() {
+            return Err(denied("a channel that runs a command requires a role for all groups").into());
         }
         if existing.is_none() {
             validate_channel_name(name).map_err(StoreError::Invalid)?;
@@ -289,6 +363,7 @@ impl Command for PutChannel {
                 return Err(StoreError::Invalid(text).into());
             }
         }
+        after.channel.successors(&channels, now).into_iter().try_for_each(require_usable)?;
         if existing.is_some() && changed.is_empty() {
             return Ok(Applied { output: after.channel.id, affected: Vec::new() });
         }
@@ -310,6 +385,9 @@ impl Command for PutChannel {
             sqlx::query(UPDATE_CHANNEL).bind(to).bind(if service.is_empty() { "auto" } else { service });
         let query = query.bind(secret).bind(fallback).bind(u8::from(*disabled)).bind(id);
         query.execute(&mut *c).await?;
+        if changed.iter().any(|one| one.name == "group") {
+            owner::set(c, owner::SET_CHANNEL_OWNER, id, &after.channel.owner.name).await?;
+        }
         let NotificationChannel { per_minute, hours, .. } = &after.channel;
         if changed.iter().any(|one| one.name == "hours" || one.name == "per_minute") {
             sqlx::query(SET_LIMITS).bind(id).bind(per_minute).bind(hours).execute(&mut *c).await?;
@@ -340,9 +418,15 @@ impl Command for DeleteChannel {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a notification channel";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let channels = lock_channels(c).await?;
-        let channel = find_channel(&channels, &self.0)?;
+        let visible_channels = visible(&channels);
+        let channel = find_channel(&visible_channels, &self.0)?;
+        require_editable(c, &channels, channel.id, now).await?;
         let users = rules::rules_using_channel(c, channel.id).await?;
         let others = channels.iter().filter(|one| one.fallback == channel.id).map(|one| one.name.clone());
         let is_this_channel = |one: &String| one.to_lowercase() == channel.name.to_lowercase();
@@ -364,7 +448,10 @@ impl Command for DeleteChannel {
         {
             return Err(error.into());
         }
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "way", channel.id, &channel.name)))
+        let mut values = crate::audit::values::of(CHANNEL_SETTINGS, &channel.settings(&channels));
+        values.iter_mut().for_each(|(_, value)| *value = redact_stored_target(value));
+        let change = AuditChange::new(AuditAction::Deleted, "way", channel.id, &channel.name);
+        Ok(Applied::single((), change.with_values(values)))
     }
 }
 
@@ -382,12 +469,17 @@ impl Command for TestChannels {
     type Output = Vec<String>;
     const DESCRIPTION: &'static str = "sending a test notification";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<Vec<String>>, TxAbort> {
-        let channels = lock_channels(c).await?;
+        let (channels, scope) = (visible(&lock_channels(c).await?), CommandScope::current());
         let chosen: Vec<&NotificationChannel> = match self.channel.trim() {
-            "" => channels.iter().filter(|channel| !channel.disabled).collect(),
+            "" => channels.iter().filter(|one| !one.disabled && scope.write.contains(one.owner.id)).collect(),
             name => vec![find_channel(&channels, name)?],
         };
+        chosen.iter().try_for_each(|channel| scope.require_write(channel.owner.id))?;
         if chosen.is_empty() {
             let text = "notification channel to test; create one with `elpis alert setup --email ADDRESS \
                  --smtp-server smtp://HOST:PORT`";

@@ -2,11 +2,12 @@
 
 use super::delete::{existing_module, touch_agent};
 use super::{Applied, AuditAction, AuditChange, Command, lookup};
+use super::{GroupTargets, agent_scope};
 use crate::batch::TxAbort;
 use crate::create::{COUNT_ROW, add_modules, insert_agent};
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
-use elpis_monitor::{Agent, AgentId, Check, GroupId, Module, ModuleId};
+use elpis_monitor::{Agent, AgentId, Check, Module, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
 
@@ -40,6 +41,10 @@ impl Command for AddChecks<'_> {
     type Output = Vec<(Module, bool)>;
     const DESCRIPTION: &'static str = "adding checks";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         for check in self.0 {
             let target = check.module.check.as_ref().map_or("", |c| c.target.as_str());
@@ -67,12 +72,17 @@ impl Command for AddChecks<'_> {
             let target = check.module.check.as_ref().map(|c| c.target.clone()).unwrap_or_default();
             by_agent.entry(check.agent.clone().unwrap_or(target)).or_default().push(i);
         }
+        let names: Vec<&str> = by_agent.keys().map(String::as_str).collect();
+        let group = agent_scope::claim_names(c, &names, "").await?.unwrap_or(lookup::DEFAULT_GROUP);
         // Lock agents first, then counters and rows in ID order, like every other writer.
         let mut agents: BTreeMap<AgentId, (String, Vec<usize>)> = BTreeMap::new();
         for (name, list) in by_agent {
-            let id = insert_agent(c, &default_agent(&name, now), "the console", now).await?;
+            let id =
+                insert_agent(c, &Agent { group, ..default_agent(&name, now) }, "the console", now).await?;
             agents.entry(id).or_insert_with(|| (name, Vec::new())).1.extend(list);
         }
+        // Another writer may have created one of the agents in the meantime.
+        agent_scope::require_ids(c, &agents.keys().copied().collect::<Vec<_>>()).await?;
         // Lock all counters before the first agent's row, in the same order as a batch.
         for id in agents.keys() {
             sqlx::query(COUNT_ROW).bind(id.0).execute(&mut *c).await?;
@@ -122,7 +132,7 @@ pub(super) fn default_agent(name: &str, now: i64) -> Agent {
         name: name.to_owned(),
         alias: name.to_owned(),
         address: name.to_owned(),
-        group: GroupId(10),
+        group: lookup::DEFAULT_GROUP,
         interval_s: 300,
         os: 10,
         last_contact: now,
@@ -145,7 +155,12 @@ impl Command for CopyChecks {
     type Output = usize;
     const DESCRIPTION: &'static str = "copying checks";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<usize>, TxAbort> {
+        // The copies contain the source's secrets, so being allowed to view it is not enough.
         let (from, to) = (lookup::agent(c, &self.from).await?, lookup::agent(c, &self.to).await?);
         let from = super::agents::lock_agent(c, from).await?;
         let to = super::agents::lock_agent(c, to).await?;
@@ -185,6 +200,10 @@ pub struct RunCheck(pub ModuleId);
 impl Command for RunCheck {
     type Output = ();
     const DESCRIPTION: &'static str = "forcing a check run";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let module = self.0;

@@ -3,6 +3,7 @@
 
 use super::delete::DeleteModule;
 use super::{Applied, AuditAction, AuditChange, Command, lookup};
+use super::{CommandScope, GroupTargets, name_unavailable};
 use crate::StoreError;
 use crate::alerts::{CompoundAlert, compounds};
 use crate::batch::TxAbort;
@@ -71,6 +72,10 @@ impl Command for PutCompound {
     type Output = ModuleId;
     const DESCRIPTION: &'static str = "changing a compound alert";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         match parse_line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
@@ -86,6 +91,11 @@ impl Command for PutCompound {
         sqlx::query(DELETE_ORPHANED_COMPOUNDS).execute(&mut *c).await?;
         let all = compounds(c).await?;
         let existing = all.iter().find(|one| normalize_name(&one.name) == normalize_name(name));
+        let scope = CommandScope::current();
+        if existing.is_some_and(|existing| !existing.is_within(&scope.view)) {
+            return Err(name_unavailable(name).into());
+        }
+        existing.iter().flat_map(|one| &one.groups).try_for_each(|group| scope.require_write(*group))?;
         let mut after = existing.cloned().unwrap_or_default();
         let mut changed = apply_changes(COMPOUND_SETTINGS, &mut after, &self.values)
             .map_err(|why| invalid(format!("compound alert {name}: {why}")))?;
@@ -210,21 +220,28 @@ impl Command for DeleteCompound {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a compound alert";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let all = compounds(c).await?;
         let found = all.iter().find(|one| normalize_name(&one.name) == normalize_name(&self.0));
-        let found = found.ok_or_else(|| {
+        let scope = CommandScope::current();
+        let found = found.filter(|one| one.is_within(&scope.view)).ok_or_else(|| {
             StoreError::NotFound(format!(
                 "compound alert {:?}; `elpis alert compound list` lists them",
                 self.0
             ))
         })?;
+        found.groups.iter().try_for_each(|group| scope.require_write(*group))?;
         DeleteModule(found.module).apply(c, now).await?;
         sqlx::query(DELETE_ORPHANED_COMPOUNDS).execute(&mut *c).await?;
         Ok(Applied::single(
             (),
             AuditChange::new(AuditAction::Deleted, "compound", found.module.0, &found.name)
-                .with_agent(&found.agent),
+                .with_agent(&found.agent)
+                .with_values(crate::audit::values::of(COMPOUND_SETTINGS, found)),
         ))
     }
 }

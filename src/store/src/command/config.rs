@@ -105,9 +105,6 @@ impl Command for ApplyConfig<'_> {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let mut affected = Vec::new();
-        for credential in &self.0.credentials {
-            affected.extend(credential.apply(c, now).await?.affected);
-        }
         // Create all groups first, because a group's parent may appear later in the file.
         let mut ids = Vec::new();
         for group in &self.0.groups {
@@ -125,6 +122,10 @@ impl Command for ApplyConfig<'_> {
         }
         for (id, values) in ids {
             affected.extend(groups::update_group(c, id, values).await?);
+        }
+        // Credentials refer to groups, and checks to credentials.
+        for credential in &self.0.credentials {
+            affected.extend(credential.apply(c, now).await?.affected);
         }
         // Handle new agents first, because no other writer waits for their rows. Apply settings last, because
         // they may refer to any agent or module in the file.

@@ -1,5 +1,6 @@
 //! Restricts a command that creates or updates a named object to creating it.
 
+use super::GroupTargets;
 use super::{Applied, AuditAction, Command, PutChannel, PutCompound, PutRule, channels};
 use crate::StoreError;
 use crate::alerts::{compounds, load_alerting};
@@ -56,6 +57,10 @@ pub struct CreateOnly<C>(pub C);
 impl<C: Upsert> Command for CreateOnly<C> {
     type Output = C::Output;
     const DESCRIPTION: &'static str = C::DESCRIPTION;
+
+    fn group_targets(&self) -> GroupTargets {
+        self.0.group_targets()
+    }
 
     fn check(&self) -> Result<(), StoreError> {
         self.0.check()

@@ -2,7 +2,9 @@
 //! expire with the retention period.
 
 use super::{Applied, AuditAction, AuditChange, Command, record_change};
+use super::{CommandScope, GroupTargets, agent_scope};
 use crate::StoreError;
+use crate::audit::values;
 use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::{COUNT_ROW, LOCK, schedule};
@@ -14,8 +16,8 @@ use sqlx::mysql::MySqlConnection;
 statements! {
     MODULE_STATE = "SELECT status FROM tmodule_state WHERE id_agent_module=? FOR UPDATE";
     AGENT_STATES = "SELECT id_agent_module FROM tmodule_state WHERE id_agent=? ORDER BY id_agent_module FOR UPDATE";
-    MODULE_AGENT = "SELECT id_agent, disabled, id_module, name FROM tagent_module WHERE id_agent_module=? \
-        AND delete_pending=0";
+    MODULE_AGENT = "SELECT m.id_agent, m.disabled, m.id_module, m.name, a.id_group FROM tagent_module m \
+        LEFT JOIN tagent a ON a.id_agent=m.id_agent WHERE m.id_agent_module=? AND m.delete_pending=0";
     AGENT_CHECKS = "SELECT id_agent_module FROM tagent_module WHERE id_agent=? AND id_module=2 AND delete_pending=0 \
         ORDER BY id_agent_module";
     REQUEST_RECOUNT = "UPDATE tagent SET update_module_count=? WHERE id_agent=?";
@@ -39,14 +41,16 @@ pub(super) struct ExistingModule {
     pub(super) name: String,
 }
 
+/// Reads a module that the caller may change.
 pub(super) async fn existing_module(
     c: &mut MySqlConnection,
     module: ModuleId,
 ) -> Result<ExistingModule, TxAbort> {
-    let row: Option<(u32, u8, u16, String)> =
+    let row: Option<(u32, u8, u16, String, Option<u32>)> =
         sqlx::query_as(MODULE_AGENT).bind(module.0).fetch_optional(&mut *c).await?;
-    let (agent, disabled, kind, name) =
-        row.ok_or_else(|| StoreError::NotFound(format!("module {module}")))?;
+    let not_found = || StoreError::NotFound(format!("module {module}"));
+    let (agent, disabled, kind, name, group) = row.ok_or_else(not_found)?;
+    CommandScope::current().require(group.unwrap_or(0), not_found)?;
     Ok(ExistingModule { agent: AgentId(agent), disabled: disabled != 0, kind, name })
 }
 
@@ -67,6 +71,10 @@ impl Command for DeleteModule {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a module";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let module = self.0;
         let ExistingModule { agent, disabled, kind, name } = existing_module(c, module).await?;
@@ -84,6 +92,7 @@ impl Command for DeleteModule {
         // recounts this agent's modules.
         sqlx::query(REQUEST_RECOUNT).bind(now).bind(agent.0).execute(&mut *c).await?;
         let alias = touch_agent(c, agent).await?;
+        let values = values::of_modules(c, &[module.0]).await?.remove(&module.0).unwrap_or_default();
         let marked = sqlx::query(MARK_MODULE_DELETED).bind(module.0).execute(&mut *c).await?;
         if marked.rows_affected() == 0 {
             return Err(StoreError::NotFound(format!("module {module}")).into());
@@ -94,7 +103,9 @@ impl Command for DeleteModule {
         }
         Ok(Applied::single(
             (),
-            AuditChange::new(AuditAction::Deleted, "module", module.0, &name).with_agent(&alias),
+            AuditChange::new(AuditAction::Deleted, "module", module.0, &name)
+                .with_agent(&alias)
+                .with_values(values),
         ))
     }
 }
@@ -107,8 +118,13 @@ impl Command for DeleteAgent {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an agent";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let agent = self.0;
+        agent_scope::require_ids(c, &[agent]).await?;
         // Lock in the same order as every other writer: states, contacts, counters, agent, modules.
         sqlx::query(AGENT_STATES).bind(agent.0).fetch_all(&mut *c).await?;
         sqlx::query(DELETE_STATES).bind(agent.0).execute(&mut *c).await?;
@@ -118,6 +134,7 @@ impl Command for DeleteAgent {
         let alias = touch_agent(c, agent).await?;
         let name = super::agents::lock_agent(c, agent).await?.name;
         let checks: Vec<u32> = sqlx::query_scalar(AGENT_CHECKS).bind(agent.0).fetch_all(&mut *c).await?;
+        let values = values::of_agents(c, &[agent.0]).await?.remove(&agent.0).unwrap_or_default();
         forget_checks(c, &checks).await?;
         let schedule_ends: Vec<_> = checks.into_iter().map(|id| (ModuleId(id), now, 0)).collect();
         sqlx::query(MARK_MODULES_DELETED).bind(agent.0).execute(&mut *c).await?;
@@ -126,6 +143,9 @@ impl Command for DeleteAgent {
         // The identity remains, so that the name stays protected. The purge job deletes logs and inventory.
         crate::agent_review::delete_agent(c, &name).await?;
         crate::agent_config::delete_agent(c, &name, now).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "agent", agent.0, &alias)))
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Deleted, "agent", agent.0, &alias).with_values(values),
+        ))
     }
 }

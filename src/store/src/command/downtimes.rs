@@ -7,9 +7,11 @@ pub(super) use edit::STATEMENTS as EDIT_STATEMENTS;
 pub use edit::{EndOccurrence, ExtendDowntime, SetDowntime};
 
 use super::{Applied, AuditAction, AuditChange, Command, lookup};
+use super::{CommandScope, GroupTargets};
 use crate::StoreError;
 use crate::alerts::{bump_revision, scope_coverage, subtree};
 use crate::batch::TxAbort;
+use crate::limiting_group;
 use crate::statements::statements;
 use elpis_monitor::alert::{Downtime, Scope};
 use elpis_monitor::setting::parse_line;
@@ -30,7 +32,8 @@ statements! {
         VALUES (?,?,?,?,?,?,?,?,?)";
     DELETE_DOWNTIME = "DELETE FROM tplanned_downtime WHERE id=?";
     /// The scope, as in the audit record of the creation.
-    DOWNTIME_NAME = "SELECT COALESCE(NULLIF(CONCAT_WS(', ', NULLIF(modules, ''), NULLIF(agents, '')), ''), name) FROM tplanned_downtime WHERE id=?";
+    DOWNTIME_NAME = "SELECT COALESCE(NULLIF(CONCAT_WS(', ', NULLIF(modules, ''), NULLIF(agents, '')), ''), name), id_group \
+        FROM tplanned_downtime WHERE id=?";
 }
 
 /// Schedules a downtime. In names, `*` is a wildcard. An empty `modules`, `agents` or `group` matches
@@ -85,6 +88,7 @@ impl AddDowntime {
         if !self.group.trim().is_empty() {
             downtime.scope.groups.push(lookup::group(c, self.group.trim()).await?);
         }
+        CommandScope::current().require_write(limiting_group(&downtime.scope))?;
         Ok(downtime)
     }
 }
@@ -93,6 +97,10 @@ impl Command for AddDowntime {
     /// The downtime's ID.
     type Output = u32;
     const DESCRIPTION: &'static str = "scheduling a downtime";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     fn check(&self) -> Result<(), StoreError> {
         let invalid = |text: String| Err(StoreError::Invalid(text));
@@ -128,10 +136,15 @@ impl Command for AddDowntime {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let zone = crate::timezone::read(c).await?;
-        let downtime = self.resolve(c, now, &zone).await?;
+        let mut group = self.group.clone();
+        if group.trim().is_empty() && CommandScope::current().is_limited() {
+            group = lookup::top_group(c, "group: choose one of your groups").await?.1;
+        }
+        let request = AddDowntime { group, ..self.clone() };
+        let downtime = request.resolve(c, now, &zone).await?;
         let summary = summarize(c, &downtime, now, &zone).await?;
         let id = insert(c, &downtime).await?;
-        let scope_names = [&self.modules, &self.agents, &self.group].map(|text| text.trim());
+        let scope_names = [&request.modules, &request.agents, &request.group].map(|text| text.trim());
         let scope_names =
             scope_names.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(", ");
         Ok(Applied::single(
@@ -163,7 +176,9 @@ async fn summarize(
     zone: &TimeZone,
 ) -> Result<String, sqlx::Error> {
     let groups = subtree(c, downtime.scope.groups.first().map_or(0, |group| group.0)).await?;
-    let coverage = scope_coverage::read(c, &Scope { groups, ..downtime.scope.clone() }).await?;
+    let coverage =
+        scope_coverage::read(c, &Scope { groups, ..downtime.scope.clone() }, &CommandScope::current().view)
+            .await?;
     Ok(format!("{}; {}", downtime.describe(now, zone), coverage.describe()))
 }
 
@@ -179,12 +194,23 @@ impl Command for EndDowntime {
     type Output = ();
     const DESCRIPTION: &'static str = "ending a downtime";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let name: Option<String> =
-            sqlx::query_scalar(DOWNTIME_NAME).bind(self.0).fetch_optional(&mut *c).await?;
-        let name = name.ok_or_else(|| not_found(self.0))?;
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let row: Option<(String, u32)> =
+            sqlx::query_as(DOWNTIME_NAME).bind(self.0).fetch_optional(&mut *c).await?;
+        let (name, group) = row.ok_or_else(|| not_found(self.0))?;
+        CommandScope::current().require(group, || not_found(self.0))?;
+        let downtime = edit::lock(c, self.0).await?;
+        let schedule = downtime.describe(now, &crate::timezone::read(c).await?);
+        let values = vec![("reason".to_owned(), downtime.name), ("schedule".to_owned(), schedule)];
         sqlx::query(DELETE_DOWNTIME).bind(self.0).execute(&mut *c).await?;
         bump_revision(c).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "downtime", self.0, &name)))
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Deleted, "downtime", self.0, &name).with_values(values),
+        ))
     }
 }

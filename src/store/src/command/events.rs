@@ -1,6 +1,7 @@
 //! The command that sets the status of events and adds notes to them.
 
 use super::{Applied, AuditAction, AuditChange, Command};
+use super::{CommandScope, GroupTargets};
 use crate::StoreError;
 use crate::batch::TxAbort;
 use crate::statements::statements;
@@ -11,7 +12,7 @@ use sqlx::mysql::MySqlConnection;
 const MAX_EVENTS: usize = 10_000;
 
 statements! {
-    COUNT_EXISTING = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
+    EVENT_GROUPS = "SELECT e.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tevent e ON e.id_event=v.id";
     SET_STATUS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tevent e \
         ON e.id_event=v.id SET e.status=?, e.ack_utimestamp=?";
@@ -68,6 +69,10 @@ impl Command for UpdateEvents {
     type Output = ();
     const DESCRIPTION: &'static str = "updating events";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         if self.ids.is_empty() || self.ids.len() > MAX_EVENTS {
             return Err(StoreError::Invalid(format!("specify 1 to {MAX_EVENTS} events")));
@@ -83,12 +88,14 @@ impl Command for UpdateEvents {
         ids.sort_unstable();
         ids.dedup();
         let list = serde_json::Value::from(ids.clone()).to_string();
-        let existing: i64 = sqlx::query_scalar(COUNT_EXISTING).bind(&list).fetch_one(&mut *c).await?;
-        if usize::try_from(existing) != Ok(ids.len()) {
+        let groups: Vec<u32> = sqlx::query_scalar(EVENT_GROUPS).bind(&list).fetch_all(&mut *c).await?;
+        let scope = CommandScope::current();
+        if groups.iter().filter(|group| scope.view.contains(**group)).count() != ids.len() {
             let text = "event with one of these IDs that can still be updated; old events are deleted or archived \
                 to the history database";
             return Err(StoreError::NotFound(text.to_owned()).into());
         }
+        groups.iter().try_for_each(|group| scope.require_write(*group))?;
         if let Some(state) = self.state {
             let acknowledged_at = if state == EventStatus::New { 0 } else { now };
             sqlx::query(SET_STATUS)

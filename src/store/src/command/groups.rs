@@ -1,7 +1,8 @@
 //! Commands that create, rename, nest and delete agent groups. Only empty groups can be deleted.
 
-use super::lookup::{self, ensure_no_cycle};
+use super::lookup::{self, DEFAULT_GROUP, ensure_no_cycle};
 use super::{Applied, AuditAction, AuditChange, Command};
+use super::{CommandScope, GroupTargets};
 use crate::agent_info::is_schema_outdated;
 use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
@@ -11,11 +12,8 @@ use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
 use crate::{Group, Secret, StoreError};
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line};
-use elpis_monitor::{GroupId, SettingValues};
+use elpis_monitor::{GroupId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
-
-/// The default group, for agents whose reports name no group. It always exists.
-const DEFAULT_GROUP: GroupId = GroupId(10);
 
 statements! {
     LOCK_GROUP = "SELECT id_group, name, parent, password, disabled, description FROM tgroup WHERE id_group=? FOR UPDATE";
@@ -125,13 +123,14 @@ async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSetting
         password: Secret::new(password),
         disabled: disabled != 0,
     };
+    let is_parent_visible = CommandScope::current().view.contains(parent);
     let parent: Option<String> = sqlx::query_scalar(GROUP_NAME).bind(parent).fetch_optional(&mut *c).await?;
     let required: Option<u32> = or_default_before_migration(
         sqlx::query_scalar(IS_PASSWORD_REQUIRED).bind(id).fetch_optional(&mut *c).await,
     )?;
     Ok(GroupSettings {
         group,
-        parent: parent.unwrap_or_default(),
+        parent: parent.filter(|_| is_parent_visible).unwrap_or_default(),
         description,
         require_password: required.is_some(),
     })
@@ -152,12 +151,15 @@ async fn ensure_name_is_free(
     name: &str,
     own_id: Option<GroupId>,
 ) -> Result<(), TxAbort> {
-    match lookup::group(c, name).await {
-        Ok(id) if Some(id) != own_id => {
-            Err(StoreError::Conflict(format!("a group {name:?} already exists")).into())
+    let is_same = |(id, other): &(u32, String)| {
+        Some(GroupId(*id)) != own_id && normalize_name(other) == normalize_name(name)
+    };
+    match lookup::groups(c).await?.into_iter().find(is_same) {
+        None => Ok(()),
+        Some((id, _)) if !CommandScope::current().view.contains(id) => {
+            Err(super::name_unavailable(name).into())
         }
-        Err(TxAbort::Error(StoreError::NotFound(_))) | Ok(_) => Ok(()),
-        Err(other) => Err(other),
+        Some(_) => Err(StoreError::Conflict(format!("a group {name:?} already exists")).into()),
     }
 }
 
@@ -174,6 +176,10 @@ impl Command for AddGroup {
     type Output = GroupId;
     const DESCRIPTION: &'static str = "adding a group";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         let name = parse_line(&self.name, 100).ok().filter(|name| !name.is_empty());
         name.map(|_| ()).ok_or_else(|| {
@@ -184,14 +190,16 @@ impl Command for AddGroup {
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<GroupId>, TxAbort> {
         let name = self.name.trim();
         ensure_name_is_free(c, name, None).await?;
-        if let Some(parent) = self.values.get("parent").filter(|parent| !parent.trim().is_empty()) {
-            lookup::group(c, parent.trim()).await?;
+        let values = lookup::with_default_group(c, &self.values, "parent").await?;
+        if let Some(parent) = values.get("parent").filter(|parent| !parent.trim().is_empty()) {
+            lookup::writable_group(c, parent.trim()).await?;
         }
         let inserted =
             sqlx::query(INSERT_GROUP).bind(name).execute(&mut *c).await.map_err(map_duplicate_name(name))?;
         let id = GroupId(u32::try_from(inserted.last_insert_id()).unwrap_or(0));
-        update_group(c, id, &self.values).await?;
-        Ok(Applied::single(id, AuditChange::new(AuditAction::Added, "group", id.0, name)))
+        update_group(c, id, &values).await?;
+        let values = crate::audit::values::of(GROUP_SETTINGS, &lock_group(c, id).await?);
+        Ok(Applied::single(id, AuditChange::new(AuditAction::Added, "group", id.0, name).with_values(values)))
     }
 }
 
@@ -208,9 +216,17 @@ impl Command for SetGroup {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a group";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let id = lookup::group(c, &self.group).await?;
+        let id = lookup::writable_group(c, &self.group).await?;
+        let old_parent = lock_group(c, id).await?.group.parent;
         let affected = update_group(c, id, &self.values).await?;
+        if affected.iter().flat_map(|one| &one.changes).any(|(name, ..)| name == "parent") {
+            CommandScope::current().require_write(old_parent.0)?;
+        }
         Ok(Applied { output: (), affected: affected.into_iter().collect() })
     }
 }
@@ -244,6 +260,7 @@ pub(super) async fn update_group(
             "" => GroupId(0),
             parent => lookup::group(c, parent).await?,
         };
+        CommandScope::current().require_write(after.group.parent.0)?;
         ensure_no_cycle(c, lookup::GROUP_PARENT, (id.0, after.group.parent.0), &subject).await?;
     }
     let password = after.group.password.expose();
@@ -266,8 +283,12 @@ impl Command for DeleteGroup {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a group";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
-        let id = lookup::group(c, &self.0).await?;
+        let id = lookup::writable_group(c, &self.0).await?;
         let not_deleted = |why: String| {
             TxAbort::from(StoreError::Conflict(format!("group {} was not deleted: {why}", self.0)))
         };
@@ -276,7 +297,9 @@ impl Command for DeleteGroup {
                 "it is the default group for agents whose reports name no group".to_owned(),
             ));
         }
-        lock_group(c, id).await?;
+        let stored = lock_group(c, id).await?;
+        CommandScope::current().require_write(stored.group.parent.0)?;
+        let values = crate::audit::values::of(GROUP_SETTINGS, &stored);
         let (agents, groups): (i64, i64) =
             sqlx::query_as(COUNT_MEMBERS).bind(id.0).bind(id.0).fetch_one(&mut *c).await?;
         if agents + groups > 0 {
@@ -286,15 +309,20 @@ impl Command for DeleteGroup {
         }
         let references =
             sqlx::query_scalar(REFERENCES).bind(id.0).bind(id.0).bind(now).fetch_all(&mut *c).await;
-        let references: Vec<String> = match references {
+        let mut references: Vec<String> = match references {
             Err(error) if is_schema_outdated(&error) => Vec::new(),
             references => references?,
         };
+        references.extend(crate::owner::objects_of(c, id.0).await?);
         if !references.is_empty() {
             return Err(not_deleted(format!("it is used by {}", references.join(", "))));
         }
         or_default_before_migration(sqlx::query(WAIVE_PASSWORD).bind(id.0).execute(&mut *c).await)?;
+        crate::access::delete_for_group(c, id.0).await?;
         sqlx::query(DELETE_GROUP).bind(id.0).execute(&mut *c).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "group", id.0, &self.0)))
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Deleted, "group", id.0, &self.0).with_values(values),
+        ))
     }
 }

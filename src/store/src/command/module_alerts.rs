@@ -2,10 +2,12 @@
 
 use super::delete::{existing_module, touch_agent};
 use super::{Applied, AuditAction, AuditChange, Command};
+use super::{CommandScope, GroupTargets};
 use crate::alerts::{self, NewNotification};
 use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::LOCK;
+use crate::limiting_group;
 use crate::read::module_row;
 use crate::statements::statements;
 use crate::{ModuleRow, StoreError};
@@ -82,7 +84,6 @@ struct Target {
 
 impl Target {
     async fn find(c: &mut MySqlConnection, module: ModuleId, rule: &str) -> Result<Target, TxAbort> {
-        let rule = super::rules::find_rule(c, rule).await?;
         let agent = existing_module(c, module).await?.agent;
         let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
         let (agent, _) = columns::agent(&mut Reader::new(
@@ -90,6 +91,8 @@ impl Target {
         ))?;
         let row =
             module_row(c, module).await?.ok_or_else(|| StoreError::NotFound(format!("module {module}")))?;
+        let rule =
+            super::rules::find_rule(c, rule, |rule| rule.scope.covers(&agent, &row.module.name)).await?;
         let stored = sqlx::query_as(ALERT_MODE).bind(module.0).bind(rule.id).fetch_optional(&mut *c).await?;
         let (disabled, standby, times_fired): (u8, u8, u32) = stored.unwrap_or_default();
         let mode = AlertMode::from_flags(disabled != 0, standby != 0);
@@ -125,6 +128,10 @@ impl Command for SetAlertMode {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a module's alert";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let target = Target::find(c, self.module, &self.rule).await?;
         if target.mode == self.mode {
@@ -156,9 +163,15 @@ impl Command for ForceAlert {
     type Output = usize;
     const DESCRIPTION: &'static str = "forcing an alert";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<usize>, TxAbort> {
         let target = Target::find(c, self.module, &self.rule).await?;
         let Target { rule, agent, row, mode, times_fired } = &target;
+        // A rule for more groups than the caller's may notify the channels of others.
+        CommandScope::current().require_write(limiting_group(&rule.scope))?;
         let subject = Subject { agent, id: self.module, module: &row.module, state: &row.state };
         let (notifications, event) =
             force(rule, &subject, (*mode == AlertMode::Standby, *times_fired), self.now_ms);

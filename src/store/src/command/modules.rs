@@ -1,6 +1,7 @@
 //! The command that changes the settings of one module or of thousands at once.
 
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, lookup, record_change};
+use super::{CommandScope, GroupTargets};
 use crate::batch::{TxAbort, write};
 use crate::bulk::Bulk;
 use crate::columns::{
@@ -65,6 +66,10 @@ impl Command for SetModules {
     type Output = ();
     const DESCRIPTION: &'static str = "changing modules";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         match self.0.len() {
             n if n > MAX_MODULES => {
@@ -120,10 +125,14 @@ impl LockedRows {
         let agents = agents
             .iter()
             .map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| (agent.id, agent)));
-        let agents = agents.collect::<Result<_, _>>()?;
+        let agents: HashMap<AgentId, Agent> = agents.collect::<Result<_, _>>()?;
         let modules = sqlx::query(MODULES).bind(&ids).fetch_all(&mut *c).await?;
         let modules = modules.iter().map(|row| columns::module(&mut Reader::new(row)));
         let mut modules: Vec<Module> = modules.collect::<Result<_, _>>()?;
+        let scope = CommandScope::current();
+        let group = |module: &Module| agents.get(&module.agent).map_or(0, |agent| agent.group.0);
+        modules.retain(|module| scope.view.contains(group(module)));
+        modules.iter().try_for_each(|module| scope.require_write(group(module)))?;
         decrypt_modules(c, modules.iter_mut().collect()).await?;
         let overrides = agent_overrides::load_by_ids(c, &agents_json).await?;
         Ok(LockedRows { agents, modules, states, overrides })

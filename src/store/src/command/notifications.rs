@@ -1,15 +1,16 @@
 //! Undelivered notifications: an operator resends or dismisses them, or repairs their channel.
 
 use super::{Applied, AuditAction, AuditChange, Command};
+use super::{CommandScope, GroupTargets, channels};
 use crate::StoreError;
-use crate::alerts::NotificationChannel;
+use crate::alerts::{NotificationChannel, NotificationScope, VISIBLE_NOTIFICATION};
 use crate::batch::TxAbort;
 use crate::statements::statements;
 use elpis_monitor::channel::Target;
 use sqlx::mysql::MySqlConnection;
 
 statements! {
-    UNDELIVERED = "SELECT m.state, m.letter, COALESCE(a.name, '') FROM tmessage m \
+    UNDELIVERED = "SELECT m.state, m.letter, COALESCE(a.name, ''), m.id_alert_action FROM tmessage m \
         LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE m.id=? FOR UPDATE";
     /// Requeues a notification with the rest of its group, so that they are sent as the same group again.
     RESEND = "UPDATE tmessage SET state='queued', due_ms=?, tried_ms=0, tries=0, later=0, result='' \
@@ -56,16 +57,28 @@ impl Command for ReviewNotification {
     type Output = ();
     const DESCRIPTION: &'static str = "resending or dismissing a notification";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let (Self::Resend(id, _) | Self::Dismiss(id)) = *self;
-        let found: Option<(String, u64, String)> =
+        let scope = CommandScope::current();
+        // Changes to channels lock them before their notifications.
+        let all_channels = if scope.is_limited() { channels::lock_channels(c).await? } else { Vec::new() };
+        let query =
+            NotificationScope::read(c, &scope.view).await?.bind(sqlx::query(VISIBLE_NOTIFICATION).bind(id));
+        let is_visible = query.fetch_optional(&mut *c).await?.is_some();
+        let found: Option<(String, u64, String, u32)> =
             sqlx::query_as(UNDELIVERED).bind(id).fetch_optional(&mut *c).await?;
-        let Some((state, group_id, channel)) = found else {
+        let Some((state, group_id, channel, channel_id)) = found.filter(|_| is_visible) else {
             return Err(StoreError::NotFound(format!(
                 "notification {id}; `elpis alert notification list` lists them"
             ))
             .into());
         };
+        // The other notifications of its group are within the scope only if the channel serves no other groups.
+        channels::require_editable(c, &all_channels, channel_id, now).await?;
         if !["failed", "held"].contains(&state.as_str()) {
             let text = format!(
                 "notification {id} has the state {state}; only a notification that failed or needs review \

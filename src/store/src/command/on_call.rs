@@ -1,6 +1,7 @@
 //! Commands that save on-call rotations, and add and delete their overrides.
 
-use super::channels::{find_channel, lock_channels};
+use super::GroupTargets;
+use super::channels::{find_channel, lock_channels, require_editable, require_usable, visible};
 use super::{Applied, AuditAction, AuditChange, Command, PutChannel, notifications, rotation};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
@@ -31,6 +32,8 @@ pub struct SaveRotation {
     pub target: String,
     /// Whether to create the rotation rather than change it.
     pub is_new: bool,
+    /// The group that owns a new rotation; empty = the default.
+    pub group: String,
 }
 
 impl SaveRotation {
@@ -76,10 +79,15 @@ impl Command for SaveRotation {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving an on-call rotation";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
-        let put = PutChannel { name: self.name.clone(), values: self.values() };
+        let mut put = PutChannel { name: self.name.clone(), values: self.values() };
+        put.values.extend(self.is_new.then(|| ("group".to_owned(), self.group.clone())));
         put.check()?;
-        self.existing(&lock_channels(c).await?)?;
+        self.existing(&visible(&lock_channels(c).await?))?;
         put.apply(c, now).await
     }
 }
@@ -156,9 +164,16 @@ impl Command for AddOverride {
     type Output = u32;
     const DESCRIPTION: &'static str = "adding an on-call override";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let channels = lock_channels(c).await?;
-        let (rotation, channel) = self.validate(&channels, now)?;
+        let visible_channels = visible(&channels);
+        require_editable(c, &channels, find_rotation(&visible_channels, &self.rotation)?.id, now).await?;
+        let (rotation, channel) = self.validate(&visible_channels, now)?;
+        require_usable(channel)?;
         match sqlx::query(DELETE_ENDED_OVERRIDES).bind(now).execute(&mut *c).await {
             Err(error) if is_schema_outdated(&error) => {
                 let text =
@@ -188,14 +203,20 @@ impl Command for DeleteOverride {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an on-call override";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
-        let channels = lock_channels(c).await?;
+        let all_channels = lock_channels(c).await?;
+        let channels = visible(&all_channels);
         let found = channels
             .iter()
             .find_map(|rotation| Some((rotation, rotation.overrides.iter().find(|one| one.id == self.0)?)));
         let (rotation, deleted) = found.ok_or_else(|| {
             StoreError::NotFound(format!("override {}; `elpis on-call override list` shows them", self.0))
         })?;
+        require_editable(c, &all_channels, rotation.id, now).await?;
         sqlx::query(DELETE_OVERRIDE).bind(self.0).execute(&mut *c).await?;
         let name = channels
             .iter()

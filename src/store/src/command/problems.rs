@@ -1,6 +1,7 @@
 //! Commands that acknowledge and unacknowledge problems.
 
 use super::{Applied, AuditAction, AuditChange, Command, json_ids, record_change};
+use super::{CommandScope, GroupTargets};
 use crate::StoreError;
 use crate::batch::{TxAbort, write};
 use crate::statements::statements;
@@ -52,13 +53,18 @@ async fn read_problems(c: &mut MySqlConnection, modules: &[ModuleId]) -> Result<
         agent: Agent { id: AgentId(id), name: agent, alias, group: GroupId(group), ..Agent::default() },
         status: Status::from_number(status).unwrap_or_default(),
     };
-    let found: Vec<ProblemModule> = rows.into_iter().map(one).collect();
+    let scope = CommandScope::current();
+    let found: Vec<ProblemModule> =
+        rows.into_iter().map(one).filter(|one| scope.view.contains(one.agent.group.0)).collect();
     let found_ids: HashSet<ModuleId> = found.iter().map(|one| one.module).collect();
     match modules.iter().find(|id| !found_ids.contains(id)) {
         Some(missing) => {
             Err(StoreError::NotFound(format!("problem {missing}; `elpis problem list` lists them")).into())
         }
-        None => Ok(found),
+        None => {
+            found.iter().try_for_each(|one| scope.require_write(one.agent.group.0))?;
+            Ok(found)
+        }
     }
 }
 
@@ -89,6 +95,10 @@ pub struct Acknowledge {
 impl Command for Acknowledge {
     type Output = ();
     const DESCRIPTION: &'static str = "acknowledging problems";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     fn check(&self) -> Result<(), StoreError> {
         if self.modules.is_empty() || self.modules.len() > MAX_PROBLEMS {
@@ -157,6 +167,10 @@ pub struct Unacknowledge(pub Vec<ModuleId>);
 impl Command for Unacknowledge {
     type Output = ();
     const DESCRIPTION: &'static str = "unacknowledging problems";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let problems = read_problems(c, &self.0).await?;

@@ -2,8 +2,10 @@
 
 use super::lookup;
 use super::{Applied, AuditAction, AuditChange, Command, PutChannel, channels, delivery, json_ids};
+use super::{CommandScope, GroupTargets, name_unavailable};
 use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
+use crate::limiting_group;
 use crate::statements::statements;
 use crate::{AlertingConfig, NotificationChannel, Store, StoreError};
 use elpis_monitor::alert::{
@@ -295,12 +297,17 @@ async fn alerting(c: &mut MySqlConnection) -> Result<AlertingConfig, TxAbort> {
     Ok(crate::alerts::load_alerting(c, None).await?.unwrap_or_default())
 }
 
-/// Returns the rule with this name, ignoring case.
-pub(super) async fn find_rule(c: &mut MySqlConnection, name: &str) -> Result<Rule, TxAbort> {
+/// Returns the rule with this name, ignoring case. A rule outside the caller's view is found only if `is_known` says so.
+pub(super) async fn find_rule(
+    c: &mut MySqlConnection,
+    name: &str,
+    is_known: impl Fn(&Rule) -> bool,
+) -> Result<Rule, TxAbort> {
     let lowercase_name = name.trim().to_lowercase();
     let found =
         alerting(c).await?.rules.into_iter().find(|rule| rule.template.name.to_lowercase() == lowercase_name);
-    found.ok_or_else(|| {
+    let view = CommandScope::current().view;
+    found.filter(|rule| view.contains(limiting_group(&rule.scope)) || is_known(rule)).ok_or_else(|| {
         StoreError::NotFound(format!("alert rule {name:?}; `elpis alert rule list` lists them")).into()
     })
 }
@@ -322,6 +329,10 @@ impl Command for PutRule {
     type Output = u32;
     const DESCRIPTION: &'static str = "changing an alert rule";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     fn check(&self) -> Result<(), StoreError> {
         match parse_line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
@@ -334,23 +345,40 @@ impl Command for PutRule {
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<u32>, TxAbort> {
         let name = self.name.trim();
-        let channels = channels::lock_channels(c).await?;
+        let (all_channels, caller) = (channels::lock_channels(c).await?, CommandScope::current());
+        let channels = channels::visible(&all_channels);
         let rules = alerting(c).await?.rules;
         let groups = lookup::groups(c).await?;
         let existing = rules.iter().find(|rule| rule.template.name.to_lowercase() == name.to_lowercase());
+        let values = match existing {
+            Some(rule) => {
+                caller.require(limiting_group(&rule.scope), || name_unavailable(name))?;
+                self.values.clone()
+            }
+            None => lookup::with_default_group(c, &self.values, "group").await?,
+        };
         let mut after =
             existing.map(|rule| RuleSettings::from_rule(rule, &channels, &groups)).unwrap_or_default();
-        let changed = apply_changes(RULE_SETTINGS, &mut after, &self.values)
+        let changed = apply_changes(RULE_SETTINGS, &mut after, &values)
             .map_err(|why| StoreError::Invalid(format!("rule {name}: {why}")))?;
         let group = match after.group.as_str() {
             "" => 0,
             group => lookup::group(c, group).await?.0,
         };
+        caller.require_write(group)?;
+        let stored = existing.map_or(&[][..], |rule| &rule.channels[..]);
         let mut recipients = Vec::new();
         for (channel, recipient) in &after.recipients {
-            recipients
-                .push(RuleChannel { channel: channels::find_channel(&channels, channel)?.id, ..*recipient });
+            let channel = channels::find_channel(&channels, channel)?;
+            if stored.iter().all(|one| one.channel != channel.id) {
+                channels::require_usable(channel)?;
+            }
+            recipients.push(RuleChannel { channel: channel.id, ..*recipient });
         }
+        // The caller cannot see these channels, and so cannot have meant to remove them.
+        let is_hidden =
+            |id: u32| all_channels.iter().any(|one| one.id == id && !one.is_available_in(&caller.view));
+        recipients.extend(stored.iter().filter(|one| is_hidden(one.channel)).copied());
         if existing.is_some() && changed.is_empty() {
             return Ok(Applied { output: after.rule.id, affected: Vec::new() });
         }
@@ -424,15 +452,26 @@ impl Command for DeleteRule {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an alert rule";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let rule = find_rule(c, &self.0).await?;
+        let rule = find_rule(c, &self.0, |_| false).await?;
+        CommandScope::current().require_write(limiting_group(&rule.scope))?;
         sqlx::query(DELETE_RULE).bind(rule.id).execute(&mut *c).await?;
         sqlx::query(DELETE_ALERT_STATES).bind(rule.id).bind(rule.notifies_recovery).execute(&mut *c).await?;
         if !rule.template.fields.fired.is_empty() {
             sqlx::query(DELETE_FIELDS).bind(rule.id).execute(&mut *c).await?;
         }
         bump_revision(c).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "rule", rule.id, &rule.template.name)))
+        let settings = RuleSettings::from_rule(
+            &rule,
+            &super::channels::lock_channels(c).await?,
+            &super::lookup::groups(c).await?,
+        );
+        let change = AuditChange::new(AuditAction::Deleted, "rule", rule.id, &rule.template.name);
+        Ok(Applied::single((), change.with_values(crate::audit::values::of(RULE_SETTINGS, &settings))))
     }
 }
 

@@ -1,10 +1,20 @@
 //! Undoes a command that changed settings, provided that they have not been changed again since.
 
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, agents, modules};
+use super::{CommandScope, GroupTargets, json_ids};
 use crate::batch::TxAbort;
+use crate::scoped::{BindScope, in_scope};
+use crate::statements::statements;
 use crate::{StoreError, audit};
 use elpis_monitor::{AgentId, ModuleId, SettingValues};
 use sqlx::mysql::MySqlConnection;
+
+statements! {
+    COUNT_VISIBLE = concat!("SELECT (SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id JOIN tagent a ON a.id_agent=m.id_agent WHERE ",
+        in_scope!("a.id_group"), ") + (SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) w \
+        STRAIGHT_JOIN tagent b ON b.id_agent=w.id WHERE ", in_scope!("b.id_group"), ")");
+}
 
 /// Restores the settings that a command changed. The command is identified by the ID of its audit log entry.
 #[derive(Clone, Copy, Debug)]
@@ -15,16 +25,44 @@ impl Command for Undo {
     type Output = bool;
     const DESCRIPTION: &'static str = "undoing a change";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<bool>, TxAbort> {
-        let affected = audit::detail(c, self.0).await?;
-        if !can_undo(&affected) {
+        let (affected, view) = (audit::detail(c, self.0).await?, CommandScope::current().view);
+        if view.is_all() {
+            return Undo::revert(c, &affected, now).await;
+        }
+        let not_found = || TxAbort::from(StoreError::NotFound(format!("audit log entry {}", self.0)));
+        let ids = |kind: &str| json_ids(affected.iter().filter(|one| one.kind == kind).map(|one| one.id));
+        let query = sqlx::query_scalar(COUNT_VISIBLE).bind(ids("module")).bind_scope(&view);
+        let visible: i64 = query.bind(ids("agent")).bind_scope(&view).fetch_one(&mut *c).await?;
+        if !can_undo(&affected) || usize::try_from(visible) != Ok(affected.len()) {
+            return Err(not_found());
+        }
+        match Undo::revert(c, &affected, now).await {
+            // The message would name the former group or parent, which is outside the caller's view.
+            Err(TxAbort::Error(StoreError::NotFound(_))) => Err(not_found()),
+            result => result,
+        }
+    }
+}
+
+impl Undo {
+    async fn revert(
+        c: &mut MySqlConnection,
+        affected: &[AuditChange],
+        now: i64,
+    ) -> Result<Applied<bool>, TxAbort> {
+        if !can_undo(affected) {
             let text =
                 "this action cannot be undone: only changes to module and agent settings can be undone";
             return Err(StoreError::Invalid(text.to_owned()).into());
         }
         let mut reverted =
-            modules::update_modules(c, &inverse_updates(&affected, "module", ModuleId), now).await?;
-        reverted.extend(agents::update_agents(c, &inverse_updates(&affected, "agent", AgentId), now).await?);
+            modules::update_modules(c, &inverse_updates(affected, "module", ModuleId), now).await?;
+        reverted.extend(agents::update_agents(c, &inverse_updates(affected, "agent", AgentId), now).await?);
         let is_complete =
             affected.iter().flat_map(|one| &one.changes).all(|(_, before, after)| before != after);
         Ok(Applied { output: is_complete, affected: reverted })

@@ -4,11 +4,13 @@ use super::read::{self, not_found};
 use super::references::PREFIX;
 use super::{AllowedTargets, Credential, MAX_NAME_BYTES, explain_outdated_schema, is_valid_name, usage};
 use crate::batch::TxAbort;
+use crate::command::{CommandScope, denied, name_unavailable, with_default_group};
 use crate::error::{DUPLICATE, number};
 use crate::secrets::Codec;
 use crate::secrets::columns::CREDENTIAL_SECRET;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, Secret, SettingsUpdate, StoreError};
+use crate::{GroupTargets, Scope, owner};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::count_of;
 use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, check_length, parse_line};
@@ -63,6 +65,15 @@ pub static CREDENTIAL_SETTINGS: &[Setting<Credential>] = &[
         applies_to: |_| true,
         get: |c| c.targets.to_string(),
         set: |c, input| AllowedTargets::parse(input).map(|targets| c.targets = targets),
+    },
+    Setting {
+        name: "group",
+        label: "Owner group",
+        help: "The group whose users may see, use and change it; empty = only users with a role for all groups",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |c| c.owner.name.clone(),
+        set: |c, input| parse_line(input, 100).map(|name| c.owner.name = name),
     },
 ];
 
@@ -172,13 +183,37 @@ async fn insert(c: &mut MySqlConnection, name: &str) -> Result<u32, TxAbort> {
     }
 }
 
+/// Fails if a check that the caller may not change uses a credential.
+async fn require_no_outside_use(c: &mut MySqlConnection, id: u32) -> Result<(), TxAbort> {
+    let scope = CommandScope::current();
+    if !scope.is_limited() {
+        return Ok(());
+    }
+    let all = read::uses(c, Some(id), &Scope::All).await?;
+    match all == read::uses(c, Some(id), &scope.write).await? {
+        true => Ok(()),
+        false => Err(denied("checks outside your groups use this credential").into()),
+    }
+}
+
 impl Command for SaveCredential {
     type Output = ();
     const DESCRIPTION: &'static str = "saving a credential";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let stored = read::lock(c, &self.update.id).await.map_err(explain_outdated_schema)?;
-        let (mut credential, changes) = self.preview(stored.as_ref()).map_err(|error| match error {
+        let (name, mut request) = (&self.update.id, self.clone());
+        let hidden = || if self.mode == SaveMode::Change { not_found(name) } else { name_unavailable(name) };
+        match &stored {
+            Some(stored) => CommandScope::current().require(stored.owner.id, hidden)?,
+            None if self.mode == SaveMode::Change => {}
+            None => request.update.values = with_default_group(c, &self.update.values, "group").await?,
+        }
+        let (mut credential, changes) = request.preview(stored.as_ref()).map_err(|error| match error {
             // A configuration file has several credentials.
             StoreError::Invalid(why) if self.mode == SaveMode::AddOrChange => {
                 StoreError::Invalid(format!("credential {}: {why}", self.update.id))
@@ -188,7 +223,9 @@ impl Command for SaveCredential {
         if changes.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }
-        if stored.is_none() {
+        if let Some(stored) = &stored {
+            require_no_outside_use(c, stored.id).await?;
+        } else {
             credential.id = insert(c, &credential.name).await?;
         }
         let is_secret_changed = changes.iter().any(|change| change.name == "secret");
@@ -201,6 +238,9 @@ impl Command for SaveCredential {
         };
         let query = sqlx::query(UPDATE_CREDENTIAL).bind(&credential.description).bind(&credential.user);
         query.bind(credential.targets.to_string()).bind(secret).bind(credential.id).execute(&mut *c).await?;
+        if changes.iter().any(|change| change.name == "group") {
+            owner::set(c, owner::SET_CREDENTIAL_OWNER, credential.id, &credential.owner.name).await?;
+        }
         usage::announce_change(c, credential.id).await?;
         let action = if stored.is_none() { AuditAction::Added } else { AuditAction::Changed };
         Ok(Applied::single(
@@ -218,11 +258,19 @@ impl Command for DeleteCredential {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a credential";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         // A command that saves a check holds a shared lock on its credentials, so no use is missed.
         let stored = read::lock(c, &self.0).await.map_err(explain_outdated_schema)?;
-        let Credential { id, name, .. } = stored.ok_or_else(|| not_found(&self.0))?;
-        if let Some((count, checks)) = read::uses(c, Some(id)).await?.remove(&id) {
+        let stored = stored.ok_or_else(|| not_found(&self.0))?;
+        CommandScope::current().require(stored.owner.id, || not_found(&self.0))?;
+        require_no_outside_use(c, stored.id).await?;
+        let values = crate::audit::values::of(CREDENTIAL_SETTINGS, &stored);
+        let Credential { id, name, .. } = stored;
+        if let Some((count, checks)) = read::uses(c, Some(id), &Scope::All).await?.remove(&id) {
             let names: Vec<String> =
                 checks.iter().map(|one| format!("{} on {}", one.name, one.agent)).collect();
             let more = if count > names.len() as u64 { ", …" } else { "" };
@@ -234,6 +282,6 @@ impl Command for DeleteCredential {
             .into());
         }
         sqlx::query(DELETE_CREDENTIAL).bind(id).execute(&mut *c).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, id, &name)))
+        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, id, &name).with_values(values)))
     }
 }

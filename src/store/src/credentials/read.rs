@@ -2,11 +2,13 @@
 
 use super::{AllowedTargets, Credential, CredentialSet, is_valid_name, referenced_names};
 use crate::agent_info::is_schema_outdated;
+use crate::command::CommandScope;
 use crate::pool::run;
+use crate::scoped::{BindScope, in_scope};
 use crate::secrets::columns::CREDENTIAL_SECRET;
 use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
-use crate::{LoadedAgent, Secret, Store, StoreError};
+use crate::{LoadedAgent, Owner, Scope, Secret, Store, StoreError, owner};
 use elpis_monitor::{Check, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeSet, HashMap};
@@ -34,12 +36,11 @@ statements! {
     CREDENTIALS_BY_NAME = by_name!();
     SHARE_CREDENTIALS = concat!(by_name!(), " LOCK IN SHARE MODE");
     LOCK_CREDENTIAL = concat!(select!(), "tcredential c WHERE c.name=? FOR UPDATE");
-    CREDENTIAL_USES = "SELECT u.id_credential, u.total, m.id_agent_module, a.alias, m.name FROM \
-        (SELECT id_credential, id_agent_module, COUNT(*) OVER (PARTITION BY id_credential) total, \
-        ROW_NUMBER() OVER (PARTITION BY id_credential ORDER BY id_agent_module) n \
-        FROM tcredential_use WHERE id_credential BETWEEN ? AND ?) u \
+    CREDENTIAL_USES = concat!("SELECT r.id_credential, r.total, r.id_agent_module, r.alias, r.name FROM \
+        (SELECT u.id_credential, u.id_agent_module, a.alias, m.name, COUNT(*) OVER (PARTITION BY u.id_credential) total, \
+        ROW_NUMBER() OVER (PARTITION BY u.id_credential ORDER BY u.id_agent_module) n FROM tcredential_use u \
         JOIN tagent_module m ON m.id_agent_module=u.id_agent_module JOIN tagent a ON a.id_agent=m.id_agent \
-        WHERE u.n<=? ORDER BY u.id_credential, u.n";
+        WHERE u.id_credential BETWEEN ? AND ? AND ", in_scope!("a.id_group"), ") r WHERE r.n<=? ORDER BY r.id_credential, r.n");
 }
 
 /// A check that refers to a credential.
@@ -92,23 +93,51 @@ async fn fetch(
         let secret = (!is_unreadable(&secret)).then(|| Secret::new(secret));
         // The list was valid when it was saved. A damaged one allows no target, which its checks report.
         let targets = AllowedTargets::parse(&targets).unwrap_or_default();
-        credentials.push(Credential { id, name, description, user, targets, secret });
+        credentials.push(Credential {
+            id,
+            name,
+            description,
+            user,
+            targets,
+            owner: Owner::default(),
+            secret,
+        });
     }
     Ok(credentials)
 }
 
-/// Locks a credential for a change.
-pub(super) async fn lock(c: &mut MySqlConnection, name: &str) -> Result<Option<Credential>, StoreError> {
-    // The column's collation would also match a name with accents.
-    Ok(fetch(c, LOCK_CREDENTIAL, Some(name)).await?.pop().filter(|_| is_valid_name(name)))
+/// Reads the owners of credentials, and removes those whose owner is not in `scope`.
+async fn within(
+    c: &mut MySqlConnection,
+    mut credentials: Vec<Credential>,
+    scope: &Scope,
+) -> Result<Vec<Credential>, StoreError> {
+    if !credentials.is_empty() {
+        let mut owners = owner::read(c, owner::CREDENTIAL_OWNERS).await?;
+        credentials.iter_mut().for_each(|one| one.owner = owners.remove(&one.id).unwrap_or_default());
+        credentials.retain(|one| scope.contains(one.owner.id));
+    }
+    Ok(credentials)
 }
 
-/// Reads credentials, and prevents their change or deletion until the transaction ends.
+/// Locks a credential of any group for a change.
+pub(super) async fn lock(c: &mut MySqlConnection, name: &str) -> Result<Option<Credential>, StoreError> {
+    // The column's collation would also match a name with accents.
+    let found = fetch(c, LOCK_CREDENTIAL, Some(name)).await?;
+    Ok(within(c, found, &Scope::All).await?.pop().filter(|_| is_valid_name(name)))
+}
+
+/// Reads the visible credentials with these names, and prevents their change or deletion until the transaction ends. Fails
+/// unless the caller may use them.
 pub(super) async fn lock_shared(
     c: &mut MySqlConnection,
     names: &BTreeSet<String>,
 ) -> Result<CredentialSet, StoreError> {
-    fetch(c, SHARE_CREDENTIALS, Some(&serde_json::json!(names).to_string())).await.map(CredentialSet::new)
+    let found = fetch(c, SHARE_CREDENTIALS, Some(&serde_json::json!(names).to_string())).await?;
+    let scope = CommandScope::current();
+    let visible = within(c, found, &scope.view).await?;
+    visible.iter().try_for_each(|one| scope.require_write(one.owner.id))?;
+    Ok(CredentialSet::new(visible))
 }
 
 /// Treats a database that has not been migrated as one without credentials.
@@ -119,12 +148,17 @@ fn empty_if_outdated(result: Result<Vec<Credential>, StoreError>) -> Result<Vec<
     }
 }
 
-async fn load(c: &mut MySqlConnection, names: &BTreeSet<String>) -> Result<CredentialSet, StoreError> {
+async fn load(
+    c: &mut MySqlConnection,
+    names: &BTreeSet<String>,
+    scope: &Scope,
+) -> Result<CredentialSet, StoreError> {
     if names.is_empty() {
         return Ok(CredentialSet::default());
     }
     let names = serde_json::json!(names).to_string();
-    empty_if_outdated(fetch(c, CREDENTIALS_BY_NAME, Some(&names)).await).map(CredentialSet::new)
+    let found = empty_if_outdated(fetch(c, CREDENTIALS_BY_NAME, Some(&names)).await)?;
+    Ok(CredentialSet::new(if scope.is_all() { found } else { within(c, found, scope).await? }))
 }
 
 /// Gives the agents the credentials that their checks refer to, with at most one query.
@@ -136,20 +170,22 @@ pub(crate) async fn load_for_agents(
     for (module, _) in agents.iter().flat_map(|agent| &agent.modules) {
         names.extend(module.check.iter().flat_map(referenced_names));
     }
-    let credentials = load(c, &names).await?;
+    let credentials = load(c, &names, &Scope::All).await?;
     for agent in agents {
         agent.credentials = credentials.clone();
     }
     Ok(())
 }
 
-/// Returns the number of checks and the first of them, for each credential that is in use or `only` for one.
+/// Returns the number of checks in `scope` and the first of them, for each credential that is in use or `only` for one.
 pub(super) async fn uses(
     c: &mut MySqlConnection,
     only: Option<u32>,
+    scope: &Scope,
 ) -> Result<HashMap<u32, (u64, Vec<CredentialUse>)>, sqlx::Error> {
     let query = sqlx::query_as(CREDENTIAL_USES).bind(only.unwrap_or(0)).bind(only.unwrap_or(u32::MAX));
-    let rows: Vec<(u32, i64, u32, String, String)> = query.bind(MAX_LISTED_CHECKS).fetch_all(c).await?;
+    let rows: Vec<(u32, i64, u32, String, String)> =
+        query.bind_scope(scope).bind(MAX_LISTED_CHECKS).fetch_all(c).await?;
     let mut uses = HashMap::new();
     for (credential, count, module, agent, name) in rows {
         let (_, checks) = uses.entry(credential).or_insert((count.unsigned_abs(), Vec::new()));
@@ -158,9 +194,10 @@ pub(super) async fn uses(
     Ok(uses)
 }
 
-async fn list(c: &mut MySqlConnection) -> Result<Vec<CredentialRow>, StoreError> {
+async fn list(c: &mut MySqlConnection, scope: &Scope) -> Result<Vec<CredentialRow>, StoreError> {
     let credentials = empty_if_outdated(fetch(c, ALL_CREDENTIALS, None).await)?;
-    let mut uses = if credentials.is_empty() { HashMap::new() } else { uses(c, None).await? };
+    let credentials = within(c, credentials, scope).await?;
+    let mut uses = if credentials.is_empty() { HashMap::new() } else { uses(c, None, scope).await? };
     let row = |credential: Credential| {
         let (check_count, checks) = uses.remove(&credential.id).unwrap_or_default();
         CredentialRow { credential, check_count, checks }
@@ -172,12 +209,12 @@ impl Store {
     /// Returns all credentials, sorted by name.
     pub async fn credentials(&self) -> Result<Vec<CredentialRow>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading credentials", |c| list(c).await)
+        run!(conn, "reading credentials", |c| list(c, self.scope()).await)
     }
 
     /// Returns the credentials that a check refers to.
     pub async fn credentials_of(&self, check: &Check) -> Result<CredentialSet, StoreError> {
         let (names, mut conn) = (referenced_names(check), self.acquire().await?);
-        run!(conn, "reading credentials", |c| load(c, &names).await)
+        run!(conn, "reading credentials", |c| load(c, &names, self.scope()).await)
     }
 }

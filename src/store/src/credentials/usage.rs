@@ -7,6 +7,7 @@ use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::bulk::Bulk;
 use crate::columns::{self, Reader, agent_columns};
+use crate::command::{CommandScope, denied};
 use crate::create::record_change;
 use crate::secrets::is_unreadable;
 use crate::statements::statements;
@@ -17,6 +18,9 @@ statements! {
     FORGET_CHECKS = "DELETE u FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tcredential_use u ON u.id_agent_module=v.id";
     COUNT_CHECKS = "SELECT COUNT(DISTINCT id_agent_module) FROM tcredential_use";
+    OWNERS_USED_BY = "SELECT DISTINCT c.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent_module m ON m.id_agent=v.id JOIN tcredential_use u ON u.id_agent_module=m.id_agent_module \
+        JOIN tcredential c ON c.id=u.id_credential";
     AGENTS_USING = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE a.id_agent IN (SELECT m.id_agent \
         FROM tcredential_use u JOIN tagent_module m ON m.id_agent_module=u.id_agent_module WHERE u.id_credential=?)");
 }
@@ -62,7 +66,7 @@ pub(crate) async fn record_changed(
     c: &mut MySqlConnection,
     changes: &[(&Agent, &Module, &Module)],
 ) -> Result<(), TxAbort> {
-    let mut modules = Vec::new();
+    let (mut modules, is_limited) = (Vec::new(), CommandScope::current().is_limited());
     for (agent, before, after) in changes {
         let (Some(old), Some(new)) = (&before.check, &after.check) else { continue };
         // The references in a text that is still unreadable are unknown, so the records must stay.
@@ -72,8 +76,10 @@ pub(crate) async fn record_changed(
         let are_texts_changed = (&old.send, &old.community) != (&new.send, &new.community);
         // A text that cannot be decrypted may contain references.
         let had_references = has_references(old) || is_unreadable(&old.send) || is_unreadable(&old.community);
+        // Another port or OID would apply a credential that the caller may not own to something new.
+        let is_repurposed = is_limited && (old.port, &old.oid) != (new.port, &new.oid);
         if are_texts_changed && had_references
-            || has_references(new) && (are_texts_changed || old.target != new.target)
+            || has_references(new) && (are_texts_changed || is_repurposed || old.target != new.target)
         {
             modules.push((*agent, *after));
         }
@@ -81,6 +87,24 @@ pub(crate) async fn record_changed(
     let ids: Vec<u32> = modules.iter().map(|(_, module)| module.id.0).collect();
     forget_checks(c, &ids).await?;
     record_new(c, &modules).await
+}
+
+/// Fails unless the caller may use every credential of these agents' checks. Checks without a target follow their agent's
+/// address, so changing that would send the secrets elsewhere.
+pub(crate) async fn require_usable_by_agents(c: &mut MySqlConnection, agents: &[u32]) -> Result<(), TxAbort> {
+    let scope = CommandScope::current();
+    if agents.is_empty() || !scope.is_limited() {
+        return Ok(());
+    }
+    let query = sqlx::query_scalar(OWNERS_USED_BY).bind(serde_json::json!(agents).to_string());
+    let owners: Vec<u32> = query.fetch_all(c).await?;
+    match owners.iter().all(|owner| scope.write.contains(*owner)) {
+        true => Ok(()),
+        false => {
+            Err(denied("the address cannot be changed, because a check uses a credential that is not yours")
+                .into())
+        }
+    }
 }
 
 /// Removes the records of the checks with these module IDs.

@@ -6,6 +6,7 @@ use super::tokens::{self, Token, TokenState};
 use crate::agent_config::identity_changed;
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::truncate;
+use crate::command::{CommandScope, GroupTargets, agent_scope};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer};
 use elpis_agent_protocol::messages::AgentInfo;
@@ -153,7 +154,10 @@ async fn replace(c: &mut MySqlConnection, new: &Identity) -> Result<(), TxAbort>
 async fn lock_identity(c: &mut MySqlConnection, name: &str) -> Result<Identity, TxAbort> {
     authority::lock(c).await?;
     let missing = || format!("enrolled agent named {name:?}; `elpis agent identity list` shows them");
-    read_identity(c, name).await?.ok_or_else(|| StoreError::NotFound(missing()).into())
+    let identity = read_identity(c, name).await?.ok_or_else(|| StoreError::NotFound(missing()))?;
+    let group = agent_scope::group_of_name(c, name).await?;
+    CommandScope::current().require(group, || StoreError::NotFound(missing()))?;
+    Ok(identity)
 }
 
 /// Revokes the identity with this name. All data in this name is refused until it is enrolled again or deleted.
@@ -163,6 +167,10 @@ pub struct RevokeIdentity(pub String);
 impl Command for RevokeIdentity {
     type Output = ();
     const DESCRIPTION: &'static str = "revoking an agent identity";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let identity = lock_identity(c, &self.0).await?;
@@ -182,6 +190,10 @@ pub struct DeleteIdentity(pub String);
 impl Command for DeleteIdentity {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an agent identity";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let identity = lock_identity(c, &self.0).await?;

@@ -1,6 +1,7 @@
 //! Reads of agent identities.
 
 use crate::columns::Reader;
+use crate::command::agent_scope::group_of_name;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::statements::statements;
@@ -91,7 +92,10 @@ impl Store {
     /// Returns the active or revoked identity with this name.
     pub async fn identity(&self, name: &str) -> Result<Option<Identity>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading an agent identity", |c| Ok(read_identity(c, name).await?))
+        run!(conn, "reading an agent identity", |c| {
+            let is_visible = self.scope().is_all() || self.scope().contains(group_of_name(c, name).await?);
+            Ok(read_identity(c, name).await?.filter(|_| is_visible))
+        })
     }
 
     /// Returns the active or revoked identity with this key.

@@ -4,6 +4,7 @@ use super::identities::{Identity, identity, identity_columns};
 use crate::columns::Reader;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use elpis_monitor::AgentId;
@@ -11,7 +12,10 @@ use sqlx::mysql::MySqlRow;
 
 macro_rules! matching {
     () => {
-        " WHERE ? IN (0, i.id_token) AND LOCATE(?, LOWER(i.agent_name))>0"
+        concat!(
+            " WHERE ? IN (0, i.id_token) AND LOCATE(?, LOWER(i.agent_name))>0 AND ",
+            in_scope!("COALESCE(a.id_group, i.id_group)")
+        )
     };
 }
 
@@ -21,7 +25,7 @@ statements! {
         FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name \
         LEFT JOIN tgroup g ON g.id_group=COALESCE(a.id_group, i.id_group)", matching!(),
         " ORDER BY i.agent_name LIMIT ? OFFSET ?");
-    COUNT = concat!("SELECT COUNT(*) FROM tagent_identity i", matching!());
+    COUNT = concat!("SELECT COUNT(*) FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name", matching!());
 }
 
 /// Selects identities.
@@ -67,11 +71,20 @@ impl Store {
         let search = filter.search.trim().to_lowercase();
         let mut conn = self.acquire().await?;
         run!(conn, "listing agent identities", |c| {
-            let query =
-                sqlx::query(LIST).bind(filter.token).bind(&search).bind(filter.limit).bind(filter.offset);
+            let query = sqlx::query(LIST)
+                .bind(filter.token)
+                .bind(&search)
+                .bind_scope(self.scope())
+                .bind(filter.limit)
+                .bind(filter.offset);
             let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
             let rows = rows.iter().map(identity_row).collect::<Result<Vec<_>, _>>()?;
-            let count = sqlx::query_scalar(COUNT).bind(filter.token).bind(&search).fetch_one(&mut *c).await;
+            let count = sqlx::query_scalar(COUNT)
+                .bind(filter.token)
+                .bind(&search)
+                .bind_scope(self.scope())
+                .fetch_one(&mut *c)
+                .await;
             let count: i64 = or_default_before_migration(count)?;
             Ok((rows, count.unsigned_abs()))
         })

@@ -3,6 +3,7 @@
 use super::authority::{self, Authority};
 use crate::batch::TxAbort;
 use crate::columns::Reader;
+use crate::command::{CommandScope, GroupTargets, top_group};
 use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::statements::statements;
@@ -132,7 +133,8 @@ impl Store {
     /// Returns all enrollment tokens, newest first.
     pub async fn enrollment_tokens(&self) -> Result<Vec<Token>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the enrollment tokens", |c| Ok(read_all(c).await?))
+        let tokens: Vec<Token> = run!(conn, "reading the enrollment tokens", |c| Ok(read_all(c).await?))?;
+        Ok(tokens.into_iter().filter(|token| self.scope().contains(token.group.0)).collect())
     }
 
     /// Returns the token with this secret, whatever its state.
@@ -165,8 +167,12 @@ pub struct CreateToken {
 
 impl CreateToken {
     async fn find_group(&self, c: &mut MySqlConnection) -> Result<(u32, String), TxAbort> {
-        let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(c).await?;
-        let wanted = normalize_name(&self.group);
+        let (wanted, scope) = (normalize_name(&self.group), CommandScope::current());
+        if wanted.is_empty() && !scope.write.contains(DEFAULT_GROUP) {
+            return top_group(c, "group: choose one of your groups").await.map(|(id, name)| (id.0, name));
+        }
+        let mut groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(c).await?;
+        groups.retain(|(id, _)| scope.view.contains(*id));
         let found = groups.into_iter().find(|(id, name)| match wanted.is_empty() {
             true => *id == DEFAULT_GROUP,
             false => normalize_name(name) == wanted,
@@ -180,6 +186,10 @@ impl Command for CreateToken {
     /// The token and the cluster's keys.
     type Output = (Token, Authority);
     const DESCRIPTION: &'static str = "creating an enrollment token";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     fn check(&self) -> Result<(), StoreError> {
         let errors = [
@@ -200,6 +210,7 @@ impl Command for CreateToken {
             return Ok(Applied { output: (token, authority), affected: Vec::new() });
         }
         let (group, group_name) = self.find_group(c).await?;
+        CommandScope::current().require_write(group)?;
         let tokens = read_all(c).await?;
         let evicted = match tokens.iter().rfind(|token| token.state(now) != TokenState::Active) {
             _ if tokens.len() < MAX_TOKENS => 0,
@@ -243,12 +254,17 @@ impl Command for RevokeToken {
     type Output = ();
     const DESCRIPTION: &'static str = "revoking an enrollment token";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         authority::lock(c).await?;
         let id = self.0;
-        let token = read_all(c).await?.into_iter().find(|token| token.id == id).ok_or_else(|| {
-            StoreError::NotFound(format!("enrollment token {id}; `elpis agent token list` shows them"))
-        })?;
+        let not_found =
+            || StoreError::NotFound(format!("enrollment token {id}; `elpis agent token list` shows them"));
+        let token = read_all(c).await?.into_iter().find(|token| token.id == id).ok_or_else(not_found)?;
+        CommandScope::current().require(token.group.0, not_found)?;
         if token.is_revoked {
             return Ok(Applied { output: (), affected: Vec::new() });
         }

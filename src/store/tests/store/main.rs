@@ -3,7 +3,9 @@
 
 mod agents;
 mod alerts;
+mod audit_chain;
 mod command;
+mod command_scope;
 mod credentials;
 mod db_accounts;
 mod downsampling;

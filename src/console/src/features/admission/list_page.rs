@@ -71,7 +71,7 @@ pub(super) fn list(view: &View) -> List<'_, Row> {
         Column::new("last", "Last contact", |row: &Row| view.export_time(row.last_seen))
             .markup(|row| html! { span.phone-label { "Last contact " } span.nowrap { (view.relative_time(row.last_seen)) " ago" } }),
     ];
-    if view.may_change() {
+    if view.caller.may_in_all_groups(&super::APPROVE) {
         columns.push(Column::actions(actions));
     }
     List::new("agent", columns)
@@ -89,9 +89,16 @@ pub(super) async fn show(
         BulkAction::get("Reject…", "/agents/pending/reject"),
         BulkAction::get("Forget…", "/agents/pending/forget"),
     ];
-    let list = list(&view).bulk_actions(|row| row.name.clone(), bulk_actions).empty(html! {
-        strong { "No pending agents" } "Agents whose reports are held for approval appear here."
-    });
+    let list = list(&view)
+        .bulk_actions(
+            |row| {
+                if view.caller.may_in_all_groups(&super::APPROVE) { row.name.clone() } else { String::new() }
+            },
+            bulk_actions,
+        )
+        .empty(html! {
+            strong { "No pending agents" } "Agents whose reports are held for approval appear here."
+        });
     let page = list.paginate(&query, rows);
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
@@ -105,7 +112,7 @@ pub(super) async fn show(
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } }
         div.head {
             h1 { "Pending agents" } span.sub { "New agents that are not enrolled are " (policy) "." }
-            @if view.may_change() { div.tools.end { a.button href="/settings/general#f-new_agents" { "Change the policy" } } }
+            @if view.caller.access().has(elpis_access::Permission::ManageCluster) { div.tools.end { a.button href="/settings/general#f-new_agents" { "Change the policy" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };

@@ -48,7 +48,7 @@ pub(super) async fn version(
     Path((key, version)): Path<(String, u32)>,
     Query(query): Query<ConfigDiffQuery>,
 ) -> ApiResult {
-    let agent = agent_name(&caller, &app, &key).await?;
+    let agent = service::find_agent(&caller, &app, &key).await?.agent;
     Ok(json_response(&service::version(&caller, &app, &agent, version, query.from).await?))
 }
 

@@ -47,7 +47,7 @@ fn diff_block(label: &str, diff: &str) -> Markup {
     }
 }
 
-fn status_panel(view: &View, url: &str, config: &AgentConfig) -> Markup {
+fn status_panel(view: &View, url: &str, config: &AgentConfig, may_edit: bool) -> Markup {
     let (class, label) = match config.state.as_str() {
         "running" => ("normal", "running"),
         "stale" => ("unknown", "stale"),
@@ -64,7 +64,7 @@ fn status_panel(view: &View, url: &str, config: &AgentConfig) -> Markup {
             p { (labelled_badge(class, label)) " · " (with_code(&config.summary)) }
             @if !config.failure.is_empty() { p.note.bad { strong { "Last failure: " } (config.failure) } }
             @if config.reported_at > 0 { p { "The agent last reported a change of its status " (view.relative_time(config.reported_at)) " ago." } }
-            @if view.may_change() && (config.version > 0 || !config.enabled) {
+            @if may_edit && (config.version > 0 || !config.enabled) {
                 form.tools method="post" action={(url) (if config.enabled { "/disable" } else { "/enable" })} {
                     (view.csrf())
                     button.button #config-switch disabled[!view.writable] { (if config.enabled { "Switch off" } else { "Switch on" }) }
@@ -125,7 +125,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
                     "In the format of " code { "pandora_agent.conf" } ". "
                     @if config.enrolled || config.state == "withheld" { "It adds to the agent's own file, and is encrypted and signed. The agent rolls it back if it fails. " }
                     @else { "For an agent without an identity, it replaces the whole file, and anyone who can send reports can read it. " }
-                    code { "file_collection NAME" } " adds a " a href="/collections" { "collection" } "."
+                    @if view.caller.may_in_all_groups(&super::SET) { code { "file_collection NAME" } " adds a " a href="/collections" { "collection" } "." }
                 }
             }
             (form.field("comment", "Comment").hint("The reason for the change. Viewers can read it.").text())
@@ -137,12 +137,18 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
     } }
 }
 
-fn history_panel(view: &View, url: &str, config: &AgentConfig, versions: &[ConfigVersion]) -> Markup {
+fn history_panel(
+    view: &View,
+    url: &str,
+    config: &AgentConfig,
+    versions: &[ConfigVersion],
+    may_edit: bool,
+) -> Markup {
     html! { section.panel.form-panel {
         header { h2 { "Versions" } }
         dl.facts.pad { @for one in versions {
             dt {
-                @if view.may_change() { a href={(url) "/versions/" (one.version)} { "Version " (one.version) } }
+                @if may_edit { a href={(url) "/versions/" (one.version)} { "Version " (one.version) } }
                 @else { "Version " (one.version) }
             }
             dd {
@@ -162,13 +168,13 @@ async fn render(
 ) -> Result<Response, ErrorPage> {
     let config = service::show(&view.caller, app, &row.agent).await?;
     let versions = service::history(&view.caller, app, &row.agent.name).await?;
-    let url = url(row);
+    let (url, may_edit) = (url(row), service::may_edit(&view.caller, &row.agent));
     // Live updates leave out the editor, and the upload, which must not change between its review and its approval.
     let body = html! {
-        div #config-status data-live-part { (tabs::header(view, row, "config")) (status_panel(view, &url, &config)) }
+        div #config-status data-live-part { (tabs::header(view, row, "config")) (status_panel(view, &url, &config, may_edit)) }
         @if let Some(upload) = &config.upload { (upload_panel(view, &url, upload)) }
-        @if view.may_change() { (editor(view, &url, &config, draft)) }
-        div #config-versions data-live-part { @if !versions.is_empty() { (history_panel(view, &url, &config, &versions)) } }
+        @if may_edit { (editor(view, &url, &config, draft)) }
+        div #config-versions data-live-part { @if !versions.is_empty() { (history_panel(view, &url, &config, &versions, may_edit)) } }
     };
     Ok(view.render(
         &format!("Configuration of {}", row.agent.alias),
@@ -239,7 +245,8 @@ pub(super) async fn show_version(
     Path((key, version)): Path<(String, u32)>,
 ) -> Result<Response, ErrorPage> {
     let row = service::find_agent(&view.caller, &app, &key).await?;
-    let shown = service::version(&view.caller, &app, &row.agent.name, version, None).await?;
+    view.require_in(&super::RESTORE, row.agent.group)?;
+    let shown = service::version(&view.caller, &app, &row.agent, version, None).await?;
     let title = format!("Version {version}");
     let body = html! {
         (tabs::header(&view, &row, "config"))

@@ -1,6 +1,6 @@
 //! Logic for remote configurations that the API and the pages share.
 
-use super::{ENABLE, validate};
+use super::{ENABLE, SET, validate};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::features::enrollment::is_overdue;
@@ -23,6 +23,11 @@ pub(super) async fn find_agent(caller: &Caller, app: &App, key: &str) -> Result<
     found.ok_or_else(|| {
         ApiError::not_found(format!("there is no agent {key}; `elpis agent list` lists all agents"))
     })
+}
+
+/// Returns whether the caller may change an agent's configuration, and so read its text, which may contain passwords.
+pub(super) fn may_edit(caller: &Caller, agent: &Agent) -> bool {
+    caller.access().has_in(SET.permission, agent.group.0)
 }
 
 /// Returns the state's name in the API, and its description.
@@ -112,7 +117,7 @@ async fn stored_text(store: &ScopedStore, agent: &str, version: u32) -> Result<S
 pub(super) async fn show(caller: &Caller, app: &App, owner: &Agent) -> Result<AgentConfig, ApiError> {
     let (store, agent) = (caller.store(app)?, owner.name.as_str());
     let row = store.agent_config(agent).await?;
-    let mut text = match caller.can_change() {
+    let mut text = match may_edit(caller, owner) {
         true => Some(stored_text(&store, agent, row.version).await?),
         false => None,
     };
@@ -181,11 +186,11 @@ pub(super) async fn history(caller: &Caller, app: &App, agent: &str) -> Result<V
 pub(super) async fn version(
     caller: &Caller,
     app: &App,
-    agent: &str,
+    owner: &Agent,
     version: u32,
     from: Option<u32>,
 ) -> Result<ConfigText, ApiError> {
-    let store = caller.store(app)?;
+    let (store, agent) = (caller.store(app)?, owner.name.as_str());
     let text = text_of(&store, agent, version).await?;
     let from = match from {
         Some(from) => from,
@@ -194,7 +199,7 @@ pub(super) async fn version(
             stored.iter().map(|one| one.version).find(|one| *one < version).unwrap_or(0)
         }
     };
-    if !caller.can_change() {
+    if !may_edit(caller, owner) {
         return Ok(ConfigText { version, from, text: None, diff: None });
     }
     let diff = validate::diff(&base_text(&store, agent, from).await?, &text);
@@ -226,8 +231,12 @@ pub(super) async fn save(
             "the configuration is invalid; an agent would report:\n{findings}"
         )));
     }
-    let files = store.collection_files().await?;
-    let is_missing = |name: &&String| !files.iter().any(|file| file.collection == **name && !file.is_pending);
+    // Other callers cannot add a collection.
+    let may_add_collections = caller.may_in_all_groups(&SET);
+    let files = if may_add_collections { store.collection_files().await? } else { Vec::new() };
+    let is_missing = |name: &&String| {
+        may_add_collections && !files.iter().any(|file| file.collection == **name && !file.is_pending)
+    };
     warnings.extend(collections.iter().filter(is_missing).map(|name| {
         format!("the cluster has no active file in collection {name}; upload or approve one under Settings > Collections")
     }));

@@ -181,7 +181,9 @@ pub(crate) async fn set_delivery(caller: Caller, State(app): State<Arc<App>>, bo
 }
 
 pub(crate) async fn setup(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let channels = caller.execute(&app, &setup_command(parse_settings(&parse_body(&body)?)?)).await?.output;
+    let command = setup_command(parse_settings(&parse_body(&body)?)?);
+    super::service::require_delivery_permission(&caller, &command)?;
+    let channels = caller.execute(&app, &command).await?.output;
     Ok(json_response(&AlertSetup { channels }))
 }
 
@@ -201,16 +203,16 @@ pub(crate) async fn recipients(
 ) -> ApiResult {
     let store = caller.store(&app)?;
     let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
-    let (alerts, rules) = tokio::try_join!(store.module_alerts(&row), store.rules())?;
+    let alerts = store.module_alerts(&row).await?;
     let (channels, zone) = tokio::try_join!(store.channels(), store.time_zone())?;
     let on_call = |id: u32, after_s: u32| {
         let rotation = channels.iter().find(|one| one.id == id && !one.disabled)?;
         let shift = OnCallShift::at(&channels, rotation, app.now() + i64::from(after_s), &zone)?;
         Some(shift.channel.name.clone())
     };
-    let applies = |one: &&elpis_store::RuleSettings| {
-        alerts.iter().any(|alert| alert.rule.id == one.rule.id && alert.mode == AlertMode::Enabled)
-    };
+    let enabled = alerts.iter().filter(|alert| alert.mode == AlertMode::Enabled);
+    let rules: Vec<_> =
+        enabled.map(|alert| elpis_store::RuleSettings::from_rule(&alert.rule, &channels, &[])).collect();
     let rule_recipients = |rule: &elpis_store::RuleSettings| {
         let recipient = |(channel, recipient): &(String, elpis_monitor::alert::RuleChannel)| Recipient {
             rule: rule.rule.template.name.clone(),
@@ -222,10 +224,13 @@ pub(crate) async fn recipients(
         };
         rule.recipients.iter().map(recipient).collect::<Vec<_>>()
     };
-    Ok(json_response(&rules.iter().filter(applies).flat_map(rule_recipients).collect::<Vec<_>>()))
+    Ok(json_response(&rules.iter().flat_map(rule_recipients).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn commands(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    if !caller.may_in_all_groups(&super::LIST_COMMANDS) {
+        return Err(elpis_store::StoreError::needs_all_groups().into());
+    }
     let channels = caller.store(&app)?.channels().await?;
     Ok(json_response(&list(&app, &channels).await?))
 }

@@ -7,12 +7,12 @@ mod test_result;
 
 use super::editor;
 use super::service::{self, is_same_name};
-use super::{DELETE_CHANNEL, TEST};
+use super::{DELETE_CHANNEL, SET_CHANNEL, SET_DELIVERY, TEST};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::redirect;
 use crate::http::query::Query;
-use crate::ui::form::{ACTION_FIELD, FormState, advanced};
+use crate::ui::form::{ACTION_FIELD, FormState, Picker, advanced};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
@@ -59,6 +59,7 @@ fn initial_form(
     let mut form = editor::named_form(stored.map(|channel| channel.name.as_str()));
     form.set("type", kind.id);
     form.set("otherwise", &settings.fallback);
+    form.set("group", &channel.owner.name);
     form.set("expect", &channel.expect);
     form.set("per_minute", channel.per_minute.to_string());
     form.set_duration("min_interval", channel.min_interval_s);
@@ -86,7 +87,8 @@ fn read_options(form: &mut FormState, kind: &Kind) -> SettingValues {
         ("min_interval", form.duration_text("min_interval")),
         ("disabled", format_bool(!form.is_checked("enabled"))),
     ];
-    options.map(|(name, value)| (name.to_owned(), value)).into()
+    let group = form.values().contains_key("group").then(|| ("group", form.get("group").to_owned()));
+    options.into_iter().chain(group).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 pub(super) async fn show(
@@ -94,11 +96,12 @@ pub(super) async fn show(
     State(app): State<Arc<App>>,
     Query(query): Query<ChannelQuery>,
 ) -> Result<Response, ErrorPage> {
-    let channels = view.caller.store(&app)?.channels().await?;
+    let channels = view.caller.channels(&app).await?;
     let stored = channels.iter().find(|channel| is_same_name(&channel.name, &query.name));
     if stored.is_none() && !query.name.is_empty() {
         return Err(editor::not_found("channel", &query.name).into());
     }
+    stored.map(service::require_editable).transpose()?;
     let kind = if query.kind.is_empty() { stored.and_then(Kind::of) } else { Kind::by_id(&query.kind) };
     match kind {
         None => Ok(choose_type(&view, stored)),
@@ -116,13 +119,14 @@ fn choose_type(view: &View, stored: Option<&NotificationChannel>) -> Response {
         None => format!("{PATH}?type={}", kind.id),
         Some(channel) => format!("{}&type={}", editor::url(PATH, &channel.name), kind.id),
     };
+    let is_allowed = |kind: &&Kind| kind.id != "command" || view.caller.may_in_all_groups(&SET_CHANNEL);
     let body = html! {
         (editor::heading(LIST, title, &html! { span.sub { "Choose a type" } }))
         @if let Some(channel) = stored.filter(|channel| Kind::of(channel).is_none()) {
             p.note.bad { "This channel's target is invalid, so it sends nothing. Choose a type to set it up again, or "
                 a href=(editor::url("/settings/channel/delete", &channel.name)) data-dialog { "delete it" } "." }
         }
-        ul.channel-types { @for kind in KINDS.iter().filter(|kind| stored.is_none() || kind.id != ROTATION) {
+        ul.channel-types { @for kind in KINDS.iter().filter(is_allowed).filter(|kind| stored.is_none() || kind.id != ROTATION) {
             li { a.panel href=(link(kind)) { strong { (kind.label) } span.muted { (kind.description) } } }
         } }
     };
@@ -132,8 +136,8 @@ fn choose_type(view: &View, stored: Option<&NotificationChannel>) -> Response {
 async fn send_test(view: &View, app: &App, name: &str) -> Result<Response, ErrorPage> {
     let command = TestChannels { channel: name.to_owned(), now_ms: app.now_ms() };
     view.caller.for_operation(&TEST)?.execute(app, &command).await?;
-    let channels = view.caller.store(app)?.channels().await?;
-    let has_form = |channel: &&NotificationChannel| Kind::of(channel).is_some();
+    let channels = view.caller.channels(app).await?;
+    let has_form = |channel: &&NotificationChannel| !channel.is_read_only && Kind::of(channel).is_some();
     Ok(match channels.iter().filter(has_form).find(|channel| is_same_name(&channel.name, name)) {
         Some(channel) => redirect(&editor::url(PATH, &channel.name)),
         None => flash::redirect_with("/notifications", "tested"),
@@ -160,11 +164,12 @@ pub(super) async fn submit(
         let result = editor::save(&view, &app, &form, PutChannel { name, values }).await?;
         return Ok(flash::redirect_saved(&view, LIST.0, result.summary()));
     };
-    let channels = view.caller.store(&app)?.channels().await?;
+    let channels = view.caller.channels(&app).await?;
     let stored = find_stored(&form, &channels);
     if stored.is_none() && !editor::is_new(&form) {
         return Err(editor::not_found("channel", &name).into());
     }
+    stored.map(service::require_editable).transpose()?;
     let mut status = editor::check_new_name(&mut form, channels.iter().map(|channel| channel.name.as_str()));
     let target = target::read(&mut form, kind, stored.filter(|channel| Kind::of(channel) == Some(kind)));
     let options = read_options(&mut form, kind);
@@ -200,20 +205,25 @@ async fn render(
     channels: &[NotificationChannel],
 ) -> Result<Response, ErrorPage> {
     let (store, stored) = (view.caller.store(app)?, find_stored(form, channels));
-    let (zone, delivery) = tokio::try_join!(store.time_zone(), store.delivery_settings())?;
+    let (zone, has_smtp_server) = tokio::try_join!(store.time_zone(), store.has_smtp_server())?;
+    let may_run_commands = view.caller.may_in_all_groups(&SET_CHANNEL);
     let test = match stored {
         Some(channel) => {
-            let test = store.latest_test(channel.id, view.caller.can_change()).await?;
+            let test = store.latest_test(channel.id, may_run_commands).await?;
             Some(test_result::panel(view, &channel.name, test.as_ref()))
         }
         None => None,
     };
-    let commands = service::list(app, &[]).await.map_err(|error| error.message);
+    let commands = match may_run_commands {
+        true => service::list(app, &[]).await.map_err(|error| error.message),
+        false => Err("commands require a role for all groups".to_owned()),
+    };
     let target = fields::TargetFields {
         form,
         stored: stored.filter(|channel| Kind::of(channel) == Some(kind)),
         commands: commands.map(|commands| commands.into_iter().map(|command| command.name).collect()),
-        has_smtp_server: !delivery.smtp_servers.is_empty(),
+        has_smtp_server,
+        may_set_delivery: view.may(&SET_DELIVERY),
     };
     let title = stored.map_or("New channel", |channel| &channel.name);
     let change_type = stored.map_or_else(
@@ -248,6 +258,7 @@ fn option_fields(form: &FormState, kind: &Kind, channels: &[NotificationChannel]
         .map(|channel| channel.name.as_str())
         .filter(|name| !is_same_name(name, form.get("name")));
     html! {
+        (form.field("group", "Owner group").hint("The group whose users may see, use and change the channel. Without one, every group may use it.").picker(Picker::Group))
         (form.field("otherwise", "Fallback channel").hint("Receives the notifications that this channel could not deliver within five minutes.")
             .select(std::iter::once(("", "None")).chain(others.map(|name| (name, name)))))
         fieldset.field {

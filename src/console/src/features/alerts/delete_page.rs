@@ -57,9 +57,10 @@ pub(super) async fn channel(
     Query(query): Query<NameQuery>,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let (channels, rules) = tokio::try_join!(store.channels(), store.rules())?;
+    let (channels, rules) = (view.caller.channels(&app).await?, store.rules().await?);
     let channel = channels.iter().find(|channel| is_same_name(&channel.name, &query.name));
     let channel = channel.ok_or_else(|| not_found("channel", &query.name))?;
+    super::service::require_editable(channel)?;
     let rules = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
     let mut users: Vec<_> = rules
         .map(|one| &one.rule.template.name)

@@ -3,7 +3,7 @@
 use super::channel::edit_url;
 use super::channel::kind::{KINDS, Kind};
 use super::editor::url;
-use super::{delivery, service};
+use super::{LIST_COMMANDS, SET_DELIVERY, SET_RULE, SETUP, TEST, delivery, service};
 use crate::app::App;
 use crate::ui::form::{ACTION_FIELD, FormState};
 use crate::ui::format::group_label;
@@ -13,10 +13,11 @@ use crate::ui::{ErrorPage, ellipsize, labelled_badge};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::alerts::AlertCommand;
+use elpis_monitor::GroupId;
 use elpis_monitor::alert::{Condition, PRIORITIES, format_rule_channels};
 use elpis_monitor::format::natural_cmp;
 use elpis_store::secrets::redact_stored_target;
-use elpis_store::{CompoundAlert, NotificationChannel, RuleSettings};
+use elpis_store::{CompoundAlert, NotificationChannel, RuleSettings, limiting_group};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -29,12 +30,12 @@ const COMPOUNDS: Tab =
 pub(super) const DELIVERY: Tab = ("/settings/delivery", "Delivery", None);
 
 pub(super) fn render(view: &View, (current, title, action): Tab, content: &Markup) -> Response {
-    let tabs = [RULES, CHANNELS, COMPOUNDS].into_iter().chain(view.may_change().then_some(DELIVERY));
+    let tabs = [RULES, CHANNELS, COMPOUNDS].into_iter().chain(view.may(&SET_DELIVERY).then_some(DELIVERY));
     let body = html! {
         (breadcrumbs())
         div.head { h1 { "Alerts" } div.tools.end {
             a.button href="/notifications" { "Notification log" }
-            @if let Some((path, label)) = action.filter(|_| view.may_change()) { a.button.main href=(path) { (label) } }
+            @if let Some((path, label)) = action.filter(|_| view.may(&SET_RULE)) { a.button.main href=(path) { (label) } }
         } }
         nav.tabs aria-label="Alert settings" { @for (path, label, _) in tabs { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } } }
         div.stack.alert-lists { (content) }
@@ -43,8 +44,8 @@ pub(super) fn render(view: &View, (current, title, action): Tab, content: &Marku
 }
 
 /// Renders an object's name, as a link if the user may edit it.
-fn name_link(view: &View, name: &str, url: &str) -> Markup {
-    html! { @if view.may_change() { a href=(url) { (name) } } @else { (name) } }
+fn name_link(may_edit: bool, name: &str, url: &str) -> Markup {
+    html! { @if may_edit { a href=(url) { (name) } } @else { (name) } }
 }
 
 fn describe_scope(settings: &RuleSettings) -> String {
@@ -64,7 +65,7 @@ fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
     };
     vec![
         Column::new("name", "Rule", |one: &RuleSettings| one.rule.template.name.clone()).primary().markup(move |one| html! {
-            (name_link(view, &one.rule.template.name, &url("/settings/rule", &one.rule.template.name)))
+            (name_link(view.may_in(&SET_RULE, GroupId(limiting_group(&one.rule.scope))), &one.rule.template.name, &url("/settings/rule", &one.rule.template.name)))
             @if one.rule.disabled { small { (labelled_badge("not_init", "disabled")) } }
             @if !one.rule.description.is_empty() { small { (ellipsize(&one.rule.description, 120)) } }
         }),
@@ -87,10 +88,11 @@ pub(super) async fn rules(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let (mut rules, channels, delivery) =
-        tokio::try_join!(store.rules(), store.channels(), store.delivery_settings())?;
-    if channels.is_empty() && rules.is_empty() && view.may_change() && !query.wants_csv() {
-        let setup = delivery::setup::panel(&view, &FormState::default(), !delivery.smtp_servers.is_empty());
+    let (mut rules, channels, has_smtp_server) =
+        tokio::try_join!(store.rules(), store.channels(), store.has_smtp_server())?;
+    let may_set_up = view.caller.may_in_all_groups(&SETUP) && view.may(&SET_DELIVERY);
+    if channels.is_empty() && rules.is_empty() && may_set_up && !query.wants_csv() {
+        let setup = delivery::setup::panel(&view, &FormState::default(), has_smtp_server);
         return Ok(render(&view, (RULES.0, RULES.1, None), &setup));
     }
     rules.sort_by(|a, b| natural_cmp(&a.rule.template.name, &b.rule.template.name));
@@ -109,11 +111,12 @@ pub(super) async fn compounds(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let mut compounds = view.caller.store(&app)?.compounds().await?;
+    let edit_scope = view.caller.access().scope(SET_RULE.permission);
     compounds.sort_by(|a, b| natural_cmp(&a.name, &b.name));
     let columns = vec![
-        Column::new("name", "Name", |one: &CompoundAlert| one.name.clone())
-            .primary()
-            .markup(|one| name_link(&view, &one.name, &url("/settings/compound", &one.name))),
+        Column::new("name", "Name", |one: &CompoundAlert| one.name.clone()).primary().markup(|one| {
+            name_link(one.is_within(&edit_scope), &one.name, &url("/settings/compound", &one.name))
+        }),
         Column::new("agent", "Agent", |one: &CompoundAlert| one.agent.clone()),
         Column::new("condition", "Critical while", |one: &CompoundAlert| one.when.clone()),
     ];
@@ -134,25 +137,28 @@ pub(super) async fn channels(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let (channels, rules, zone) = tokio::try_join!(store.channels(), store.rules(), store.time_zone())?;
-    let commands = service::list(&app, &channels).await;
+    let channels = view.caller.channels(&app).await?;
+    let (rules, zone) = tokio::try_join!(store.rules(), store.time_zone())?;
+    let stored = store.channels().await?;
+    let commands = service::list(&app, &stored).await;
     let used_by = |channel: &NotificationChannel| {
         let users = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
         users.map(|one| one.rule.template.name.as_str()).collect::<Vec<_>>().join(", ")
     };
     let columns = vec![
         Column::new("name", "Channel", |channel: &NotificationChannel| channel.name.clone()).primary().markup(|channel| html! {
-            (name_link(&view, &channel.name, &edit_url(channel)))
+            (name_link(!channel.is_read_only, &channel.name, &edit_url(channel)))
             @if channel.disabled { small { (labelled_badge("not_init", "disabled")) } }
             @else if let Some((member, until)) = service::on_call(&channels, channel, view.now, &zone) {
                 small { "on call: " (member.name) " until " (view.timestamp(until)) }
             }
         }),
-        Column::new("type", "Type", |channel: &NotificationChannel| Kind::of(channel).map_or("Invalid", |kind| kind.label).to_owned()),
+        Column::new("type", "Type", |channel: &NotificationChannel| type_label(&stored, channel).to_owned()),
+        Column::new("group", "Owner group", |channel: &NotificationChannel| channel.owner.name.clone()).hide_when_narrow(),
         // A webhook URL is a credential: anyone who knows it can post to the service.
         Column::new("target", "Sends to", |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
         Column::new("rules", "Rules", used_by).hide_on_phone(),
-        Column::actions(|channel: &NotificationChannel| html! { @if view.may_change() { form method="post" action="/settings/channel" {
+        Column::actions(|channel: &NotificationChannel| html! { @if view.may_in(&TEST, GroupId(channel.owner.id)) { form method="post" action="/settings/channel" {
             (view.csrf()) input type="hidden" name="name" value=(channel.name);
             button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Send test" span.vh { " to " (channel.name) } }
         } } }),
@@ -161,7 +167,8 @@ pub(super) async fn channels(
         .filters(query.select("type", "Type", "Any type", KINDS.iter().map(|kind| (kind.id, kind.label))))
         .empty(html! { strong { "No channels yet" } "A channel sends notifications to an email address, or to a service such as Slack or PagerDuty." });
     let has_type = |channel: &&NotificationChannel| {
-        query.get("type").is_empty() || Kind::of(channel).is_some_and(|kind| kind.id == query.get("type"))
+        query.get("type").is_empty()
+            || kind(&stored, channel).is_some_and(|kind| kind.id == query.get("type"))
     };
     let mut rows: Vec<_> = channels.iter().filter(has_type).cloned().collect();
     rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
@@ -171,7 +178,7 @@ pub(super) async fn channels(
     }
     let content = html! {
         section.panel { (list.render(&view, &query, &page)) }
-        section.panel {
+        @if view.caller.may_in_all_groups(&LIST_COMMANDS) { section.panel {
             header { h2 { "Commands" } span.sub { "on node " (app.link.welcome().name) } }
             @match &commands {
                 Err(error) => { div.empty { strong { "Cannot list the commands" } (error.message) } }
@@ -183,9 +190,19 @@ pub(super) async fn channels(
                     tbody { @for command in list { (command_row(command)) } }
                 } } }
             }
-        }
+        } }
     };
     Ok(render(&view, CHANNELS, &content))
+}
+
+/// Returns a channel's type. A redacted target may not reveal it, so a read-only channel is looked up in `stored`.
+fn kind(stored: &[NotificationChannel], channel: &NotificationChannel) -> Option<&'static Kind> {
+    Kind::of(stored.iter().find(|one| channel.is_read_only && one.id == channel.id).unwrap_or(channel))
+}
+
+fn type_label(stored: &[NotificationChannel], channel: &NotificationChannel) -> &'static str {
+    kind(stored, channel)
+        .map_or(if channel.is_target_hidden() { "Hidden" } else { "Invalid" }, |kind| kind.label)
 }
 
 fn command_row(command: &AlertCommand) -> Markup {

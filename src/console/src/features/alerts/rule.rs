@@ -18,11 +18,11 @@ use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::SettingValues;
 use elpis_monitor::alert::{PRIORITIES, RuleChannel, Window};
 use elpis_monitor::setting::{apply_changes, format_bool};
 use elpis_monitor::time::zone_name;
-use elpis_store::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings};
+use elpis_monitor::{GroupId, SettingValues};
+use elpis_store::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, limiting_group};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -105,7 +105,9 @@ pub(super) async fn show(
     } else {
         let found =
             store.rules().await?.into_iter().find(|one| is_same_name(&one.rule.template.name, &query.name));
-        found.ok_or_else(|| editor::not_found("alert rule", &query.name))?
+        let rule = found.ok_or_else(|| editor::not_found("alert rule", &query.name))?;
+        view.require_in(&super::SET_RULE, GroupId(limiting_group(&rule.rule.scope)))?;
+        rule
     };
     render(&view, &app, &initial_form(&rule), &rule).await
 }
@@ -200,6 +202,7 @@ async fn render(
 
 fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
     let (channels, zone) = (&preview.channels, zone_name(&preview.zone));
+    let any_group = if view.caller.may_in_all_groups(&super::SET_RULE) { "any group" } else { "my group" };
     html! {
         @if editor::is_new(form) { div.pad { (form.field("name", "Rule name").required().text()) } }
         section.pad {
@@ -207,7 +210,7 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
             div.sentence {
                 span.phrase { "a module named" (form.field("modules", "Modules").placeholder("any name").inline().list_picker(Picker::ModuleName)) }
                 span.phrase { "on" (form.field("agents", "Agents").placeholder("any agent").inline().list_picker(Picker::Agent)) }
-                span.phrase { "in" (form.field("group", "Group").placeholder("any group").inline().picker(Picker::Group)) }
+                span.phrase { "in" (form.field("group", "Group").placeholder(any_group).inline().picker(Picker::Group)) }
             }
             div.sentence {
                 (condition::fields(form))

@@ -1,6 +1,7 @@
 //! Logic for alert rules, compound alerts, channels and delivery settings that the API and the pages share.
 
 use crate::app::App;
+use crate::auth::Caller;
 use crate::http::error::ApiError;
 use crate::ui::count_of;
 use axum::http::StatusCode;
@@ -34,6 +35,21 @@ pub(crate) fn check_condition_support(app: &App, values: &SettingValues) -> Resu
 /// Returns whether two names of rules, channels or compound alerts refer to the same object.
 pub(crate) fn is_same_name(a: &str, b: &str) -> bool {
     normalize_name(a) == normalize_name(b)
+}
+
+/// Fails if the caller for whom a channel was read may not change it.
+pub(crate) fn require_editable(channel: &NotificationChannel) -> Result<(), ApiError> {
+    let text = "Permission denied: this channel is not limited to the groups in which you edit alerts, or it runs a \
+        command. Ask an administrator";
+    if channel.is_read_only { Err(ApiError::new(StatusCode::FORBIDDEN, text)) } else { Ok(()) }
+}
+
+/// Fails if a setup includes delivery settings that the caller may not change.
+pub(crate) fn require_delivery_permission(caller: &Caller, command: &SetUpAlerts) -> Result<(), ApiError> {
+    match command.delivery.is_empty() {
+        true => Ok(()),
+        false => caller.for_operation(&super::SET_DELIVERY).map(drop),
+    }
 }
 
 /// Finds a group by its name, preferring the same letter case.

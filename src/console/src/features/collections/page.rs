@@ -35,7 +35,7 @@ fn file_url(collection: &str, name: &str) -> String {
 }
 
 fn may_manage(view: &View) -> bool {
-    view.caller.for_operation(&UPLOAD).is_ok()
+    view.caller.may_in_all_groups(&UPLOAD)
 }
 
 fn actions(view: &View, file: &StoredFile) -> Markup {

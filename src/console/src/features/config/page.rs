@@ -28,8 +28,9 @@ pub(super) const MAX_FORM_BYTES: usize = 3 * MAX_FILE_BYTES + 1024;
 /// Maximum number of objects in a preview.
 const MAX_ROWS: usize = 2_000;
 
-pub(crate) async fn show(view: View) -> Response {
-    render(&view, &FormState::default(), None)
+pub(crate) async fn show(view: View) -> Result<Response, ErrorPage> {
+    service::require_all_groups(&view.caller)?;
+    Ok(render(&view, &FormState::default(), None))
 }
 
 pub(crate) async fn download(
@@ -93,7 +94,7 @@ fn render(view: &View, form: &FormState, preview: Option<&ChangesWithNotice>) ->
                 p { a.button href="/settings/config/export" { "Download elpis.yaml" } }
             }
         }
-        @if view.may_change() { section.panel.form-panel {
+        @if view.may(&super::APPLY) { section.panel.form-panel {
             header { h2 { "Import" } }
             form.pad method="post" action="/settings/config" {
                 (view.csrf())

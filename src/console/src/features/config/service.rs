@@ -1,5 +1,6 @@
 //! Assembles an export from the features' sections, and validates and applies a document.
 
+use super::{EXPORT, permissions};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::config::{Exporter, Object, Plan, sections};
@@ -8,7 +9,7 @@ use crate::http::json::{MAX_BODY_BYTES, changed_object, list_changes};
 use axum::http::StatusCode;
 use elpis_api::common::{Changes, ChangesWithNotice};
 use elpis_api::config::{DOCUMENT_VERSION, Document, ExportQuery};
-use elpis_store::{ApplySteps, AuditChange, Command, ConfigStep};
+use elpis_store::{ApplySteps, AuditChange, Command, ConfigStep, StoreError};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -47,8 +48,14 @@ pub(crate) fn too_large() -> ApiError {
     )
 }
 
+/// Fails for a caller who sees only some groups, because a file describes the whole cluster.
+pub(super) fn require_all_groups(caller: &Caller) -> Result<(), ApiError> {
+    if caller.may_in_all_groups(&EXPORT) { Ok(()) } else { Err(StoreError::needs_all_groups().into()) }
+}
+
 pub(crate) async fn export(caller: &Caller, app: &App, query: ExportQuery) -> Result<Value, ApiError> {
-    let selected: Vec<&str> = match (&query.section, &query.agent_pattern) {
+    require_all_groups(caller)?;
+    let mut selected: Vec<&str> = match (&query.section, &query.agent_pattern) {
         (Some(list), _) => list.split(',').map(str::trim).collect(),
         (None, Some(_)) => AGENT_SECTIONS.to_vec(),
         (None, None) => section_keys(),
@@ -56,6 +63,16 @@ pub(crate) async fn export(caller: &Caller, app: &App, query: ExportQuery) -> Re
     ensure_known(selected.iter().copied())?;
     let (mut exporter, mut values) =
         (Exporter::new(caller, app, query.agent_pattern.clone())?, Object::new());
+    for key in selected.clone() {
+        match permissions::require_export(caller.access(), key) {
+            Ok(()) => {}
+            Err(error) if query.section.is_some() => return Err(error),
+            Err(_) => {
+                selected.retain(|other| *other != key);
+                exporter.omit(&["section", key], "you do not have the permission to view it");
+            }
+        }
+    }
     for section in sections(app.features) {
         let value =
             if selected.contains(&section.key) { (section.export)(&mut exporter).await? } else { continue };
@@ -118,6 +135,9 @@ async fn build_plan(caller: &Caller, app: &Arc<App>, document: Object) -> Result
         )));
     }
     ensure_known(values.keys().map(String::as_str))?;
+    for (key, _) in values.iter().filter(|(_, value)| !value.is_null()) {
+        permissions::require_apply(caller.access(), key)?;
+    }
     let mut plan = Plan::new(caller, app, values, header.dry_run)?;
     for section in sections(app.features) {
         let Some(value) = plan.remaining.remove(section.key).filter(|value| !value.is_null()) else {

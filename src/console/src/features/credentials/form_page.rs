@@ -3,12 +3,12 @@
 use super::service;
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::ui::form::{self, FormState};
+use crate::ui::form::{self, FormState, Picker};
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::{ErrorPage, flash};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::SettingValues;
+use elpis_monitor::{GroupId, SettingValues};
 use elpis_store::credentials::{CREDENTIAL_SETTINGS, Credential, SaveCredential, SaveMode};
 use maud::html;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ fn render(view: &View, credential: &Credential, form: &FormState) -> Response {
                     }))
                 },
                 "targets" => (form.setting_with(setting, &credential.targets.to_string(), |field| field.required().text())),
+                "group" => (form.setting_with(setting, &credential.owner.name, |field| field.picker(Picker::Group))),
                 _ => (form.setting(setting, credential)),
             }
         }
@@ -62,7 +63,9 @@ pub(super) async fn show_existing(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    Ok(render(&view, &service::find(&view.caller, &app, &name).await?.credential, &FormState::default()))
+    let credential = service::find(&view.caller, &app, &name).await?.credential;
+    view.require_in(&super::SET, GroupId(credential.owner.id))?;
+    Ok(render(&view, &credential, &FormState::default()))
 }
 
 pub(super) async fn submit_new(

@@ -10,8 +10,10 @@ use crate::ui::{ErrorPage, count_of, flash, labelled_badge};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::credentials::Credential;
+use elpis_monitor::GroupId;
 use elpis_store::credentials::DeleteCredential;
 use maud::{Markup, html};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Number of checks that a row of the list names.
@@ -29,7 +31,7 @@ fn check_links(credential: &Credential, limit: usize) -> Markup {
     }
 }
 
-fn columns(view: &View) -> Vec<Column<'_, Credential>> {
+fn columns<'a>(view: &View, editable: &'a HashSet<&'a str>) -> Vec<Column<'a, Credential>> {
     let mut columns = vec![
         Column::new("name", "Credential", |one: &Credential| one.name.clone()).primary().markup(|one| {
             html! {
@@ -39,6 +41,7 @@ fn columns(view: &View) -> Vec<Column<'_, Credential>> {
             }
         }),
         Column::new("user", "User name", |one: &Credential| one.user.clone()).hide_when_narrow(),
+        Column::new("group", "Owner group", |one: &Credential| one.group.clone()).hide_when_narrow(),
         Column::new("targets", "Allowed targets", |one: &Credential| one.targets.clone()).markup(|one| {
             html! { span.phone-label { "Allowed targets " } @if one.targets == "*" { "any" } @else { (one.targets) } }
         }),
@@ -49,8 +52,11 @@ fn columns(view: &View) -> Vec<Column<'_, Credential>> {
                 html! { span.phone-label { "Used by " } @if one.checks == 0 { "no check" } @else { (check_links(one, CHECKS_PER_ROW)) } }
             }),
     ];
-    if view.may_change() {
-        columns.push(Column::actions(|one: &Credential| {
+    if view.may(&super::SET) {
+        columns.push(Column::actions(move |one: &Credential| {
+            if !editable.contains(one.name.as_str()) {
+                return html! {};
+            }
             html! {
                 a.button href={"/credentials/" (one.name) "/edit"} { "Edit" span.vh { " " (one.name) } }
                 a.button href={"/credentials/" (one.name) "/delete"} data-dialog { "Delete…" span.vh { " " (one.name) } }
@@ -66,7 +72,10 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let rows = view.caller.store(&app)?.credentials().await?;
-    let list = List::new("credential", columns(&view)).empty(html! {
+    let editable =
+        rows.iter().map(|row| &row.credential).filter(|one| view.may_in(&super::SET, GroupId(one.owner.id)));
+    let editable: HashSet<&str> = editable.map(|one| one.name.as_str()).collect();
+    let list = List::new("credential", columns(&view, &editable)).empty(html! {
         strong { "No credentials" }
         "Store a password or an SNMP community once, and refer to it in checks as " code { "${credential:NAME}" } "."
     });
@@ -78,7 +87,7 @@ pub(super) async fn show(
         (breadcrumbs())
         div.head {
             h1 { "Credentials" } span.sub { "passwords and SNMP communities for checks" }
-            @if view.may_change() { div.tools.end { a.button.main href="/credentials/new" { "Add credential" } } }
+            @if view.may(&super::ADD) { div.tools.end { a.button.main href="/credentials/new" { "Add credential" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
@@ -90,7 +99,9 @@ pub(super) async fn confirm_deletion(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let credential = service::describe(&service::find(&view.caller, &app, &name).await?);
+    let row = service::find(&view.caller, &app, &name).await?;
+    view.require_in(&super::DELETE, GroupId(row.credential.owner.id))?;
+    let credential = service::describe(&row);
     let is_used = credential.checks > 0;
     let title = match is_used {
         true => format!("The credential {} is in use", credential.name),

@@ -15,6 +15,7 @@ pub(super) fn describe(row: &CredentialRow) -> Credential {
         description: credential.description.clone(),
         user: credential.user.clone(),
         targets: credential.targets.to_string(),
+        group: credential.owner.name.clone(),
         state: if credential.is_decryptable() { "ok" } else { "undecryptable" }.to_owned(),
         checks: *check_count,
         used_by: checks

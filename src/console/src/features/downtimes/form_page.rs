@@ -93,11 +93,15 @@ impl<'a> Editor<'a> {
     async fn load(view: &'a View, app: &'a App, id: Option<u32>) -> Result<Editor<'a>, ApiError> {
         let store = view.caller.store(app)?;
         let (mut groups, zone) = tokio::try_join!(store.groups(), store.time_zone())?;
+        groups.retain(|group| view.may_in(&super::ADD, group.id));
         groups.sort_by(|a, b| natural_cmp(group_label(&a.name), group_label(&b.name)));
         let stored = match id {
             Some(id) => Some(find(&store, id).await?),
             None => None,
         };
+        if let Some(stored) = &stored {
+            view.require_in(&super::SET, elpis_monitor::GroupId(elpis_store::limiting_group(&stored.scope)))?;
+        }
         Ok(Editor { view, app, groups, zone, stored })
     }
 
@@ -296,13 +300,15 @@ impl<'a> Editor<'a> {
             }
         };
         let groups = self.groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)));
+        let any_group =
+            if self.view.caller.may_in_all_groups(&super::ADD) { "Any group" } else { "My group" };
         let zone_hint =
             format!("Repeats in the cluster's time zone, {}, from the start onwards.", zone_name(&self.zone));
         let fields = html! {
             (form.field("agent", "Agents").placeholder("All agents").hint("Separate several names with commas. * matches any text.").list_picker(Picker::Agent))
             div.field-pair {
                 (form.field("module", "Modules").placeholder("All modules").list_picker(Picker::ModuleName))
-                (form.field("group", "Group, with its subgroups").select([("", "Any group")].into_iter().chain(groups)))
+                (form.field("group", "Group, with its subgroups").select([("", any_group)].into_iter().chain(groups)))
             }
             div.sentence {
                 strong { "Start" }

@@ -10,9 +10,10 @@ use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, ellipsize, flash, labelled_badge};
 use axum::extract::{Path, State};
 use axum::response::Response;
+use elpis_monitor::GroupId;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::{format_duration, format_time};
-use elpis_store::ExtendDowntime;
+use elpis_store::{ExtendDowntime, limiting_group};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::ops::Range;
@@ -66,7 +67,7 @@ pub(super) async fn show(
         div.head {
             h1 { "Downtimes" }
             span.sub { (counts) @if !query.get("id").is_empty() { " · " a href="/downtimes" { "Show all" } } }
-            @if view.may_change() { div.tools.end { a.button.main href="/downtimes/new" data-dialog { "Schedule downtime" } } }
+            @if view.may(&super::ADD) { div.tools.end { a.button.main href="/downtimes/new" data-dialog { "Schedule downtime" } } }
         }
         section.panel.stacked-list.downtimes { (list.render(&view, &query, &page)) }
     };
@@ -99,13 +100,16 @@ fn columns(view: &View) -> Vec<Column<'_, Row>> {
         Column::new("reason", "Reason", |row: &Row| row.downtime.name.clone()).class("reason"),
         Column::new("user", "Scheduled by", |row: &Row| row.downtime.user.clone()).hide_when_narrow(),
     ];
-    if view.may_change() {
+    if view.may(&super::SET) {
         columns.push(Column::actions(move |row| actions(view, row)));
     }
     columns
 }
 
 fn actions(view: &View, row: &Row) -> Markup {
+    if !view.may_in(&super::SET, GroupId(limiting_group(&row.downtime.scope))) {
+        return html! {};
+    }
     let (path, scope) = (format!("/downtimes/{}", row.downtime.id), ellipsize(&row.scope, 80));
     let end = match row.status {
         Status::Active => "End…",

@@ -3,7 +3,7 @@
 use crate::app::App;
 use crate::http::error::ApiError;
 use crate::ui::{View, ellipsize};
-use elpis_monitor::alert::{Downtime, Scope};
+use elpis_monitor::alert::Downtime;
 use elpis_monitor::{Agent, Module};
 use maud::{Markup, html};
 use std::cmp::Reverse;
@@ -25,15 +25,9 @@ pub(crate) async fn render(
     module: Option<&str>,
 ) -> Result<Markup, ApiError> {
     let store = view.caller.store(app)?;
-    let (alerting, zone) = tokio::try_join!(store.alerting(None), store.time_zone())?;
-    let downtimes = alerting.unwrap_or_default().downtimes;
-    let applies = |downtime: &&Downtime| match module {
-        Some(module) => downtime.scope.covers(agent, module),
-        None => Scope { modules: String::new(), ..downtime.scope.clone() }.covers(agent, ""),
-    };
+    let (downtimes, zone) = tokio::try_join!(store.downtimes_of(agent, module), store.time_zone())?;
     let is_partial = |downtime: &Downtime| module.is_none() && !downtime.scope.modules.is_empty();
-    let active =
-        downtimes.iter().filter(applies).filter_map(|one| Some((one, one.active_until(view.now, &zone)?)));
+    let active = downtimes.iter().filter_map(|one| Some((one, one.active_until(view.now, &zone)?)));
     let mut active: Vec<(&Downtime, i64)> = active.collect();
     active.sort_by_key(|(downtime, until)| (is_partial(downtime), Reverse(*until)));
     Ok(html! { @for (downtime, until) in active.into_iter().take(MAX_NOTICES) {
@@ -42,9 +36,12 @@ pub(crate) async fn render(
                 @if is_partial(downtime) { "Any module matching “" (ellipsize(&downtime.scope.modules, 100)) "” is in" } @else { "In" }
                 " downtime until " (view.timestamp(until)) "."
             }
-            " Notifications are suppressed. Scheduled by " (downtime.user)
-            @if !downtime.name.is_empty() { ": “" (ellipsize(&downtime.name, 200)) "”" } ". "
-            a href={"/downtimes?id=" (downtime.id)} { "View downtime" }
+            " Notifications are suppressed. "
+            @if downtime.id == 0 { "The downtime is not limited to your groups." } @else {
+                "Scheduled by " (downtime.user)
+                @if !downtime.name.is_empty() { ": “" (ellipsize(&downtime.name, 200)) "”" } ". "
+                a href={"/downtimes?id=" (downtime.id)} { "View downtime" }
+            }
         }
     } })
 }

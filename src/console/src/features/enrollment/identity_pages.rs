@@ -53,7 +53,7 @@ pub(crate) async fn identity_line(view: &View, app: &App, name: &str) -> Result<
 }
 
 /// The database sorts and pages this list, so its columns have no sort keys.
-fn columns(view: &View) -> Vec<Column<'_, AgentIdentity>> {
+fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, AgentIdentity>> {
     let time = move |at: i64| view.format_time(at, "%Y-%m-%d %H:%M %Z");
     let mut columns = vec![
         Column::new("", "Status", |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
@@ -68,8 +68,11 @@ fn columns(view: &View) -> Vec<Column<'_, AgentIdentity>> {
         }),
         Column::new("", "Certificate expires", move |one: &AgentIdentity| time(one.certificate_expires)).hide_when_narrow(),
     ];
-    if view.may_change() {
-        columns.push(Column::actions(|one: &AgentIdentity| {
+    if view.may(&super::CREATE_TOKEN) {
+        columns.push(Column::actions(move |one: &AgentIdentity| {
+            if !service::may_manage(&view.caller, enrollable, &one.group) {
+                return html! {};
+            }
             let path = format!("{PATH}/{}", url_encode(&one.name));
             html! {
                 @if one.state == "active" { a.button href={(path) "/revoke"} data-dialog { "Revoke…" span.vh { " " (one.name) } } }
@@ -96,7 +99,8 @@ pub(super) async fn list(
         offset: query.offset(),
     };
     let (rows, total) = service::identities(&view.caller, &app, &filter).await?;
-    let list = List::new("enrolled agent", columns(&view)).filters(query.hidden("token")).empty(html! {
+    let enrollable = service::enrollable_groups(&view.caller, &app).await?;
+    let list = List::new("enrolled agent", columns(&view, &enrollable)).filters(query.hidden("token")).empty(html! {
         strong { "No enrolled agents" }
         "An enrolled agent has its own key and signs its reports, so that nobody else can send data in its name."
     });
@@ -109,7 +113,7 @@ pub(super) async fn list(
             h1 { "Agent identities" } span.sub { "the keys of enrolled agents" }
             div.tools.end {
                 a.button href="/agents/tokens" { "Tokens" }
-                @if view.may_change() { a.button.main href="/agents/install" { "Install agent" } }
+                @if view.may(&super::CREATE_TOKEN) { a.button.main href="/agents/install" { "Install agent" } }
             }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }

@@ -33,8 +33,8 @@ pub(super) async fn package_list(app: &App) -> Markup {
 }
 
 async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
-    let groups = view.caller.store(app)?.groups().await?;
-    let groups = groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)));
+    let groups = super::service::enrollable_groups(&view.caller, app).await?;
+    let groups = groups.iter().map(|group| (group.as_str(), group_label(group)));
     let packages = package_list(app).await;
     let body = html! {
         div.head {

@@ -110,6 +110,18 @@ pub(super) async fn tokens(caller: &Caller, app: &App) -> Result<Vec<EnrollmentT
     Ok(tokens.into_iter().map(|token| describe_token(token, app.now())).collect())
 }
 
+/// Returns the names of the groups in which the caller may enroll agents.
+pub(super) async fn enrollable_groups(caller: &Caller, app: &App) -> Result<Vec<String>, ApiError> {
+    let scope = caller.access().scope(super::CREATE_TOKEN.permission);
+    let groups = caller.store(app)?.groups().await?.into_iter();
+    Ok(groups.filter(|group| scope.contains(group.id.0)).map(|group| group.name).collect())
+}
+
+/// Returns whether the caller may change a token or an identity of the group with this name, which may have been deleted.
+pub(super) fn may_manage(caller: &Caller, enrollable: &[String], group: &str) -> bool {
+    caller.may_in_all_groups(&super::CREATE_TOKEN) || enrollable.iter().any(|name| name == group)
+}
+
 /// Returns whether something that happens every `interval_s` seconds has been missed twice since `last`.
 pub(crate) fn is_overdue(last: i64, interval_s: u32, now: i64) -> bool {
     last + 2 * i64::from(interval_s) < now

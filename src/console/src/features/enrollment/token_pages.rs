@@ -32,15 +32,15 @@ fn scope(token: &EnrollmentToken) -> String {
     format!("{}, {names}", if token.group.is_empty() { "deleted group" } else { group_label(&token.group) })
 }
 
-fn revoke_button(view: &View, token: &EnrollmentToken) -> Markup {
-    html! { @if view.may_change() && token.state == "active" {
+fn revoke_button(view: &View, enrollable: &[String], token: &EnrollmentToken) -> Markup {
+    html! { @if service::may_manage(&view.caller, enrollable, &token.group) && token.state == "active" {
         form method="post" action={"/agents/tokens/" (token.id) "/revoke"} {
             (view.csrf()) button.button disabled[!view.writable] { "Revoke" span.vh { " token " (token.id) } }
         }
     } }
 }
 
-fn columns(view: &View) -> Vec<Column<'_, EnrollmentToken>> {
+fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, EnrollmentToken>> {
     let mut columns = vec![
         Column::new("state", "Status", |token: &EnrollmentToken| token.state.clone()).markup(state_badge),
         Column::new("id", "Token", |token: &EnrollmentToken| format!("{} {}", token.id, token.description)).primary().markup(|token| {
@@ -53,8 +53,8 @@ fn columns(view: &View) -> Vec<Column<'_, EnrollmentToken>> {
             .hide_on_phone(),
         Column::new("created_by", "Created by", |token: &EnrollmentToken| token.created_by.clone()).hide_when_narrow(),
     ];
-    if view.may_change() {
-        columns.push(Column::actions(move |token: &EnrollmentToken| revoke_button(view, token)));
+    if view.may(&super::CREATE_TOKEN) {
+        columns.push(Column::actions(move |token: &EnrollmentToken| revoke_button(view, enrollable, token)));
     }
     columns
 }
@@ -65,7 +65,8 @@ pub(super) async fn list(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let tokens = service::tokens(&view.caller, &app).await?;
-    let list = List::new("token", columns(&view)).empty(html! {
+    let enrollable = service::enrollable_groups(&view.caller, &app).await?;
+    let list = List::new("token", columns(&view, &enrollable)).empty(html! {
         strong { "No enrollment tokens" }
         "Each install command contains a token that lets a limited number of machines enroll."
     });
@@ -78,7 +79,7 @@ pub(super) async fn list(
             h1 { "Enrollment tokens" } span.sub { "revoking a token does not affect enrolled agents" }
             div.tools.end {
                 a.button href="/agents/identities" { "Identities" }
-                @if view.may_change() { a.button.main href="/agents/install" { "Install agent" } }
+                @if view.may(&super::CREATE_TOKEN) { a.button.main href="/agents/install" { "Install agent" } }
             }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
@@ -153,9 +154,12 @@ pub(super) async fn show(
     let token = token.ok_or_else(|| ApiError::not_found(format!("There is no enrollment token {id}.")))?;
     let filter = IdentityFilter { token: id, limit: MAX_AGENTS_SHOWN, ..IdentityFilter::default() };
     let (agents, total) = service::identities(&view.caller, &app, &filter).await?;
+    let enrollable = service::enrollable_groups(&view.caller, &app).await?;
     let is_active = token.state == "active";
     let created = app.recent_install_commands.get(view.caller.name(), id, view.now);
-    let command = match created.filter(|_| is_active && view.may_change()) {
+    let command = match created
+        .filter(|_| is_active && service::may_manage(&view.caller, &enrollable, &token.group))
+    {
         Some(created) => commands(&created, &install_page::package_list(&app).await),
         None if is_active => {
             html! { p { "The command is not stored. If you have lost it, revoke this token and create another." } }
@@ -167,9 +171,9 @@ pub(super) async fn show(
         div.head {
             h1 { (title) } span.sub { (token.description) }
             div.tools.end {
-                (revoke_button(&view, &token))
+                (revoke_button(&view, &enrollable, &token))
                 a.button href="/agents/tokens" { "All tokens" }
-                @if view.may_change() { a.button href="/agents/install" { "New command" } }
+                @if view.may(&super::CREATE_TOKEN) { a.button href="/agents/install" { "New command" } }
             }
         }
         section.panel {

@@ -7,26 +7,26 @@ use crate::ui::layout::View;
 use crate::ui::{ErrorPage, badge, ellipsize, flash, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
-use elpis_monitor::ModuleId;
-use elpis_store::{AlertMode, ForceAlert, ModuleAlert, SetAlertMode};
+use elpis_monitor::{GroupId, ModuleId};
+use elpis_store::{AlertMode, ForceAlert, ModuleAlert, SetAlertMode, limiting_group};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-pub(crate) fn panel(view: &View, module: ModuleId, alerts: &[ModuleAlert]) -> Markup {
+pub(crate) fn panel(view: &View, module: ModuleId, group: GroupId, alerts: &[ModuleAlert]) -> Markup {
     html! {
         section.panel #alert-rules {
             header { h2 { "Alert rules" } a.end href="/settings/alerts" { "View all" } }
             @if alerts.is_empty() { div.empty { strong { "No rule applies to this module" } "No notifications will be sent for its problems." } }
-            @else { table { tbody { @for alert in alerts { (row(view, module, alert)) } } } }
+            @else { table { tbody { @for alert in alerts { (row(view, module, group, alert)) } } } }
         }
     }
 }
 
-fn row(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
+fn row(view: &View, module: ModuleId, group: GroupId, alert: &ModuleAlert) -> Markup {
     let (rule, name) = (&alert.rule, &alert.rule.template.name);
     html! { tr { td.name {
-        @if view.may_change() { a href={"/settings/rule?name=" (url_encode(name))} { (name) } } @else { (name) }
+        @if may_edit_rule(view, alert) { a href={"/settings/rule?name=" (url_encode(name))} { (name) } } @else { (name) }
         @if let Some(since) = alert.fired_since { " " (badge("alert_fired")) " " span.muted { "for " (view.relative_time(since)) } }
         small { "When " (ellipsize(&rule.template.condition.format(), 80)) " · " (rule.priority_name()) " priority" }
         @if !rule.description.is_empty() { small { (ellipsize(&rule.description, 300)) } }
@@ -35,8 +35,12 @@ fn row(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
             AlertMode::Standby => { small { strong { "On standby" } " for this module: it fires, but sends no notifications." } }
             AlertMode::Disabled => { small { strong { "Disabled" } " for this module." } }
         }
-        @if view.may_change() { (buttons(view, module, alert)) }
+        @if view.may_in(&super::SET_MODE, group) { (buttons(view, module, alert)) }
     } } }
+}
+
+fn may_edit_rule(view: &View, alert: &ModuleAlert) -> bool {
+    view.may_in(&super::FORCE, GroupId(limiting_group(&alert.rule.scope)))
 }
 
 fn buttons(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
@@ -49,7 +53,7 @@ fn buttons(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
             @for (mode, label) in modes.into_iter().filter(|(mode, _)| *mode != alert.mode) {
                 button.button name="mode" value=(mode.name()) disabled[!view.writable] aria-label={(label) " " (name) " for this module"} { (label) }
             }
-            @if alert.mode != AlertMode::Standby {
+            @if alert.mode != AlertMode::Standby && may_edit_rule(view, alert) {
                 button.button formaction={"/modules/" (module) "/alerts/force"} disabled[!view.writable]
                     aria-label={"Fire now: " (name)} title="Notifies all channels of the rule once, whatever the module's state" { "Fire now" }
             }

@@ -45,7 +45,7 @@ pub(crate) async fn list(
         before: query.before,
         limit: query.limit.unwrap_or(100).clamp(1, MAX_ROWS),
         offset: query.offset.unwrap_or(0),
-        with_command_output: caller.can_change(),
+        with_command_output: caller.may_in_all_groups(&super::RESEND),
         ..NotificationLogQuery::default()
     };
     let (rows, total) = caller.store(&app)?.notification_log(&query).await?;

@@ -9,7 +9,9 @@ use crate::ui::{ErrorPage, badge, ellipsize, flash, labelled_badge};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::Status;
-use elpis_store::{NotificationKind, NotificationLogQuery, NotificationRow, ReviewNotification};
+use elpis_store::{
+    NotificationChannel, NotificationKind, NotificationLogQuery, NotificationRow, ReviewNotification,
+};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -27,7 +29,7 @@ pub(crate) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let channels = store.channels().await?;
+    let channels = view.caller.channels(&app).await?;
     // No channel has the ID 0, so an unknown name matches nothing.
     let channel_id =
         |name: &str| channels.iter().find(|channel| channel.name == name).map_or(0, |channel| channel.id);
@@ -40,10 +42,10 @@ pub(crate) async fn show(
         before: before.map(super::api::parse_notification_id).transpose()?,
         limit: query.limit(),
         offset: query.offset(),
-        with_command_output: view.caller.can_change(),
+        with_command_output: view.caller.may_in_all_groups(&super::RESEND),
     };
     let (rows, total) = store.notification_log(&log_query).await?;
-    let list = List::new("notification", columns(&view))
+    let list = List::new("notification", columns(&view, &channels))
         .filters(html! {
             (query.select("state", "Status", "Any status", STATE_FILTERS))
             (query.select("channel", "Channel", "Any channel", channels.iter().map(|channel| (&channel.name, &channel.name))))
@@ -61,7 +63,7 @@ pub(crate) async fn show(
     Ok(view.render("Notifications", "Problems", &live, &body))
 }
 
-fn columns(view: &View) -> Vec<Column<'_, NotificationRow>> {
+fn columns<'a>(view: &'a View, channels: &'a [NotificationChannel]) -> Vec<Column<'a, NotificationRow>> {
     let queued = |row: &NotificationRow, format| view.format_time(row.queued_ms.div_euclid(1000), format);
     vec![
         Column::new("", "Time", move |row| queued(row, "%Y-%m-%d %H:%M:%S %:z")).markup(
@@ -72,7 +74,7 @@ fn columns(view: &View) -> Vec<Column<'_, NotificationRow>> {
         }),
         Column::new("", "Subject", subject_text).markup(subject).primary(),
         Column::new("", "Status", move |row| delivery_status(view, row))
-            .markup(move |row| html! { (delivery_status(view, row)) (review_buttons(view, row)) }),
+            .markup(move |row| html! { (delivery_status(view, row)) (review_buttons(view, channels, row)) }),
         Column::new(
             "",
             "Response",
@@ -108,8 +110,10 @@ fn subject_text(row: &NotificationRow) -> String {
 }
 
 /// Renders the Resend and Dismiss buttons for a notification that failed or needs review.
-fn review_buttons(view: &View, row: &NotificationRow) -> Markup {
-    let needs_action = view.may_change() && ["failed", "held"].contains(&row.state.as_str());
+fn review_buttons(view: &View, channels: &[NotificationChannel], row: &NotificationRow) -> Markup {
+    let may_review = view.caller.may_in_all_groups(&super::RESEND)
+        || channels.iter().any(|channel| channel.name == row.channel && !channel.is_read_only);
+    let needs_action = may_review && ["failed", "held"].contains(&row.state.as_str());
     html! { @if needs_action { form.tools method="post" action={"/notifications/" (row.id) "/resend"} {
         (view.csrf())
         button.button disabled[!view.writable] { "Resend" }

@@ -41,7 +41,7 @@ pub(super) async fn show(
             div.tools.end {
                 @if has_rotations && week > 0 { a.button href={"/on-call?week=" (week.saturating_sub(WEEKS))} rel="prev" { "Earlier weeks" } }
                 @if has_rotations && week < MAX_WEEK { a.button href={"/on-call?week=" (week + WEEKS)} rel="next" { "Later weeks" } }
-                @if view.may_change() { a.button.main[!has_rotations] href="/on-call/rotation" { "Add rotation" } }
+                @if view.may(&super::SET_CHANNEL) { a.button.main[!has_rotations] href="/on-call/rotation" { "Add rotation" } }
             }
         }
         div.stack {
@@ -66,7 +66,7 @@ fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, day
             span.muted {
                 "Handover every " (if is_weekly { "Monday" } else { "day" }) " at " (format_time_of_day(handover_s)) ", " (zone_name(&schedules.zone))
             }
-            @if view.may_change() { div.tools.end {
+            @if !rotation.is_read_only { div.tools.end {
                 a.button.soft href={"/on-call/override?rotation=" (name)} data-dialog { "Add override" span.vh { " to " (rotation.name) } }
                 a.button href={"/on-call/rotation?name=" (name)} { "Edit" span.vh { " " (rotation.name) } }
             } }
@@ -94,7 +94,7 @@ fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, day
             h3 { "Overrides" }
             ul.overrides { @for one in &overrides { li {
                 span { (describe_override(view, one)) }
-                @if view.may_change() {
+                @if !rotation.is_read_only {
                     a.button href={"/on-call/overrides/" (one.id) "/delete"} data-dialog { "Delete…" span.vh { " override " (one.id) } }
                 }
             } } }

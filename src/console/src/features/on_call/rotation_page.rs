@@ -5,7 +5,7 @@ use super::service::{Schedules, shift_settings};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::query::Query;
-use crate::ui::form::{FormState, preview_button, preview_region};
+use crate::ui::form::{FormState, Picker, preview_button, preview_region};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, flash, url_encode};
 use axum::extract::State;
@@ -44,6 +44,7 @@ pub(super) async fn show(
     form.set("handover", "09:00");
     if let Some(name) = query.get("name").filter(|name| !name.is_empty()) {
         let channel = schedules.find_rotation(name)?;
+        crate::features::alerts::service::require_editable(channel)?;
         form.set("existing", &channel.name);
         if let Some(rotation) = channel.rotation() {
             let (is_weekly, handover_s) = shift_settings(&rotation);
@@ -116,7 +117,7 @@ fn read(form: &mut FormState) -> Option<SaveRotation> {
     }
     let shift = if form.get("shift") == "daily" { "daily" } else { "weekly" };
     let target = format!("{shift} {}: {}", format_time_of_day(handover?), members.join(", "));
-    Some(SaveRotation { name, target, is_new })
+    Some(SaveRotation { name, target, is_new, group: form.get("group").to_owned() })
 }
 
 fn preview(view: &View, schedules: &Schedules, command: Option<&SaveRotation>) -> Markup {
@@ -156,7 +157,8 @@ fn render(view: &View, schedules: &Schedules, form: &FormState, command: Option<
         if existing.is_empty() { "Add rotation".to_owned() } else { format!("Edit rotation {existing}") };
     let zone_hint = format!("In the cluster's time zone, {}.", zone_name(&schedules.zone));
     let fields = html! {
-        @if existing.is_empty() { (form.field("name", "Name").placeholder("On call").hint("Alert rules notify the rotation by this name.").required().text()) }
+        @if existing.is_empty() { (form.field("name", "Name").placeholder("On call").hint("Alert rules notify the rotation by this name.").required().text())
+            (form.field("group", "Owner group").hint("Optional. The group whose users may see, use and change the rotation.").picker(Picker::Group)) }
         div.field-pair {
             (form.field("shift", "Handover").select([("weekly", "Every Monday"), ("daily", "Every day")]))
             (form.field("handover", "Time of day").hint(&zone_hint).required().typed("time"))

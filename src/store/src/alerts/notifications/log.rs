@@ -1,5 +1,6 @@
 //! Pages of the notification log with their exact total, and the result of a channel's latest test.
 
+use super::scope::NotificationScope;
 use super::{NotificationRow, parse_row};
 use crate::error::or_default_before_migration;
 use crate::pool::run;
@@ -14,10 +15,14 @@ use sqlx::query::Query;
 /// The notifications that match a [`NotificationLogQuery`]; see [`bind_filter`].
 macro_rules! matching {
     () => {
-        "FROM tmessage n WHERE n.id<? AND (?='' OR n.state=?) AND (?=0 OR n.id_agent_module=?) \
+        concat!(
+            "FROM tmessage n WHERE n.id<? AND (?='' OR n.state=?) AND (?=0 OR n.id_agent_module=?) \
          AND (?=0 OR n.id_alert_action=?) AND (?='' OR CONCAT_WS(' ', JSON_VALUE(n.news, '$.agent'), \
          JSON_VALUE(n.news, '$.module'), JSON_VALUE(n.news, '$.rule'), \
-         SUBSTRING_INDEX(n.result, '; output: ', 1)) REGEXP ?) "
+         IF(?, SUBSTRING_INDEX(n.result, '; output: ', 1), '')) REGEXP ?) AND ",
+            is_visible!("n"),
+            " "
+        )
     };
 }
 /// Whether a notification is about a module of an agent that stopped reporting.
@@ -43,7 +48,7 @@ statements! {
         matching!(), "AND ? AND ", is_merged!(), " GROUP BY ", merge_key!(), ") ORDER BY id DESC LIMIT ? OFFSET ?) e \
         STRAIGHT_JOIN tmessage m ON m.id=e.id LEFT JOIN talert_actions a ON a.id=m.id_alert_action ORDER BY m.id DESC");
     LATEST_TEST = concat!(notification_select!(), "WHERE m.id_agent_module=0 AND m.id_alert_template=0 \
-        AND m.id_alert_action=? AND m.kind='test' ORDER BY m.reference DESC LIMIT 1");
+        AND m.id_alert_action=? AND m.kind='test' AND ", is_visible!("m"), " ORDER BY m.reference DESC LIMIT 1");
 }
 
 /// Selects a page of the notification log.
@@ -78,12 +83,14 @@ fn search_pattern(search: &str) -> String {
 fn bind_filter<'q>(
     sql: Query<'q, MySql, MySqlArguments>,
     query: &NotificationLogQuery,
+    scope: &NotificationScope,
 ) -> Query<'q, MySql, MySqlArguments> {
     let (module, channel) = (query.module.map_or(0, |module| module.0), query.channel.unwrap_or(0));
     let pattern = search_pattern(&query.search);
     let sql = sql.bind(query.before.unwrap_or(u64::MAX)).bind(query.state.clone()).bind(query.state.clone());
     let sql = sql.bind(query.module.is_some()).bind(module).bind(query.channel.is_some()).bind(channel);
-    sql.bind(pattern.clone()).bind(pattern)
+    // A search must not reveal the results that the scope hides.
+    scope.bind(sql.bind(pattern.clone()).bind(scope.groups.is_none()).bind(pattern))
 }
 
 impl Store {
@@ -95,19 +102,20 @@ impl Store {
     ) -> Result<(Vec<NotificationRow>, u64), StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the notification log", |c| {
-            let counts = bind_filter(sqlx::query(COUNT_ENTRIES), query).fetch_optional(&mut *c).await;
+            let scope = NotificationScope::read(c, self.scope()).await?;
+            let counts = bind_filter(sqlx::query(COUNT_ENTRIES), query, &scope).fetch_optional(&mut *c).await;
             let Some(counts) = or_default_before_migration(counts)? else { return Ok((Vec::new(), 0)) };
             let (merged, single): (i64, i64) = (counts.try_get(0)?, counts.try_get(1)?);
-            let sql =
-                bind_filter(sqlx::query(LIST_ENTRIES), query).bind(query.offset.saturating_add(query.limit));
+            let sql = bind_filter(sqlx::query(LIST_ENTRIES), query, &scope)
+                .bind(query.offset.saturating_add(query.limit));
             // Skip the second scan if there is nothing to merge.
-            let sql = bind_filter(sql, query).bind(merged > 0).bind(query.limit).bind(query.offset);
+            let sql = bind_filter(sql, query, &scope).bind(merged > 0).bind(query.limit).bind(query.offset);
             let (mut entries, mut codec) = (Vec::new(), Codec::default());
             for row in sql.fetch_all(&mut *c).await? {
                 let modules: i64 = row.try_get("modules")?;
                 entries.push(NotificationRow {
                     module_count: u32::try_from(modules).unwrap_or(1),
-                    ..parse_row(c, &mut codec, &row, query.with_command_output).await?
+                    ..scope.restrict(parse_row(c, &mut codec, &row, query.with_command_output).await?)
                 });
             }
             Ok((entries, (merged + single).unsigned_abs()))
@@ -122,9 +130,10 @@ impl Store {
     ) -> Result<Option<NotificationRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a test notification", |c| {
-            let row = sqlx::query(LATEST_TEST).bind(channel).fetch_optional(&mut *c).await;
+            let scope = NotificationScope::read(c, self.scope()).await?;
+            let row = scope.bind(sqlx::query(LATEST_TEST).bind(channel)).fetch_optional(&mut *c).await;
             let Some(row) = or_default_before_migration(row)? else { return Ok(None) };
-            Ok(Some(parse_row(c, &mut Codec::default(), &row, with_command_output).await?))
+            Ok(Some(scope.restrict(parse_row(c, &mut Codec::default(), &row, with_command_output).await?)))
         })
     }
 }

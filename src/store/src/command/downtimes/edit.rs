@@ -7,7 +7,7 @@ use super::{AddDowntime, MAX_DURATION_S, insert, not_found, summarize};
 use crate::StoreError;
 use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
-use crate::command::{Applied, AuditAction, AuditChange, Command, lookup};
+use crate::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, lookup};
 use crate::statements::statements;
 use elpis_monitor::GroupId;
 use elpis_monitor::alert::{Downtime, Scope};
@@ -24,11 +24,12 @@ statements! {
         length, id) VALUES (?,?,?,?,?,?,?,?,?,?)";
 }
 
-/// Reads and locks a downtime. Its scope has only the selected group, without subgroups.
-async fn lock(c: &mut MySqlConnection, id: u32) -> Result<Downtime, TxAbort> {
+/// Reads and locks a downtime that the caller may change. Its scope has only the selected group, without subgroups.
+pub(super) async fn lock(c: &mut MySqlConnection, id: u32) -> Result<Downtime, TxAbort> {
     type Row = (String, String, String, String, u32, i64, i64, String, i64);
     let row: Option<Row> = sqlx::query_as(LOCK_DOWNTIME).bind(id).fetch_optional(&mut *c).await?;
     let (name, user, modules, agents, group, from, to, cron, length_s) = row.ok_or_else(|| not_found(id))?;
+    CommandScope::current().require(group, || not_found(id))?;
     let groups = (group != 0).then_some(GroupId(group)).into_iter().collect();
     Ok(Downtime { id, name, user, scope: Scope { modules, agents, groups }, from, to, cron, length_s })
 }
@@ -90,6 +91,10 @@ pub struct SetDowntime {
 impl Command for SetDowntime {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a downtime";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let before = lock(c, self.id).await?;
@@ -155,6 +160,10 @@ impl Command for ExtendDowntime {
     type Output = u32;
     const DESCRIPTION: &'static str = "extending a downtime";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let (before, zone, id) = (lock(c, self.id).await?, crate::timezone::read(c).await?, self.id);
         let end = if before.cron.is_empty() { before.to } else { occurrence_end(&before, now, &zone)? };
@@ -191,6 +200,10 @@ pub struct EndOccurrence(pub u32);
 impl Command for EndOccurrence {
     type Output = ();
     const DESCRIPTION: &'static str = "ending an occurrence of a downtime";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let (before, zone) = (lock(c, self.0).await?, crate::timezone::read(c).await?);

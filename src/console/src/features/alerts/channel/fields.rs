@@ -26,6 +26,7 @@ pub(super) struct TargetFields<'a> {
     /// The names of the commands that are installed on this node, or why they are unknown.
     pub(super) commands: Result<Vec<String>, String>,
     pub(super) has_smtp_server: bool,
+    pub(super) may_set_delivery: bool,
 }
 
 impl TargetFields<'_> {
@@ -53,7 +54,8 @@ impl TargetFields<'_> {
             ("snmp", _) => (self.snmp()),
             _ => {
                 (form.field("addresses", "Email addresses").placeholder("kim@example.org").hint("Separate several with commas.").text())
-                @if !self.has_smtp_server { p.note { "No SMTP server is set, so emails cannot be sent yet. Set one in the " a href="/settings/delivery" { "delivery settings" } "." } }
+                @if !self.has_smtp_server { p.note { "No SMTP server is set, so emails cannot be sent yet. "
+                    @if self.may_set_delivery { "Set one in the " a href="/settings/delivery" { "delivery settings" } "." } @else { "Ask an administrator to set one." } } }
             }
         } }
     }

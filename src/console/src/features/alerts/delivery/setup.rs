@@ -79,7 +79,9 @@ pub(crate) async fn submit(
     values.extend([("mail".to_owned(), mail), ("webhook".to_owned(), webhook)]);
     let mut status = StatusCode::BAD_REQUEST;
     if form.is_valid() {
-        match view.caller.execute(&app, &setup_command(values)).await {
+        let command = setup_command(values);
+        crate::features::alerts::service::require_delivery_permission(&view.caller, &command)?;
+        match view.caller.execute(&app, &command).await {
             Ok(_) => {
                 let test = TestChannels { channel: String::new(), now_ms: app.now_ms() };
                 view.caller.for_operation(&TEST)?.execute(&app, &test).await?;

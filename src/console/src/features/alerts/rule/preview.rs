@@ -50,8 +50,8 @@ impl Preview {
             coverage: rule_coverage(store, "", &values).await?,
             channels: store.channels().await?,
             zone: store.time_zone().await?,
-            calendar: store.general_settings().await?.monitoring.calendar,
-            has_smtp_server: !store.delivery_settings().await?.smtp_servers.is_empty(),
+            calendar: store.holidays().await?,
+            has_smtp_server: store.has_smtp_server().await?,
         })
     }
 
@@ -85,6 +85,7 @@ impl Preview {
         let recipient = member.unwrap_or(channel);
         let obstacle = match target(recipient) {
             _ if channel.disabled => Some("the channel is disabled"),
+            _ if recipient.is_target_hidden() => None,
             Ok(Target::Rotation(_)) => Some("nobody is on call"),
             Ok(Target::Email(_)) if !self.has_smtp_server => Some("no SMTP server is set"),
             Err(_) => Some("the channel's settings are invalid"),

@@ -1,0 +1,85 @@
+//! Checks agents against the scope of the running command.
+
+use super::scope::{CommandScope, name_unavailable};
+use super::{json_ids, lookup};
+use crate::StoreError;
+use crate::batch::TxAbort;
+use crate::error::or_default_before_migration;
+use crate::statements::statements;
+use elpis_monitor::self_monitoring::is_built_in;
+use elpis_monitor::{AgentId, GroupId};
+use sqlx::mysql::MySqlConnection;
+
+statements! {
+    GROUPS_BY_ID = "SELECT a.id_agent, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
+    /// For each name: the group of its agent, the group of its identity, and whether it awaits approval.
+    NAME_HOLDERS = "SELECT a.id_group, i.id_group, p.name IS NOT NULL FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, \
+        name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v LEFT JOIN tagent a ON a.name=v.name \
+        LEFT JOIN tagent_identity i ON i.agent_name=v.name LEFT JOIN tagent_pending p ON p.name=v.name ORDER BY v.n";
+    GROUP_BY_NAME = "SELECT id_group FROM tagent WHERE name=?";
+    GROUP_OF_NAME = "SELECT COALESCE((SELECT id_group FROM tagent WHERE name=?), \
+        (SELECT id_group FROM tagent_identity WHERE agent_name=?))";
+}
+
+/// Fails unless the caller may change all of these agents.
+pub(super) async fn require_ids(c: &mut MySqlConnection, agents: &[AgentId]) -> Result<(), TxAbort> {
+    let scope = CommandScope::current();
+    if scope.is_limited() {
+        let query = sqlx::query_as(GROUPS_BY_ID).bind(json_ids(agents.iter().map(|agent| agent.0)));
+        let rows: Vec<(u32, u32)> = query.fetch_all(&mut *c).await?;
+        for (id, group) in rows {
+            scope.require(group, || StoreError::NotFound(format!("agent {id}")))?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless the caller may change the agent with exactly this name.
+pub(crate) async fn require_name(c: &mut MySqlConnection, name: &str) -> Result<(), TxAbort> {
+    let scope = CommandScope::current();
+    if scope.is_limited() {
+        let group: Option<u32> = sqlx::query_scalar(GROUP_BY_NAME).bind(name).fetch_optional(&mut *c).await?;
+        scope.require(group.unwrap_or(0), || StoreError::NotFound(format!("agent {name}")))?;
+    }
+    Ok(())
+}
+
+/// Returns the group of the agent with this name or, before its first report, that of its identity; 0 = neither exists.
+pub(crate) async fn group_of_name(c: &mut MySqlConnection, name: &str) -> Result<u32, sqlx::Error> {
+    let query = sqlx::query_scalar::<_, Option<u32>>(GROUP_OF_NAME).bind(name).bind(name);
+    Ok(or_default_before_migration(query.fetch_one(c).await)?.unwrap_or(0))
+}
+
+/// Fails unless the caller may change or create agents with these names. Returns the group in which the missing ones
+/// must be created, which is `group` unless that is empty; `None` = the caller is not limited, or none is missing.
+pub(super) async fn claim_names(
+    c: &mut MySqlConnection,
+    names: &[&str],
+    group: &str,
+) -> Result<Option<GroupId>, TxAbort> {
+    let scope = CommandScope::current();
+    if !scope.is_limited() {
+        return Ok(None);
+    }
+    let query = sqlx::query_as(NAME_HOLDERS).bind(serde_json::json!(names).to_string());
+    let holders: Vec<(Option<u32>, Option<u32>, i32)> = query.fetch_all(&mut *c).await?;
+    let mut is_any_missing = false;
+    for (name, (agent, identity, is_pending)) in names.iter().zip(holders) {
+        is_any_missing |= agent.is_none();
+        match agent.or(identity) {
+            Some(group) => scope.require(group, || name_unavailable(name))?,
+            // An agent with this name would receive the reports of a sender that belongs to no group yet.
+            None if is_pending != 0 || is_built_in(name) => return Err(name_unavailable(name).into()),
+            None => {}
+        }
+    }
+    Ok(match group {
+        _ if !is_any_missing => None,
+        "" if scope.write.contains(lookup::DEFAULT_GROUP.0) => Some(lookup::DEFAULT_GROUP),
+        "" => Some(
+            lookup::top_group(c, "group: add the agent first, and choose one of your groups for it").await?.0,
+        ),
+        name => Some(lookup::writable_group(c, name).await?),
+    })
+}

@@ -1,0 +1,536 @@
+//! Tests of commands and alerting reads for a caller who may change the group Own, view Seen, and not see Secret.
+
+use elpis_monitor::*;
+use elpis_store::agent_config::{EnableAgentConfig, SaveAgentConfig};
+use elpis_store::credentials::{DeleteCredential, SaveCredential, SaveMode};
+use elpis_store::enrollment::{DeleteIdentity, IdentityFilter, RevokeIdentity, RevokeToken};
+use elpis_store::testdb::TestDb;
+use elpis_store::*;
+use std::fmt::Debug;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const NOW: i64 = 1_795_000_000;
+
+/// A group with one agent and one check. Its agent, channel, rule and credential have its name in lower case.
+#[derive(Clone, Copy)]
+struct Tenant {
+    name: &'static str,
+    group: u32,
+    agent: AgentId,
+    module: ModuleId,
+}
+
+/// A tenant that does not exist.
+const ABSENT: Tenant = Tenant { name: "absent", group: 9999, agent: AgentId(9999), module: ModuleId(9999) };
+
+struct Fixture {
+    db: TestDb,
+    store: Store,
+    scoped: ScopedStore,
+    writer: Writer,
+    own: Tenant,
+    seen: Tenant,
+    secret: Tenant,
+}
+
+fn values(list: &[(&str, &str)]) -> SettingValues {
+    list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+fn check(agent: &str, name: &str, send: &str) -> NewCheck {
+    let check = Check { target: "auto".into(), port: 1, send: send.into(), ..Check::default() };
+    let module = Module::with_defaults(AgentId(0), name, ModuleType::from_name("remote_tcp_proc").unwrap());
+    NewCheck { agent: Some(agent.into()), module: Module { check: Some(check), ..module } }
+}
+
+fn channel(name: &str, list: &[(&str, &str)]) -> PutChannel {
+    PutChannel { name: name.into(), values: values(list) }
+}
+
+fn rule(name: &str, list: &[(&str, &str)]) -> PutRule {
+    PutRule { name: name.into(), values: values(list) }
+}
+
+fn credential(name: &str, group: &str) -> SaveCredential {
+    SaveCredential::new(
+        name,
+        values(&[("secret", "hush"), ("targets", "*"), ("group", group)]),
+        SaveMode::Add,
+    )
+}
+
+fn downtime(group: &str) -> AddDowntime {
+    AddDowntime { agents: "*".into(), group: group.into(), duration_s: 600, ..AddDowntime::default() }
+}
+
+fn set_agent(agent: AgentId, list: &[(&str, &str)]) -> SetAgents {
+    SetAgents(vec![SettingsUpdate::new(agent, values(list))])
+}
+
+fn set_module(module: ModuleId, list: &[(&str, &str)]) -> SetModules {
+    SetModules(vec![SettingsUpdate::new(module, values(list))])
+}
+
+fn context() -> AuditContext {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    let key = u128::from(NEXT.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
+    AuditContext { user: "kim".into(), source: "api", address: String::new(), operation: "test".into(), key }
+}
+
+#[track_caller]
+fn assert_forbidden<T: Debug>(result: Result<T, StoreError>) {
+    let error = result.unwrap_err();
+    assert!(matches!(&error, StoreError::Forbidden(text) if !text.contains("ecret")), "{error:?}");
+}
+
+#[track_caller]
+fn assert_unavailable<T: Debug>(result: Result<T, StoreError>) {
+    let error = result.unwrap_err();
+    assert!(matches!(&error, StoreError::Conflict(text) if text.contains("not available")), "{error:?}");
+}
+
+#[track_caller]
+fn assert_no_secret(value: &impl Debug) {
+    // The fields that are named `secret` are no objects of that group.
+    let text = format!("{value:?}").replace("secret: ", "").replace("Secret(", "");
+    assert!(!text.contains("secret"), "{text}");
+}
+
+impl Fixture {
+    async fn new() -> Fixture {
+        let db = TestDb::fresh().await.unwrap();
+        let store = db.store().await.unwrap();
+        let writer = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
+        store.register(&writer).await.unwrap();
+        let scoped = ScopedStore::new(store.clone(), Scope::All, Scope::All);
+        let mut f = Fixture { db, store, scoped, writer, own: ABSENT, seen: ABSENT, secret: ABSENT };
+        (f.own, f.seen, f.secret) = (f.tenant("own").await, f.tenant("seen").await, f.tenant("secret").await);
+        f.limit(&[f.own.group]);
+        f
+    }
+
+    /// Lets the caller change these groups, and also view Seen.
+    fn limit(&mut self, groups: &[u32]) {
+        let view = Scope::of(groups.iter().copied().chain([self.seen.group]));
+        self.scoped = ScopedStore::new(self.store.clone(), view, Scope::of(groups.iter().copied()));
+    }
+
+    async fn tenant(&self, name: &'static str) -> Tenant {
+        let group = self.admin(&AddGroup { name: name.into(), values: values(&[]) }).await.0;
+        let agent =
+            AddAgent { name: name.into(), values: values(&[("group", name), ("address", "127.0.0.1")]) };
+        let agent = self.admin(&agent).await.0;
+        let module = self.admin(&AddChecks(&[check(name, "port", "")])).await[0].0.id;
+        self.admin(&channel(name, &[("to", &format!("{name}@site.example")), ("group", name)])).await;
+        self.admin(&rule(name, &[("group", name), ("tell", name)])).await;
+        self.admin(&credential(name, name)).await;
+        Tenant { name, group, agent, module }
+    }
+
+    async fn admin<C: Command>(&self, command: &C) -> C::Output {
+        Box::pin(self.store.run_command(&self.writer, command, NOW)).await.unwrap()
+    }
+
+    async fn run<C: Command>(&self, command: &C) -> Result<C::Output, StoreError> {
+        match Box::pin(self.scoped.execute(&self.writer, &context(), command, NOW)).await {
+            Ok(result) => Ok(result.output),
+            Err(CommitError::NotCommitted(error)) => Err(error),
+            Err(other) => panic!("{other}"),
+        }
+    }
+
+    /// Asserts that a command fails for Secret as for a missing object, is forbidden for Seen, and succeeds for Own.
+    async fn assert_scoped<C: Command<Output: Debug>>(&self, command: impl Fn(Tenant) -> C) {
+        let error = async |tenant: Tenant| {
+            let tried = Box::pin(self.scoped.dry_run(&self.writer, &command(tenant), NOW)).await.unwrap_err();
+            let error = self.run(&command(tenant)).await.unwrap_err();
+            assert_eq!(tried.to_string(), format!("nothing was written: {error}"));
+            format!("{error:?}").replace(tenant.name, "NAME").replace(|c: char| c.is_ascii_digit(), "")
+        };
+        assert_eq!(error(self.secret).await, error(ABSENT).await, "{}", C::DESCRIPTION);
+        assert_no_secret(&error(ABSENT).await);
+        assert!(error(self.seen).await.starts_with("Forbidden"), "{}", C::DESCRIPTION);
+        self.run(&command(self.own)).await.unwrap_or_else(|error| panic!("{}: {error}", C::DESCRIPTION));
+    }
+
+    async fn value(&self, sql: &str) -> String {
+        self.db.rows(sql).await.unwrap().join(",")
+    }
+
+    /// Returns the ID that `sql` selects for each tenant, where `NAME` stands for the tenant's name.
+    async fn ids(&self, sql: &str) -> impl Fn(Tenant) -> u32 + use<> {
+        let mut ids = std::collections::HashMap::from([(ABSENT.name, 9999)]);
+        for name in ["own", "seen", "secret"] {
+            ids.insert(name, self.value(&sql.replace("NAME", name)).await.parse().unwrap());
+        }
+        move |tenant| ids[tenant.name]
+    }
+}
+
+#[tokio::test]
+async fn agents_and_modules_are_changed_only_in_the_scope() {
+    let f = Fixture::new().await;
+    f.assert_scoped(|t| set_agent(t.agent, &[("alias", "renamed")])).await;
+    f.assert_scoped(|t| set_module(t.module, &[("description", "new")])).await;
+    f.assert_scoped(|t| RunCheck(t.module)).await;
+    let new = AddAgent { name: "new".into(), values: values(&[]) };
+    let new = f.run(&new).await.unwrap().0;
+    f.assert_scoped(|t| set_agent(new, &[("group", t.name)])).await;
+    f.assert_scoped(|t| set_agent(new, &[("parent", t.name)])).await;
+    f.assert_scoped(|t| CopyChecks { from: t.name.into(), to: "new".into() }).await;
+    f.assert_scoped(|t| CopyChecks { from: "new".into(), to: t.name.into() }).await;
+    f.assert_scoped(|t| AddAgent { name: "other".into(), values: values(&[("group", t.name)]) }).await;
+
+    let bulk = |other: Tenant| {
+        SetModules([f.own, other].map(|t| SettingsUpdate::new(t.module, values(&[("unit", "bulk")]))).into())
+    };
+    let changed = "SELECT id_agent_module FROM tagent_module WHERE unit='bulk'";
+    assert_forbidden(f.run(&bulk(f.seen)).await);
+    assert_eq!(f.value(changed).await, "");
+    f.run(&bulk(f.secret)).await.unwrap();
+    assert_eq!(f.value(changed).await, f.own.module.to_string());
+
+    f.admin(&set_agent(new, &[("parent", "secret")])).await;
+    f.run(&set_agent(new, &[("alias", "child")])).await.unwrap();
+    assert_forbidden(f.run(&set_agent(new, &[("parent", "own")])).await);
+    assert_forbidden(f.run(&set_agent(new, &[("cascade_module", "guess")])).await);
+    assert_eq!(f.value("SELECT id_parent FROM tagent WHERE name='new'").await, f.secret.agent.to_string());
+
+    f.assert_scoped(|t| DeleteModule(t.module)).await;
+    f.assert_scoped(|t| DeleteAgent(t.agent)).await;
+    assert_forbidden(f.run(&SetDelivery(values(&[("sender", "a@site.example")]))).await);
+}
+
+#[tokio::test]
+async fn new_agents_are_created_in_the_callers_group() {
+    let mut f = Fixture::new().await;
+    f.run(&AddChecks(&[check("own", "more", ""), check("host", "port", "")])).await.unwrap();
+    assert_eq!(f.value("SELECT id_group FROM tagent WHERE name='host'").await, f.own.group.to_string());
+    assert_forbidden(f.run(&AddChecks(&[check("seen", "more", "")])).await);
+    assert_unavailable(f.run(&AddChecks(&[check("secret", "port", "")])).await);
+    f.db.execute(
+        "INSERT INTO tagent_pending (name, shard, first_seen, last_seen) VALUES ('waiting', 0, 1, 1)",
+    )
+    .await
+    .unwrap();
+    for name in ["secret", "waiting"] {
+        assert_unavailable(f.run(&AddAgent { name: name.into(), values: values(&[]) }).await);
+    }
+    f.limit(&[f.own.group, f.seen.group]);
+    let ambiguous = f.run(&AddChecks(&[check("another", "port", "")])).await.unwrap_err();
+    assert!(ambiguous.to_string().contains("add the agent first"), "{ambiguous}");
+}
+
+#[tokio::test]
+async fn groups_stay_below_the_callers_own() {
+    let mut f = Fixture::new().await;
+    let set = |group: &str, list: &[(&str, &str)]| SetGroup { group: group.into(), values: values(list) };
+    f.assert_scoped(|t| AddGroup { name: "sub".into(), values: values(&[("parent", t.name)]) }).await;
+    f.assert_scoped(|t| set(t.name, &[("description", "new")])).await;
+    assert_unavailable(f.run(&AddGroup { name: "SECRET".into(), values: values(&[]) }).await);
+    let sub = f.value("SELECT id_group FROM tgroup WHERE name='sub'").await.parse().unwrap();
+    let leaf = f.run(&AddGroup { name: "leaf".into(), values: values(&[]) }).await.unwrap().0;
+    f.limit(&[f.own.group, sub, leaf]);
+    f.run(&set("leaf", &[("parent", "sub")])).await.unwrap();
+    f.assert_scoped(|t| set("leaf", &[("parent", t.name)])).await;
+    assert_forbidden(f.run(&set("leaf", &[("parent", "")])).await);
+    assert_forbidden(f.run(&DeleteGroup("own".into())).await);
+
+    f.run(&channel("owned", &[("to", "a@site.example"), ("group", "leaf")])).await.unwrap();
+    f.run(&credential("owned", "leaf")).await.unwrap();
+    let refused = f.run(&DeleteGroup("leaf".into())).await.unwrap_err().to_string();
+    assert!(refused.contains("channel owned, credential owned"), "{refused}");
+    f.run(&DeleteGroup("sub".into())).await.unwrap();
+    // An earlier release deletes a group without regard to what it owns.
+    f.db.execute("DELETE FROM tgroup WHERE name='leaf'").await.unwrap();
+    f.limit(&[f.own.group]);
+    assert!(f.scoped.channels().await.unwrap().iter().all(|channel| channel.name != "owned"));
+}
+
+#[tokio::test]
+async fn problems_events_and_downtimes_are_handled_only_in_the_scope() {
+    let f = Fixture::new().await;
+    let states = "REPLACE INTO tmodule_state (id_agent_module, id_agent, status) SELECT id_agent_module, id_agent, 1 FROM tagent_module";
+    f.db.execute(states).await.unwrap();
+    let acknowledge = |t: Tenant| Acknowledge { modules: vec![t.module], ..Acknowledge::default() };
+    f.assert_scoped(acknowledge).await;
+    f.assert_scoped(|t| Unacknowledge(vec![t.module])).await;
+    for tenant in [f.own, f.seen, f.secret] {
+        f.admin(&acknowledge(tenant)).await;
+        f.admin(&AddDowntime {
+            reason: tenant.name.into(),
+            cron: "* * * * *".into(),
+            ..downtime(tenant.name)
+        })
+        .await;
+    }
+    let event =
+        f.ids("SELECT MAX(id_event) FROM tevent JOIN tgroup g USING (id_group) WHERE g.name='NAME'").await;
+    f.assert_scoped(|t| UpdateEvents {
+        ids: vec![event(t).into()],
+        note: "seen".into(),
+        ..UpdateEvents::default()
+    })
+    .await;
+
+    let id = f.ids("SELECT id FROM tplanned_downtime WHERE name='NAME'").await;
+    f.assert_scoped(|t| downtime(t.name)).await;
+    f.assert_scoped(|t| SetDowntime { id: id(t), modules: Some("*".into()), ..SetDowntime::default() }).await;
+    let move_to =
+        |group: &str| SetDowntime { id: id(f.own), group: Some(group.into()), ..SetDowntime::default() };
+    f.assert_scoped(|t| move_to(t.name)).await;
+    assert_forbidden(f.run(&move_to("")).await);
+    f.assert_scoped(|t| EndOccurrence(id(t))).await;
+    f.assert_scoped(|t| EndDowntime(id(t))).await;
+    let implicit = f.run(&downtime("")).await.unwrap();
+    let group = f.value(&format!("SELECT id_group FROM tplanned_downtime WHERE id={implicit}")).await;
+    assert_eq!(group, f.own.group.to_string());
+
+    f.admin(&AddDowntime { agents: "own, secret".into(), reason: "secret".into(), ..downtime("") }).await;
+    let agent = f.store.agent("own", NOW).await.unwrap().unwrap().agent;
+    let downtimes = f.scoped.downtimes_of(&agent, Some("port")).await.unwrap();
+    assert_eq!(downtimes.iter().filter(|one| one.id == 0).count(), 1);
+    assert_no_secret(&(downtimes, f.scoped.alerting(None).await.unwrap()));
+    assert_eq!(f.scoped.scope_coverage(&alert::Scope::default()).await.unwrap().examples, ["own", "seen"]);
+}
+
+#[tokio::test]
+async fn undo_stays_in_the_scope() {
+    let f = Fixture::new().await;
+    let entry = async |command: SetAgents| {
+        f.store.execute(&f.writer, &context(), &command, NOW).await.unwrap().audit_id.unwrap()
+    };
+    let mut ids = std::collections::HashMap::from([(ABSENT.name, 9999)]);
+    for tenant in [f.own, f.seen, f.secret] {
+        ids.insert(tenant.name, entry(set_agent(tenant.agent, &[("alias", "renamed")])).await);
+    }
+    f.assert_scoped(|t| Undo(ids[t.name])).await;
+    let moved = entry(set_agent(f.secret.agent, &[("group", "own")])).await;
+    let refused = f.run(&Undo(moved)).await.unwrap_err();
+    assert_eq!(refused.to_string(), format!("there is no audit log entry {moved}"));
+}
+
+#[tokio::test]
+async fn rules_and_compound_alerts_cannot_reach_other_groups() {
+    let f = Fixture::new().await;
+    f.assert_scoped(|t| rule("new", &[("group", t.name), ("tell", "own")])).await;
+    f.assert_scoped(|t| rule("new", &[("tell", t.name)])).await;
+    assert_forbidden(f.run(&rule("new", &[("group", "")])).await);
+    assert_forbidden(f.run(&rule("seen", &[("tell", "own")])).await);
+    assert_unavailable(f.run(&rule("secret", &[("tell", "own")])).await);
+    f.run(&CreateOnly(rule("implicit", &[("tell", "own")]))).await.unwrap();
+    assert_eq!(
+        f.value("SELECT id_group FROM talert_templates WHERE name='implicit'").await,
+        f.own.group.to_string()
+    );
+
+    f.admin(&rule("new", &[("tell", "own, secret")])).await;
+    f.run(&rule("new", &[("when", "warning")])).await.unwrap();
+    let stored =
+        f.store.rules().await.unwrap().into_iter().find(|one| one.rule.template.name == "new").unwrap();
+    assert_eq!(stored.recipients.len(), 2);
+
+    f.admin(&rule("global", &[("agents", "own, secret"), ("description", "secret"), ("tell", "secret")]))
+        .await;
+    let mode = |module, rule: &str| SetAlertMode { module, rule: rule.into(), mode: AlertMode::Disabled };
+    let force = |module, rule: &str| ForceAlert { module, rule: rule.into(), now_ms: NOW * 1000 };
+    assert_forbidden(f.run(&force(f.own.module, "global")).await);
+    f.run(&mode(f.own.module, "global")).await.unwrap();
+    assert!(f.run(&mode(f.own.module, "secret")).await.unwrap_err().is_not_found());
+    f.assert_scoped(|t| force(t.module, t.name)).await;
+    f.assert_scoped(|t| mode(t.module, t.name)).await;
+    let alerts = f.scoped.module_alerts(&f.store.module(f.own.module).await.unwrap().unwrap()).await.unwrap();
+    assert!(alerts.iter().any(|alert| alert.rule.template.name == "global"));
+    assert_no_secret(&(alerts, f.scoped.rules().await.unwrap()));
+    f.assert_scoped(|t| DeleteRule(t.name.into())).await;
+
+    let compound = |name: &str, agent: &str, other: &str| PutCompound {
+        name: name.into(),
+        values: values(&[("agent", agent), ("when", &format!("port or port on {other}"))]),
+    };
+    f.run(&AddChecks(&[check("second", "port", "")])).await.unwrap();
+    f.assert_scoped(|t| compound("a", t.name, "second")).await;
+    f.assert_scoped(|t| compound("b", "second", t.name)).await;
+    for tenant in [f.own, f.seen, f.secret] {
+        f.admin(&compound(tenant.name, "second", tenant.name)).await;
+    }
+    assert_no_secret(&f.scoped.compounds().await.unwrap());
+    assert_unavailable(f.run(&compound("secret", "second", "own")).await);
+    assert_forbidden(f.run(&compound("seen", "second", "own")).await);
+    f.assert_scoped(|t| DeleteCompound(t.name.into())).await;
+}
+
+#[tokio::test]
+async fn channels_cannot_redirect_other_groups_notifications() {
+    let f = Fixture::new().await;
+    let retarget = |name: &str| channel(name, &[("to", "thief@site.example")]);
+    f.admin(&channel("shared", &[("to", "secret@site.example")])).await;
+    f.run(&rule("own", &[("tell", "own, shared")])).await.unwrap();
+    assert_forbidden(f.run(&retarget("shared")).await);
+    assert_forbidden(f.run(&retarget("seen")).await);
+    assert_unavailable(f.run(&retarget("secret")).await);
+    assert_forbidden(f.run(&channel("own", &[("group", "")])).await);
+    for to in ["command: page", "sms: +491701234567 via page"] {
+        assert_forbidden(f.run(&channel("program", &[("to", to)])).await);
+    }
+    f.assert_scoped(|t| channel("new", &[("to", "a@site.example"), ("group", t.name)])).await;
+    f.assert_scoped(|t| channel("new", &[("otherwise", t.name)])).await;
+    f.assert_scoped(|t| TestChannels { channel: t.name.into(), now_ms: NOW * 1000 }).await;
+    let all = TestChannels { channel: String::new(), now_ms: NOW * 1000 + 1 };
+    assert_eq!(f.run(&all).await.unwrap(), ["new", "own"]);
+    let rotation = |member: &str| SaveRotation {
+        name: "duty".into(),
+        target: format!("daily: {member}"),
+        is_new: true,
+        group: String::new(),
+    };
+    f.assert_scoped(|t| rotation(t.name)).await;
+    let cover = |rotation: &str, channel: &str| AddOverride {
+        rotation: rotation.into(),
+        channel: channel.into(),
+        start: NOW,
+        end: NOW + 60,
+        ..AddOverride::default()
+    };
+    f.assert_scoped(|t| cover("duty", t.name)).await;
+    f.admin(&channel("everybody", &[("to", "daily: secret, shared")])).await;
+    assert_forbidden(f.run(&cover("everybody", "new")).await);
+    assert_forbidden(f.run(&DeleteOverride(f.admin(&cover("everybody", "shared")).await)).await);
+
+    let edit_scope = Scope::of([f.own.group]);
+    let targets = async || {
+        let channels = f.scoped.channels_for_editor(&edit_scope, NOW).await.unwrap();
+        assert_no_secret(&channels);
+        channels.into_iter().filter(|one| !one.is_target_hidden()).map(|one| one.name).collect::<Vec<_>>()
+    };
+    assert_eq!(targets().await, ["duty", "new", "own"]);
+    // Secret's rule now reaches New directly, and Own as its fallback.
+    f.admin(&rule("secret", &[("tell", "new")])).await;
+    assert_eq!(targets().await, ["duty"]);
+    assert_forbidden(f.run(&retarget("own")).await);
+    assert_forbidden(f.run(&DeleteChannel("new".into())).await);
+    f.admin(&ForceAlert { module: f.secret.module, rule: "secret".into(), now_ms: NOW * 1000 }).await;
+    f.admin(&rule("secret", &[("tell", "secret")])).await;
+    assert_forbidden(f.run(&retarget("new")).await);
+    f.db.execute("UPDATE tmessage SET state='dropped'").await.unwrap();
+    f.run(&retarget("new")).await.unwrap();
+    f.run(&DeleteChannel("new".into())).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_notification_log_has_only_the_scopes_entries() {
+    let f = Fixture::new().await;
+    f.admin(&channel("shared", &[("to", "secret@site.example")])).await;
+    f.admin(&rule("global", &[("tell", "shared, secret")])).await;
+    for tenant in [f.own, f.seen, f.secret] {
+        for rule in [tenant.name, "global"] {
+            f.admin(&ForceAlert { module: tenant.module, rule: rule.into(), now_ms: NOW * 1000 }).await;
+        }
+    }
+    f.admin(&TestChannels { channel: String::new(), now_ms: NOW * 1000 }).await;
+    f.db.execute("DELETE FROM tmessage WHERE kind='recovered'").await.unwrap();
+    let fail = "UPDATE tmessage m JOIN talert_actions a ON a.id=m.id_alert_action \
+        SET m.state='failed', m.result=IF(a.name='shared', 'secret@site.example refused', 'refused')";
+    f.db.execute(fail).await.unwrap();
+    let query = NotificationLogQuery { limit: 99, ..NotificationLogQuery::default() };
+    let (rows, total) = f.scoped.notification_log(&query).await.unwrap();
+    // For Own and Seen: a trigger through their own channel, one through Shared, and a test.
+    assert_eq!((rows.len(), total), (6, 6));
+    let filter = NotificationFilter { limit: 99, ..NotificationFilter::default() };
+    let of_modules = NotificationFilter { modules: vec![f.own.module, f.secret.module], ..filter.clone() };
+    assert_eq!(f.scoped.notifications(&filter).await.unwrap().len(), 6);
+    assert_eq!(f.scoped.notifications(&of_modules).await.unwrap().len(), 2);
+    let undelivered = f.scoped.undelivered(NOW).await.unwrap();
+    assert_eq!(undelivered.iter().map(|one| one.count).sum::<i64>(), 6);
+    assert_no_secret(&(rows, undelivered));
+    let search = NotificationLogQuery { search: "secret".into(), ..query };
+    assert_eq!(f.scoped.notification_log(&search).await.unwrap().1, 0);
+    let channel_id = f.ids("SELECT id FROM talert_actions WHERE name='NAME'").await;
+    assert!(f.scoped.latest_test(channel_id(f.own), false).await.unwrap().is_some());
+    assert!(f.scoped.latest_test(channel_id(f.secret), false).await.unwrap().is_none());
+    let sql = "SELECT MIN(m.id) FROM tmessage m JOIN talert_actions a ON a.id=m.id_alert_action WHERE a.name='NAME'";
+    let id = f.ids(sql).await;
+    f.assert_scoped(|t| ReviewNotification::Resend(id(t).into(), NOW * 1000)).await;
+}
+
+#[tokio::test]
+async fn only_own_credentials_can_be_sent_anywhere() {
+    let f = Fixture::new().await;
+    let reference = |name: &str| format!("${{credential:{name}}}");
+    let describe =
+        |name: &str| SaveCredential::new(name, values(&[("description", "new")]), SaveMode::Change);
+    f.admin(&credential("unowned", "")).await;
+    f.assert_scoped(|t| set_module(f.own.module, &[("send", &reference(t.name))])).await;
+    f.assert_scoped(|t| describe(t.name)).await;
+    f.assert_scoped(|t| credential("new", t.name)).await;
+    assert_unavailable(f.run(&credential("secret", "own")).await);
+    let listed = f.scoped.credentials().await.unwrap();
+    assert_eq!(
+        listed.iter().map(|row| row.credential.name.as_str()).collect::<Vec<_>>(),
+        ["new", "own", "seen"]
+    );
+    for (name, is_usable) in [("own", true), ("seen", false), ("secret", false), ("unowned", false)] {
+        let new = check("own", name, &reference(name));
+        let check = new.module.check.clone().unwrap();
+        let resolved = f.scoped.credentials_of(&check).await.unwrap().resolve(&check, "127.0.0.1");
+        assert_eq!(!resolved.send.is_empty(), is_usable, "{name}");
+        assert_eq!(f.run(&AddChecks(&[new])).await.is_ok(), is_usable, "{name}");
+    }
+
+    f.run(&set_agent(f.own.agent, &[("address", "127.0.0.2")])).await.unwrap();
+    let module = f.admin(&AddChecks(&[check("own", "login", &reference("unowned"))])).await[0].0.id;
+    assert_forbidden(f.run(&set_agent(f.own.agent, &[("address", "127.0.0.3")])).await);
+    for change in [("target", "127.0.0.3"), ("port", "2")] {
+        let refused = f.run(&set_module(module, &[change])).await.unwrap_err();
+        assert!(refused.to_string().contains("there is no credential"), "{refused}");
+    }
+    f.run(&set_module(module, &[("disabled", "yes")])).await.unwrap();
+
+    f.admin(&AddChecks(&[check("secret", "login", &reference("new"))])).await;
+    assert_forbidden(f.run(&describe("new")).await);
+    assert_forbidden(f.run(&DeleteCredential("new".into())).await);
+    assert_no_secret(&f.scoped.credentials().await.unwrap());
+    f.run(&DeleteAgent(f.own.agent)).await.unwrap();
+    f.assert_scoped(|t| DeleteCredential(t.name.into())).await;
+}
+
+#[tokio::test]
+async fn enrollment_and_remote_configurations_follow_their_group() {
+    let f = Fixture::new().await;
+    let save = |agent: &str, collection: Option<&str>| SaveAgentConfig {
+        agent: agent.into(),
+        text: format!("# {collection:?}"),
+        collections: collection.into_iter().map(str::to_owned).collect(),
+        is_stock: true,
+        base_version: None,
+        author: "kim".into(),
+        comment: String::new(),
+    };
+    f.assert_scoped(|t| save(t.name, None)).await;
+    assert_forbidden(f.run(&save("own", Some("plugins"))).await);
+    f.assert_scoped(|t| EnableAgentConfig { agent: t.name.into(), is_enabled: false }).await;
+    assert_eq!(f.scoped.agent_config_versions("own").await.unwrap().len(), 1);
+    assert!(f.scoped.agent_config_text("secret", 1).await.unwrap_err().is_not_found());
+
+    let tokens = "INSERT INTO tenrollment_token (token_hash, description, id_group, name_pattern, max_uses, created_by, \
+        created_at, expires_at) SELECT SHA2(name, 256), name, id_group, '', 1, 'kim', 1, 1 FROM tagent";
+    // The agent's current group counts, not the one into which it was enrolled.
+    let identities = format!(
+        "INSERT INTO tagent_identity (agent_name, public_key, encryption_key, id_group, id_token, enrolled_at, \
+         certificate_expires, version, platform, last_check_in) \
+         SELECT name, UNHEX(SHA2(name, 256)), UNHEX(SHA2(name, 256)), {}, 1, 1, 1, '', '', 1 FROM tagent",
+        f.own.group
+    );
+    f.db.execute(tokens).await.unwrap();
+    f.db.execute(&identities).await.unwrap();
+    let (rows, total) =
+        f.scoped.identity_list(&IdentityFilter { limit: 9, ..IdentityFilter::default() }).await.unwrap();
+    let tokens = f.scoped.enrollment_tokens().await.unwrap();
+    assert_eq!((rows.len(), total, tokens.len()), (2, 2, 2));
+    assert!(f.scoped.identity("own").await.unwrap().is_some());
+    assert_no_secret(&(rows, tokens, f.scoped.identity("secret").await.unwrap()));
+    let id = f.ids("SELECT id FROM tenrollment_token WHERE description='NAME'").await;
+    f.assert_scoped(|t| RevokeToken(id(t))).await;
+    f.assert_scoped(|t| RevokeIdentity(t.name.into())).await;
+    f.assert_scoped(|t| DeleteIdentity(t.name.into())).await;
+}
