@@ -1,6 +1,7 @@
 //! Console users, their passwords and their sessions.
 
 use crate::SecretString;
+use crate::access::Grant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +13,12 @@ pub struct User {
     pub name: String,
     /// Display name.
     pub full_name: String,
-    /// `reader` or `admin`.
+    /// `admin` if the user has every permission in all groups, and otherwise `reader`.
     pub role: String,
+    /// The user's roles.
+    pub grants: Vec<Grant>,
+    /// The identity provider through which the user signs in; empty = a local user.
+    pub provider: String,
     /// Time of the last sign-in, in Unix seconds; 0 = never.
     pub last_sign_in: i64,
     /// The time zone in which the console shows times; empty = the browser's zone. Viewers see only their own.
@@ -26,10 +31,12 @@ pub struct User {
 pub struct AddUserRequest {
     /// User name.
     pub name: String,
-    /// viewer (or reader) = read-only access, the default; admin = full access.
+    /// viewer (or reader; the default), operator, administrator (or admin), a custom role, or none for no access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "String", extend("enum" = ["viewer", "reader", "admin"]))]
     pub role: Option<String>,
+    /// The group in which the role applies, with its subgroups. If omitted, all groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// Display name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub full_name: String,
@@ -55,10 +62,12 @@ pub struct AddedUser {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetUserRequest {
-    /// viewer (or reader) = read-only access; admin = full access.
+    /// The role that replaces all of the user's manual grants: a preset, a custom role, or none for no access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "String", extend("enum" = ["viewer", "reader", "admin"]))]
     pub role: Option<String>,
+    /// The group in which the role applies, with its subgroups. If omitted, all groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// IANA name, such as Europe/Madrid; empty = the browser's zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,

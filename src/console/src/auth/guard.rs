@@ -2,7 +2,8 @@
 //! are audited.
 
 use super::security_log::{self, SecurityEvent};
-use super::{Caller, Principal};
+use super::sign_in::redirect;
+use super::{Caller, Principal, read_only};
 use crate::app::App;
 use crate::feature::FormActions;
 use crate::http::error::ApiError;
@@ -19,7 +20,11 @@ use axum::middleware;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
+use elpis_access::Permission;
 use std::sync::Arc;
+
+/// The page that tells a user without a role how to get one.
+const OWN_ACCESS_PATH: &str = "/account/access";
 
 #[derive(Clone)]
 struct GuardState {
@@ -43,7 +48,7 @@ pub(crate) fn require_permission(
 }
 
 async fn authorize(State(guard): State<GuardState>, request: Request, next: Next) -> Response {
-    let Some(principal) = request.extensions().get::<Principal>().cloned() else {
+    let Some(mut principal) = request.extensions().get::<Principal>().cloned() else {
         return ApiError::new(
             StatusCode::UNAUTHORIZED,
             "authentication required; sign in with POST /sign-in",
@@ -55,12 +60,19 @@ async fn authorize(State(guard): State<GuardState>, request: Request, next: Next
         Ok(selected) => selected,
         Err(error) => return error_response(uri.path(), error),
     };
+    let is_granted = Caller { principal: principal.clone(), operation }.may(operation);
+    if let Err(error) = read_only::restrict(&guard.app, &mut principal).await {
+        return error_response(uri.path(), error);
+    }
     let caller = Caller { principal, operation };
     if caller.may(operation) {
         request.extensions_mut().insert(caller);
-        return request_limits::run(operation, request, next).await;
+        return request_limits::run(&guard.app, operation, request, next).await;
     }
-    let error = denial(&caller);
+    if uri.path() == "/" && request.method() == Method::GET {
+        return redirect(OWN_ACCESS_PATH);
+    }
+    let error = if is_granted { read_only_denial(&guard.app, operation) } else { denial(&caller) };
     if request.method() != Method::GET {
         audit_denial(&guard.app, &caller, &error.message).await;
     }
@@ -91,20 +103,50 @@ async fn select_operation(
 
 /// Returns the error for a caller who lacks the operation's permission.
 pub(super) fn denial(caller: &Caller) -> ApiError {
-    let (name, operation) = (caller.name(), caller.operation.name);
-    let advice = match caller.principal.auth_method {
-        "command" => "Run the command as root (sudo), without --read-only".to_owned(),
-        _ => format!(
-            "Ask an administrator to run it, or to grant access with `elpis user set {name} --role admin`"
+    let (name, operation, permission) = (caller.name(), caller.operation.name, caller.operation.permission);
+    if caller.principal.token.is_some() && !caller.operation.accepts_tokens() {
+        let text = format!(
+            "Permission denied for {operation}: no API token may do this. Sign in, or run the command as root on a node"
+        );
+        return ApiError::new(StatusCode::FORBIDDEN, text);
+    }
+    let held = || Permission::GRANTABLE.into_iter().filter(|one| caller.access().has(*one));
+    let state = match held().count() {
+        0 => "has no role",
+        _ if !permission.is_read_only() && held().all(Permission::is_read_only) => "has read-only access",
+        _ => "does not have it",
+    };
+    let advice = match (&caller.principal.token, caller.principal.auth_method) {
+        (_, "command") => "Run the command as root (sudo), without --read-only".to_owned(),
+        (Some(_), _) => "Use a token whose role and user both have it".to_owned(),
+        (None, _) => format!(
+            "Ask an administrator for a role that has it: `elpis user grant {name} --role ROLE{}`",
+            if permission.is_cluster_wide() { "" } else { " --group GROUP" }
         ),
     };
-    let text = format!("Permission denied for {operation}: {name} has read-only access. {advice}");
+    let place = if permission.is_cluster_wide() { " in all groups" } else { "" };
+    let text = format!(
+        "Permission denied for {operation}: it needs the permission {}{place}, and {} {state}. {advice}",
+        permission.name(),
+        caller.principal.label()
+    );
+    ApiError::new(StatusCode::FORBIDDEN, text)
+}
+
+/// Returns the error for an operation that only the read-only setting of this node prevents.
+fn read_only_denial(app: &App, operation: &Operation) -> ApiError {
+    let text = format!(
+        "Permission denied for {}: the console of node {} is read-only. Use the console of another node, or run the \
+         command as root on a node",
+        operation.name,
+        app.link.welcome().name
+    );
     ApiError::new(StatusCode::FORBIDDEN, text)
 }
 
 async fn audit_denial(app: &App, caller: &Caller, summary: &str) {
-    let (Principal { name: user, auth_method: source, address, .. }, operation) =
-        (&caller.principal, caller.operation.name);
+    let Principal { auth_method: source, address, .. } = &caller.principal;
+    let (user, operation) = (&caller.principal.label(), caller.operation.name);
     tracing::warn!(%user, operation, "permission denied");
     security_log::record(app, SecurityEvent { user, source, address, operation, is_refused: true, summary })
         .await;
@@ -113,7 +155,6 @@ async fn audit_denial(app: &App, caller: &Caller, summary: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_access::Permission;
 
     static SET: Operation = Operation::without_api("user set", Permission::ManageUsers);
     static DELETE: Operation = Operation::without_api("user delete", Permission::ManageUsers);

@@ -5,13 +5,12 @@ use super::sign_in::{ADMIN_USER, PasswordOrigin, hash_password, verify_password}
 use super::{Caller, secrets};
 use crate::app::App;
 use crate::http::error::ApiError;
+use elpis_access::{PasswordPolicy, Permission};
 use elpis_node_api::atomic_file;
 use elpis_store::SetPassword;
+use elpis_store::access::ManageUser;
 use std::time::Duration;
 
-/// Minimum length of a new password, in characters. Length matters most, so there are no complexity rules.
-const MIN_PASSWORD_CHARS: usize = 12;
-const MAX_PASSWORD_CHARS: usize = 128;
 /// Interval between comparisons of the initial password file with the stored hash.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -25,24 +24,27 @@ pub(crate) fn is_allowed_before_change(path: &str) -> bool {
     matches!(path, "/account" | "/sign-out" | "/api/v1/session" | "/api/v1/password")
 }
 
-/// Returns the reason why a new password is unacceptable, if any.
-pub(crate) fn validation_error(new: &str, user: &str) -> Option<String> {
-    let length = new.chars().count();
-    match () {
-        () if length < MIN_PASSWORD_CHARS => Some(format!(
-            "The new password has {length} characters, but at least {MIN_PASSWORD_CHARS} are required."
-        )),
-        () if length > MAX_PASSWORD_CHARS => {
-            Some(format!("The new password must not have more than {MAX_PASSWORD_CHARS} characters."))
-        }
-        () if new.trim() != new => Some("The new password must not begin or end with a space.".to_owned()),
-        () if new.to_lowercase().contains(&user.to_lowercase()) => {
-            Some("The new password must not contain the user name.".to_owned())
-        }
-        () => None,
-    }
+/// Returns the password policy.
+pub(crate) async fn policy(app: &App) -> Result<PasswordPolicy, ApiError> {
+    Ok(app.db.store()?.password_policy().await?)
 }
 
+/// Fails unless the policy, including its history, allows `user` to choose this password.
+async fn check_new_password(app: &App, user: &str, new: &str) -> Result<(), ApiError> {
+    let policy = policy(app).await?;
+    if let Some(why) = policy.violation(new, user) {
+        return Err(ApiError::bad_request(why));
+    }
+    for hash in app.db.store()?.recent_passwords(user, &policy).await? {
+        if verify_password(app, new, hash.expose()).await? {
+            return Err(ApiError::bad_request("The new password was used recently. Choose a different one."));
+        }
+    }
+    Ok(())
+}
+
+/// Changes a password, and ends the user's sessions except `keep_session`. The caller must have proved the right to do
+/// so first, because the history check reveals earlier passwords.
 pub(crate) async fn set_password(
     app: &App,
     caller: &Caller,
@@ -51,19 +53,30 @@ pub(crate) async fn set_password(
     origin: PasswordOrigin,
     keep_session: Option<[u8; 32]>,
 ) -> Result<(), ApiError> {
+    if origin == PasswordOrigin::Chosen {
+        check_new_password(app, user, &new).await?;
+    }
     let password = hash_password(app, new, origin).await?;
-    caller.execute(app, &SetPassword { user: user.to_owned(), password, keep_session }).await?;
+    let command = SetPassword { user: user.to_owned(), password, keep_session };
+    if caller.operation.permission == Permission::ChangeOwn && caller.name() == user {
+        caller.execute(app, &command).await?;
+    } else {
+        caller
+            .execute(app, &ManageUser { actor: caller.access().clone(), user: user.to_owned(), command })
+            .await?;
+    }
     app.sessions.evict_user_except(user, keep_session.as_ref());
     Ok(())
 }
 
 /// Validates and returns the given password, or generates one if none was given.
 pub(crate) fn given_or_generated(
+    policy: &PasswordPolicy,
     given: Option<String>,
     user: &str,
 ) -> Result<(String, PasswordOrigin), ApiError> {
     match given {
-        Some(given) => match validation_error(&given, user) {
+        Some(given) => match policy.violation(&given, user) {
             Some(why) => Err(ApiError::bad_request(why)),
             None => Ok((given, PasswordOrigin::Chosen)),
         },
@@ -117,24 +130,4 @@ async fn is_current_password(
     let is_valid = verify_password(app, initial, stored).await?;
     *checked_hash = Some(stored.to_owned());
     Ok(is_valid)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rejects_invalid_passwords_with_reason() {
-        for (new, why) in [
-            ("short", "5 characters"),
-            ("pass word 12", ""),
-            (" correct horse", "space"),
-            ("the Admin's own", "user name"),
-            (&"x".repeat(MAX_PASSWORD_CHARS + 1), "more than"),
-            (&"ü".repeat(MIN_PASSWORD_CHARS), ""),
-        ] {
-            let error = validation_error(new, "admin").unwrap_or_default();
-            assert_eq!((error.is_empty(), error.contains(why)), (why.is_empty(), true), "{new}: {error}");
-        }
-    }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Plan {
     pub(crate) inventory: Config,
     /// The time zone that the file sets for the cluster.
     pub(crate) zone: Option<TimeZone>,
+    /// The password policy that the file sets.
+    pub(crate) password_policy: Option<elpis_access::PasswordPolicy>,
     pub(crate) steps: Vec<ConfigStep>,
     /// Steps that refer to objects of later sections.
     pub(crate) late_steps: Vec<ConfigStep>,
@@ -67,6 +69,7 @@ impl Plan {
             remaining: sections,
             inventory: Config::default(),
             zone: None,
+            password_policy: None,
             steps: Vec::new(),
             late_steps: Vec::new(),
             follow_ups: Vec::new(),

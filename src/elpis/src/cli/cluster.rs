@@ -112,44 +112,6 @@ pub(crate) enum AddressAction {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum User {
-    /// List console users
-    List(PageOptions),
-    /// Add a user. By default a password is generated and printed; it must be changed at the first sign-in
-    Add {
-        name: String,
-        /// A viewer has read-only access; an admin can change everything
-        #[arg(long, default_value = "viewer", value_parser = super::compat::role_parser())]
-        role: String,
-        /// Read the initial password from FILE ("-" for standard input)
-        #[arg(long, value_name = "FILE")]
-        password_file: Option<PathBuf>,
-    },
-    /// Change a user's role or time zone
-    #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
-    Set {
-        name: String,
-        /// A viewer has read-only access; an admin can change everything
-        #[arg(long, group = "change", value_parser = super::compat::role_parser())]
-        role: Option<String>,
-        /// The zone in which the console shows times, such as Europe/Madrid; "" selects the browser's zone
-        #[arg(long, group = "change", value_name = "ZONE")]
-        timezone: Option<String>,
-    },
-    /// Delete a user and end all of the user's sessions
-    Delete { name: String },
-    /// Reset a password and end all of the user's sessions. By default a password is generated and printed;
-    /// it must be changed at the next sign-in
-    ResetPassword {
-        #[arg(default_value = "admin")]
-        name: String,
-        /// Read the new password from FILE ("-" for standard input)
-        #[arg(long, value_name = "FILE")]
-        password_file: Option<PathBuf>,
-    },
-}
-
-#[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
     /// Create a single-node cluster. The nodes run their own database unless you specify an external one
     // clap requires the arguments of a flattened group even if the group itself is optional.

@@ -73,9 +73,27 @@ impl From<ReleasedAlertList> for Alert {
     }
 }
 
-/// Returns the parser of `--role`, which also accepts `reader`, the released name of `viewer`.
-pub(super) fn role_parser() -> clap::builder::PossibleValuesParser {
-    use clap::builder::PossibleValue;
-    [PossibleValue::new("viewer"), PossibleValue::new("admin"), PossibleValue::new("reader").hide(true)]
-        .into()
+/// The parser of `--role`. It accepts any name, because roles can be added, and suggests the presets. `reader` and
+/// `admin` are the released names of two of them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RoleParser;
+
+impl clap::builder::TypedValueParser for RoleParser {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        argument: Option<&clap::Arg>,
+        value: &std::ffi::OsStr,
+    ) -> Result<String, clap::Error> {
+        clap::builder::NonEmptyStringValueParser::new().parse_ref(command, argument, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = clap::builder::PossibleValue> + '_>> {
+        use clap::builder::PossibleValue;
+        let current = ["viewer", "operator", "administrator", "none"].map(PossibleValue::new);
+        let released = ["reader", "admin"].map(|name| PossibleValue::new(name).hide(true));
+        Some(Box::new(current.into_iter().chain(released)))
+    }
 }

@@ -25,6 +25,7 @@ const SFTP_KEY: &str = "sftp_key";
 statements! {
     AGENTS_PASSWORD = "SELECT value FROM tconfig WHERE token='agents_password'";
     AGENTS_CA = "SELECT value FROM tconfig WHERE token='agents_ca'";
+    READ_ONLY_CONSOLES = "SELECT value FROM tconfig WHERE token='read_only_consoles'";
     GRAPH_RES = "SELECT value FROM tconfig WHERE token='graph_res'";
     BACKUPS = "SELECT token, value FROM tconfig WHERE token IN ('backup_folder', 'backup_hours', 'backup_key', \
         's3_endpoint', 's3_region', 's3_access_key', 'sftp_host_key')";
@@ -52,6 +53,8 @@ pub struct GeneralSettings {
     pub sftp_key: Secret,
     /// Graph resolution. A graph has 50 points for each unit.
     pub graph_resolution: u32,
+    /// The names of the nodes whose consoles accept no changes over the network.
+    pub read_only_consoles: Vec<String>,
 }
 
 const DEFAULT_GRAPH_RESOLUTION: u32 = 3;
@@ -336,6 +339,15 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
         "From 1 to 20; a graph has 50 times this many points",
         |g| g.graph_resolution
     ),
+    setting!(
+        "read_only_consoles",
+        "Read-only consoles",
+        FieldType::Text,
+        "Nodes whose console and API accept no changes over the network, separated by commas. Commands run on the \
+         node itself still work; empty = none",
+        |g| g.read_only_consoles.join(", "),
+        |g, input| g.read_only_consoles = split_node_names(&parse_line(input, 1000)?)
+    ),
     text!("text_going_up_critical", "Event text: critical", text_critical),
     text!("text_going_up_warning", "Event text: normal to warning", text_up_warning),
     text!("text_going_down_warning", "Event text: critical to warning", text_down_warning),
@@ -429,7 +441,18 @@ async fn read(c: &mut MySqlConnection) -> Result<GeneralSettings, sqlx::Error> {
         s3_secret_key: Secret::new(codec.decrypt(c, &DELIVERY, S3_SECRET_KEY, s3_secret_key).await?),
         sftp_key: Secret::new(codec.decrypt(c, &DELIVERY, SFTP_KEY, sftp_key).await?),
         graph_resolution: graph_resolution(c).await?,
+        read_only_consoles: read_only_consoles(c).await?,
     })
+}
+
+/// Splits a list of node names that are separated by commas or spaces.
+pub fn split_node_names(text: &str) -> Vec<String> {
+    text.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+async fn read_only_consoles(c: &mut MySqlConnection) -> Result<Vec<String>, sqlx::Error> {
+    let stored: Option<String> = sqlx::query_scalar(READ_ONLY_CONSOLES).fetch_optional(&mut *c).await?;
+    Ok(split_node_names(&stored.unwrap_or_default()))
 }
 
 async fn graph_resolution(c: &mut MySqlConnection) -> Result<u32, sqlx::Error> {
@@ -466,6 +489,12 @@ impl Store {
     pub async fn graph_points(&self) -> Result<u32, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the graph resolution", |c| Ok(POINTS_PER_RESOLUTION * graph_resolution(c).await?))
+    }
+
+    /// Returns the names of the nodes whose consoles are read-only.
+    pub async fn read_only_consoles(&self) -> Result<Vec<String>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the read-only consoles", |c| Ok(read_only_consoles(c).await?))
     }
 
     /// Returns the backup settings.

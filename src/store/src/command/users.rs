@@ -1,125 +1,122 @@
 //! Commands that add, change and delete console users.
 
-use super::{Applied, AuditAction, AuditChange, Command};
+use super::{Applied, AuditAction, AuditChange, Command, GroupTargets};
+use crate::access::{self, NamedGrant, passwords};
 use crate::batch::TxAbort;
-use crate::error::{DUPLICATE, number};
+use crate::error::{DUPLICATE, number, or_default_before_migration};
 use crate::statements::statements;
-use crate::{Secret, StoreError, User};
+use crate::{Secret, StoreError};
+use elpis_access::Access;
+use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
 
 statements! {
-    ADD_USER = "INSERT INTO tuser (id_user, fullname, password, is_admin, registered) VALUES (?,?,?,?,?)";
-    REENABLE_USER = "UPDATE tuser SET fullname=?, password=?, is_admin=?, disabled=0, registered=? \
-        WHERE id_user=? AND disabled=1";
-    LOCK_USERS = "SELECT id_user, is_admin FROM tuser WHERE disabled=0 ORDER BY id_user FOR UPDATE";
-    SET_ADMIN = "UPDATE tuser SET is_admin=? WHERE id_user=?";
-    SET_PASSWORD = "UPDATE tuser SET password=? WHERE id_user=? AND disabled=0";
-    LOCK_TIME_ZONE = "SELECT timezone FROM tuser WHERE id_user=? AND disabled=0 FOR UPDATE";
+    ADD_USER = "INSERT INTO tuser (fullname, password, registered, id_user) VALUES (?,?,?,?)";
+    REENABLE_USER = "UPDATE tuser SET fullname=?, password=?, registered=?, disabled=0 WHERE id_user=? AND disabled=1";
+    MAKE_LOCAL = "UPDATE tuser SET provider='', external_id='' WHERE id_user=?";
+    LOCK_PASSWORD = "SELECT password FROM tuser WHERE id_user=? AND disabled<>1 FOR UPDATE";
+    SET_PASSWORD = "UPDATE tuser SET password=? WHERE id_user=?";
+    LOCK_TIME_ZONE = "SELECT timezone FROM tuser WHERE id_user=? AND disabled<>1 FOR UPDATE";
     SET_TIME_ZONE = "UPDATE tuser SET timezone=? WHERE id_user=?";
     DISABLE = "UPDATE tuser SET disabled=1, password='' WHERE id_user=?";
     END_SESSIONS = "DELETE FROM tsession WHERE id_user=? AND token<>?";
 }
 
-fn role_name(is_admin: bool) -> String {
-    if is_admin { "admin" } else { "reader" }.to_owned()
+/// Fails unless a new user may have this name.
+pub(crate) fn validate_user_name(name: &str) -> Result<(), StoreError> {
+    let is_allowed = |c: char| c.is_alphanumeric() || "._-@+".contains(c);
+    if name.is_empty() || name.chars().count() > 150 || !name.chars().all(is_allowed) {
+        return Err(StoreError::Invalid(format!(
+            "{name:?} is not a valid user name: use 1 to 150 letters, digits and . _ - @ +"
+        )));
+    }
+    Ok(())
 }
 
-/// Adds a user.
+/// Adds a local user.
 #[derive(Clone, Debug)]
-pub struct AddUser(pub User);
+pub struct AddUser {
+    /// The access of whoever adds the user.
+    pub actor: Access,
+    /// User name.
+    pub name: String,
+    /// Display name.
+    pub full_name: String,
+    /// The argon2id password hash, in PHC format.
+    pub password: Secret,
+    /// The user's roles; empty = no access.
+    pub grants: Vec<NamedGrant>,
+}
 
 impl Command for AddUser {
     type Output = ();
     const DESCRIPTION: &'static str = "adding a user";
 
     fn check(&self) -> Result<(), StoreError> {
-        let name = &self.0.name;
-        let is_allowed = |c: char| c.is_alphanumeric() || "._-@+".contains(c);
-        if name.is_empty() || name.chars().count() > 150 || !name.chars().all(is_allowed) {
-            return Err(StoreError::Invalid(format!(
-                "{name:?} is not a valid user name: use 1 to 150 letters, digits and . _ - @ +"
-            )));
-        }
-        Ok(())
+        validate_user_name(&self.name)?;
+        parse_line(&self.full_name, 255)
+            .map(drop)
+            .map_err(|why| StoreError::Invalid(format!("full_name: {why}")))
+    }
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
-        let user = &self.0;
-        let (name, admin) = (&user.name, u8::from(user.is_admin));
-        let enable_again =
-            sqlx::query(REENABLE_USER).bind(&user.full_name).bind(user.password.expose()).bind(admin);
-        if enable_again.bind(now).bind(name).execute(&mut *c).await?.rows_affected() == 0 {
-            let new = sqlx::query(ADD_USER).bind(name).bind(&user.full_name).bind(user.password.expose());
-            match new.bind(admin).bind(now).execute(&mut *c).await {
+        let (name, full_name) = (&self.name, self.full_name.trim());
+        let query = |sql: &'static str| {
+            sqlx::query(sql).bind(full_name).bind(self.password.expose()).bind(now).bind(name)
+        };
+        if query(REENABLE_USER).execute(&mut *c).await?.rows_affected() > 0 {
+            or_default_before_migration(sqlx::query(MAKE_LOCAL).bind(name).execute(&mut *c).await)?;
+        } else {
+            match query(ADD_USER).execute(&mut *c).await {
                 Err(error) if number(&error) == Some(DUPLICATE) => {
-                    let text = format!("user {name} already exists; `elpis user set` changes the role");
+                    let text = format!("user {name} already exists; `elpis user grant` adds a role");
                     return Err(StoreError::Conflict(text).into());
                 }
                 result => result?,
             };
         }
+        let roles = access::assign_initial_grants(c, &self.actor, name, &self.grants).await?;
         let mut audit_change = AuditChange::new(AuditAction::Added, "user", 0, name);
-        audit_change.changes.push(("role".to_owned(), String::new(), role_name(user.is_admin)));
+        if !full_name.is_empty() {
+            audit_change.changes.push(("full_name".to_owned(), String::new(), full_name.to_owned()));
+        }
+        audit_change.changes.push(("roles".to_owned(), String::new(), roles));
         Ok(Applied::single((), audit_change))
     }
 }
 
-/// Locks all enabled users and returns whether `name` is an administrator. Fails if the user does not exist,
-/// or if `loses_admin` is set and no other administrator would remain.
-async fn lock_and_check_admin(
-    c: &mut MySqlConnection,
-    name: &str,
-    loses_admin: bool,
-) -> Result<bool, TxAbort> {
-    let users: Vec<(String, u8)> = sqlx::query_as(LOCK_USERS).fetch_all(&mut *c).await?;
-    let found = users.iter().find(|(user, _)| user == name);
-    let (_, admin) = found.ok_or_else(|| StoreError::NotFound(format!("user {name}")))?;
-    let has_other_admin = users.iter().any(|(user, admin)| user != name && *admin != 0);
-    if loses_admin && *admin != 0 && !has_other_admin {
-        let text = format!("{name} is the only administrator; add another administrator first");
-        return Err(StoreError::Conflict(text).into());
-    }
-    Ok(*admin != 0)
-}
-
-/// Sets a user's role to administrator or viewer.
+/// Disables a user, and removes the user's grants, sessions, tokens and second factors.
 #[derive(Clone, Debug)]
-pub struct SetUser {
+pub struct DeleteUser {
+    /// The access of whoever deletes the user.
+    pub actor: Access,
     /// User name.
     pub name: String,
-    /// Whether the user may change everything; otherwise access is read-only.
-    pub is_admin: bool,
 }
-
-impl Command for SetUser {
-    type Output = ();
-    const DESCRIPTION: &'static str = "changing a user";
-
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let was_admin = lock_and_check_admin(c, &self.name, !self.is_admin).await?;
-        if was_admin == self.is_admin {
-            return Ok(Applied { output: (), affected: Vec::new() });
-        }
-        sqlx::query(SET_ADMIN).bind(u8::from(self.is_admin)).bind(&self.name).execute(&mut *c).await?;
-        let mut audit_change = AuditChange::new(AuditAction::Changed, "user", 0, &self.name);
-        audit_change.changes.push(("role".to_owned(), role_name(was_admin), role_name(self.is_admin)));
-        Ok(Applied::single((), audit_change))
-    }
-}
-
-/// Disables a user and ends all of the user's sessions.
-#[derive(Clone, Debug)]
-pub struct DeleteUser(pub String);
 
 impl Command for DeleteUser {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a user";
 
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        lock_and_check_admin(c, &self.0, true).await?;
-        sqlx::query(DISABLE).bind(&self.0).execute(&mut *c).await?;
-        sqlx::query(END_SESSIONS).bind(&self.0).bind([0_u8; 32].as_slice()).execute(&mut *c).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, "user", 0, &self.0)))
+        let name = self.name.as_str();
+        let roles = access::delete_for_user(c, &self.actor, name).await?;
+        sqlx::query(DISABLE).bind(name).execute(&mut *c).await?;
+        sqlx::query(END_SESSIONS).bind(name).bind([0_u8; 32].as_slice()).execute(&mut *c).await?;
+        passwords::forget_all(c, name).await?;
+        crate::api_tokens::delete_for_user(c, name).await?;
+        crate::sign_in::delete_for_user(c, name).await?;
+        let mut audit_change = AuditChange::new(AuditAction::Deleted, "user", 0, name);
+        audit_change.changes.push(("roles".to_owned(), roles, String::new()));
+        Ok(Applied::single((), audit_change))
     }
 }
 
@@ -138,12 +135,17 @@ impl Command for SetPassword {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a password";
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let result =
-            sqlx::query(SET_PASSWORD).bind(self.password.expose()).bind(&self.user).execute(&mut *c).await?;
-        if result.rows_affected() == 0 {
-            return Err(StoreError::NotFound(format!("user {}", self.user)).into());
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let replaced: Option<String> =
+            sqlx::query_scalar(LOCK_PASSWORD).bind(&self.user).fetch_optional(&mut *c).await?;
+        let replaced = replaced.ok_or_else(|| StoreError::NotFound(format!("user {}", self.user)))?;
+        if replaced.is_empty() {
+            let text =
+                format!("{} signs in through an identity provider; change the password there", self.user);
+            return Err(StoreError::Conflict(text).into());
         }
+        sqlx::query(SET_PASSWORD).bind(self.password.expose()).bind(&self.user).execute(&mut *c).await?;
+        passwords::record_change(c, &self.user, &replaced, now).await?;
         // No token hashes to all zeros, so the default keeps no session.
         let keep_session = self.keep_session.unwrap_or([0; 32]);
         sqlx::query(END_SESSIONS).bind(&self.user).bind(keep_session.as_slice()).execute(&mut *c).await?;

@@ -49,6 +49,8 @@ pub(crate) async fn plan_settings(
         });
     }
     super::service::validate_agents_ca(&values)?;
+    // A file may be applied before all nodes have joined.
+    plan.notices.extend(super::service::unknown_node_warning(&plan.app, &values).await?);
     if !values.is_empty() {
         plan.step(section, SetGeneral(SettingsUpdate::new((), values)));
     }

@@ -4,7 +4,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use elpis_monitor::SettingValues;
-use elpis_store::{CommandResult, SetGeneral, SettingsUpdate};
+use elpis_store::{CommandResult, SetGeneral, SettingsUpdate, split_node_names};
 use elpis_tentacle::tls::Authorities;
 
 /// Fails if the new authorities for agents are unusable, which would lock out all agents.
@@ -15,6 +15,23 @@ pub(super) fn validate_agents_ca(values: &SettingValues) -> Result<(), ApiError>
     Authorities::from_pem(pem.as_bytes())
         .map(drop)
         .map_err(|why| ApiError::bad_request(format!("agents_ca: this {why}")))
+}
+
+/// Returns a warning if the read-only consoles include a name that no node has, which is probably a mistake.
+pub(super) async fn unknown_node_warning(
+    app: &App,
+    values: &SettingValues,
+) -> Result<Option<String>, ApiError> {
+    let names = split_node_names(values.get("read_only_consoles").map_or("", |names| names.trim()));
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let status = app.node.get().await?;
+    let nodes: Vec<&str> = status.nodes.iter().map(|node| node.name.as_str()).collect();
+    let unknown = names.iter().find(|name| !nodes.contains(&name.as_str()));
+    Ok(unknown.map(|name| {
+        format!("read_only_consoles: there is no node {name:?}; the nodes are {}", nodes.join(", "))
+    }))
 }
 
 pub(crate) async fn save(
@@ -29,5 +46,8 @@ pub(crate) async fn save(
         )));
     }
     validate_agents_ca(&change.values)?;
+    if let Some(warning) = unknown_node_warning(app, &change.values).await? {
+        return Err(ApiError::bad_request(warning));
+    }
     caller.execute(app, &SetGeneral(change)).await
 }

@@ -1,12 +1,11 @@
 //! API handlers for console users.
 
-use super::service::Role;
-use super::service::role;
-use super::service::{add_one, delete_one, parse_role};
+use super::{report, service};
 use crate::app::App;
 use crate::auth::Caller;
-use crate::auth::password::{given_or_generated, set_password};
+use crate::auth::password::{given_or_generated, policy, set_password};
 use crate::auth::sign_in::PasswordOrigin;
+use crate::features::agents::service::find_by_key;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response, parse_body};
 use crate::http::paging::page_response;
@@ -17,10 +16,8 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use elpis_api::SecretString;
 use elpis_api::common::{Deleted, PageQuery};
-use elpis_api::users::{
-    AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest, User, UserRole,
-};
-use elpis_store::{ApplySteps, ConfigStep, SetUser, SetUserTimeZone, UserRow};
+use elpis_api::users::{AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, User, UserRole};
+use elpis_store::access::{Account, Directory, Role};
 use std::sync::Arc;
 
 pub(crate) async fn list(
@@ -28,28 +25,60 @@ pub(crate) async fn list(
     State(app): State<Arc<App>>,
     Query(page): Query<PageQuery>,
 ) -> ApiResult {
-    let store = caller.store(&app)?;
-    let (users, zones) = tokio::try_join!(store.users(), store.all_user_time_zones())?;
-    let user = |user: &UserRow| User {
-        timezone: zones
-            .get(&user.name)
-            .filter(|_| caller.can_change() || caller.name() == user.name)
-            .cloned()
-            .unwrap_or_default(),
-        name: user.name.clone(),
-        full_name: user.full_name.clone(),
-        role: role(user.is_admin).as_str().to_owned(),
-        last_sign_in: user.last_connect,
+    let Directory { catalog, accounts } = report::directory(&caller, &app).await?;
+    let user = |account: &Account| User {
+        name: account.name.clone(),
+        full_name: account.full_name.clone(),
+        role: report::released_role(&catalog, account),
+        grants: report::grants(&catalog, account),
+        provider: account.provider.clone(),
+        last_sign_in: account.last_sign_in,
+        timezone: report::visible_time_zone(&caller, account).to_owned(),
     };
-    Ok(page_response(&users.iter().map(user).collect::<Vec<_>>(), page))
+    Ok(page_response(&accounts.iter().map(user).collect::<Vec<_>>(), page))
+}
+
+pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> ApiResult {
+    let directory = report::directory(&caller, &app).await?;
+    let (catalog, account) = (&directory.catalog, directory.account(&name)?);
+    Ok(json_response(&report::user_access(catalog, account, &catalog.access(&account.grants))))
+}
+
+pub(crate) async fn show_own(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(json_response(&report::own_access(&caller, &app).await?))
+}
+
+pub(crate) async fn agent_access(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+) -> ApiResult {
+    let row = find_by_key(&caller.store(&app)?, &key, app.now()).await?;
+    Ok(json_response(&report::agent_access(&caller, &app, &row).await?))
+}
+
+/// Returns the released `role` of a user whose only manual grant is this one.
+async fn released_role_of(
+    caller: &Caller,
+    app: &App,
+    role: &str,
+    is_global: bool,
+) -> Result<String, ApiError> {
+    let name = Role::canonical_name(role);
+    let is_complete = |role: &Role| elpis_access::Access::in_all_groups(&role.permissions).is_administrator();
+    let is_admin = is_global
+        && caller.store(app)?.roles().await?.iter().any(|role| role.name == name && is_complete(role));
+    Ok(if is_admin { "admin" } else { "reader" }.to_owned())
 }
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let request: AddUserRequest = parse_body(&body)?;
-    let role = parse_role(request.role.as_deref().unwrap_or("viewer"))?.as_str().to_owned();
-    let user = request.name.clone();
+    // Nothing may fail once the user exists, because the generated password would be lost.
+    let role = request.role.as_deref().unwrap_or_default();
+    let (user, role) =
+        (request.name.clone(), released_role_of(&caller, &app, role, request.group.is_none()).await?);
     let response =
-        AddedUser { user, role, password: add_one(&caller, &app, request).await?.map(SecretString) };
+        AddedUser { user, role, password: service::add(&caller, &app, request).await?.map(SecretString) };
     Ok((StatusCode::CREATED, json_response(&response)).into_response())
 }
 
@@ -59,25 +88,21 @@ pub(crate) async fn set(
     Path(name): Path<String>,
     body: Bytes,
 ) -> ApiResult {
-    let request: SetUserRequest = parse_body(&body)?;
-    if request == SetUserRequest::default() {
-        return Err(ApiError::bad_request("nothing to change; specify role, timezone or both"));
-    }
-    let mut steps = Vec::new();
-    if let Some(role) = &request.role {
-        steps.push(ConfigStep::new(
-            "",
-            SetUser { name: name.clone(), is_admin: parse_role(role)? == Role::Admin },
-        ));
-    }
-    if let Some(timezone) = request.timezone {
-        steps.push(ConfigStep::new("", SetUserTimeZone { user: name.clone(), timezone }));
-    }
-    caller.execute(&app, &ApplySteps(&steps)).await?;
-    app.sessions.evict_user_except(&name, None);
-    let user =
-        caller.store(&app)?.user(&name).await?.ok_or_else(|| ApiError::not_found("the user was deleted"))?;
-    Ok(json_response(&UserRole { user: name, role: role(user.is_admin).as_str().to_owned() }))
+    service::set(&caller, &app, &name, parse_body(&body)?).await?;
+    let Directory { catalog, accounts } = report::directory(&caller, &app).await?;
+    // A manager of some groups no longer sees a user who is left without a role.
+    let account = accounts.into_iter().find(|account| account.name == name).unwrap_or_default();
+    Ok(json_response(&UserRole { user: name, role: report::released_role(&catalog, &account) }))
+}
+
+/// Handles both `user grant` and `user revoke`.
+pub(crate) async fn change_grant(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    Ok(json_response(&service::grant_or_revoke(&caller, &app, &name, parse_body(&body)?).await?))
 }
 
 pub(crate) async fn delete(
@@ -85,7 +110,7 @@ pub(crate) async fn delete(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> ApiResult {
-    delete_one(&caller, &app, &name).await?;
+    service::delete(&caller, &app, &name).await?;
     Ok(json_response(&Deleted { deleted: name }))
 }
 
@@ -98,7 +123,8 @@ pub(crate) async fn reset_password(
     body: Bytes,
 ) -> ApiResult {
     let request: ResetPasswordRequest = parse_body(&body)?;
-    let (password, origin) = given_or_generated(request.password.map(|password| password.0), &name)?;
+    let given = request.password.map(|password| password.0);
+    let (password, origin) = given_or_generated(&policy(&app).await?, given, &name)?;
     let generated = (origin == PasswordOrigin::Generated).then(|| SecretString(password.clone()));
     let response = ResetPassword { user: name.clone(), password: generated };
     set_password(&app, &caller, &name, password, origin, None).await?;

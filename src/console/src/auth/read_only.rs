@@ -1,0 +1,62 @@
+//! Read-only consoles. On a node that the setting `read_only_consoles` lists, sessions and tokens keep only the
+//! permissions to read and to change their own account. The local socket is exempt, so the setting can be undone.
+
+use super::Principal;
+use crate::app::App;
+use crate::http::error::ApiError;
+use elpis_access::Permission;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Interval at which the setting is read. It is polled so that no request waits for it during a database outage.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Whether this node's console is read-only, as last read; `None` until the first read.
+#[derive(Default)]
+pub(crate) struct ReadOnlyState(Mutex<Option<bool>>);
+
+impl ReadOnlyState {
+    fn get(&self) -> Option<bool> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.get() == Some(true)
+    }
+}
+
+async fn refresh(app: &App) -> Result<bool, ApiError> {
+    let is_on = app.db.store()?.read_only_consoles().await?.contains(&app.link.welcome().name);
+    *app.read_only.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(is_on);
+    Ok(is_on)
+}
+
+/// Follows the setting until the console stops. While the database is unavailable, the last value applies.
+pub(crate) async fn follow_read_only_setting(app: &App) {
+    let poll = async {
+        loop {
+            if let Err(error) = refresh(app).await {
+                tracing::debug!(error = %error.message, "cannot read which consoles are read-only");
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    app.stop.run_until_cancelled(poll).await;
+}
+
+/// Removes the permissions that a read-only console withholds.
+pub(super) async fn restrict(app: &App, principal: &mut Principal) -> Result<(), ApiError> {
+    if principal.auth_method == "command" {
+        return Ok(());
+    }
+    let is_on = match app.read_only.get() {
+        Some(is_on) => is_on,
+        None => refresh(app).await?,
+    };
+    if is_on {
+        let is_write =
+            |permission: Permission| !permission.is_read_only() && permission != Permission::ChangeOwn;
+        principal.access = Arc::new(principal.access.as_ref().clone().without(is_write));
+    }
+    Ok(())
+}

@@ -1,0 +1,47 @@
+//! An agent's Access tab: who can see the agent.
+
+use super::{access_page, report};
+use crate::app::App;
+use crate::features::agents::service::find_by_key;
+use crate::features::agents::tabs;
+use crate::ui::ErrorPage;
+use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::list::{Column, List, ListQuery};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::access::{AgentViewer, Grant};
+use maud::html;
+use std::sync::Arc;
+
+pub(crate) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let row = find_by_key(&view.caller.store(&app)?, &key, app.now()).await?;
+    let access = report::agent_access(&view.caller, &app, &row).await?;
+    let columns = vec![
+        Column::new("name", "Name", |user: &AgentViewer| user.name.clone())
+            .markup(|user| html! { a href=(access_page::url(&user.name)) { (user.name) } })
+            .primary(),
+        Column::new("full_name", "Full name", |user: &AgentViewer| user.full_name.clone()).hide_on_phone(),
+        Column::new("roles", "Roles", |user: &AgentViewer| Grant::describe(&user.grants)),
+    ];
+    let list = List::new("user", columns);
+    let page = list.paginate(&query, access.users);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (tabs::header(&view, &row, "access"))
+        section.panel {
+            header { h2 { "Who can see this agent" } }
+            (list.render(&view, &query, &page))
+            @if access.other_users > 0 {
+                p.pad { "Other users who can see it: " (access.other_users) ". They have roles outside the groups that you manage." }
+            }
+        }
+    };
+    Ok(view.render(&format!("Access · {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+}
