@@ -6,6 +6,7 @@ use crate::bulk::{Binder, Bulk};
 use crate::columns::Reader;
 use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
+use crate::scoped::{BindScope, agent_in_scope};
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use elpis_monitor::{AgentId, AgentOverrides};
@@ -24,7 +25,7 @@ const WRITE: Bulk = Bulk {
 statements! {
     BY_AGENT_IDS = "SELECT o.id_agent, o.own FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_own o ON o.id_agent=v.id";
-    ALL = "SELECT id_agent, own FROM tagent_own";
+    ALL = concat!("SELECT o.id_agent, o.own FROM tagent_own o WHERE ", agent_in_scope!("o.id_agent"));
 }
 
 #[cfg(feature = "testdb")]
@@ -102,7 +103,9 @@ impl Store {
     /// Returns the overrides of all agents.
     pub async fn all_agent_overrides(&self) -> Result<HashMap<AgentId, AgentOverrides>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading agents", |c| Ok(read_or_empty(sqlx::query(ALL).fetch_all(&mut *c).await)?))
+        run!(conn, "reading agents", |c| Ok(read_or_empty(
+            sqlx::query(ALL).bind_scope(self.scope()).fetch_all(&mut *c).await
+        )?))
     }
 
     /// Returns the overrides of one agent.

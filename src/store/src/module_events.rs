@@ -3,18 +3,22 @@
 
 use crate::history::{PartialResult, query_history};
 use crate::pool::run;
+use crate::read::scoped_event_text;
+use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
 use crate::{SampleReader, Store, StoreError};
 use elpis_monitor::ModuleId;
 use sqlx::FromRow;
-use sqlx::mysql::MySqlRow;
+use sqlx::mysql::{MySql, MySqlArguments, MySqlRow};
+use sqlx::query::QueryAs;
 use std::cmp::Reverse;
 
 statements! {
     STATE_EVENTS = "SELECT utimestamp, id_event, event_type FROM tevent WHERE id_agent_module=? AND utimestamp<? \
         AND event_type LIKE 'going\\_%' ORDER BY id_event DESC LIMIT ?";
-    MODULE_EVENTS = "SELECT utimestamp, id_event, event_type, severity, event FROM tevent WHERE id_agent_module=? \
-        AND utimestamp>=? AND utimestamp<? ORDER BY utimestamp DESC, id_event DESC LIMIT ?";
+    MODULE_EVENTS = concat!("SELECT utimestamp, id_event, event_type, severity, IF(?, e.event, ", scoped_event_text!(), ") \
+        FROM tevent e WHERE id_agent_module=? \
+        AND utimestamp>=? AND utimestamp<? AND ", in_scope!("id_group"), " ORDER BY utimestamp DESC, id_event DESC LIMIT ?");
 }
 
 /// An event of a module, shown as a marker on its graph.
@@ -34,9 +38,7 @@ pub struct ModuleEvent {
 type StateRow = (i64, u64, String);
 type Row = (i64, u64, String, u8, String);
 
-/// Returns the newest rows since `from` from both databases, newest first. `binds` are the statement's
-/// parameters before its limit. The main database suffices if nothing in that range has been archived, or if
-/// it fills the limit. If a row is in both databases, the main database's copy is used.
+/// Calls [`newest_of_query`] for a statement. `binds` are its parameters before its limit.
 pub(crate) async fn newest<T>(
     store: &Store,
     (sql, binds): (&'static str, &[i64]),
@@ -49,6 +51,21 @@ where
 {
     let query =
         || binds.iter().fold(sqlx::query_as::<_, T>(sql), |query, bind| query.bind(*bind)).bind(max_rows);
+    newest_of_query(store, query, from, max_rows, sort_key).await
+}
+
+/// Returns the newest rows since `from` from both databases, newest first. The main database suffices if nothing in that
+/// range has been archived, or if it fills the limit. If a row is in both databases, the main database's copy is used.
+async fn newest_of_query<T>(
+    store: &Store,
+    query: impl Fn() -> QueryAs<'static, MySql, T, MySqlArguments>,
+    from: i64,
+    max_rows: u32,
+    sort_key: fn(&T) -> (i64, u64),
+) -> PartialResult<Vec<T>>
+where
+    T: for<'r> FromRow<'r, MySqlRow> + Send + Unpin,
+{
     let mut conn = store.acquire().await?;
     let mut rows = run!(conn, "reading a module's events", |c| Ok(query().fetch_all(&mut *c).await?))?;
     drop(conn);
@@ -106,9 +123,14 @@ impl SampleReader<'_> {
         (from, to): (i64, i64),
         max_rows: u32,
     ) -> PartialResult<Vec<ModuleEvent>> {
-        let binds = [module.0.into(), from, to];
+        let store = self.store();
+        let query = || {
+            let query =
+                sqlx::query_as(MODULE_EVENTS).bind(store.scope().is_all()).bind(module.0).bind(from).bind(to);
+            query.bind_scope(store.scope()).bind(max_rows)
+        };
         let (rows, history_unavailable) =
-            newest(self.store(), (MODULE_EVENTS, &binds), from, max_rows, |row: &Row| (row.0, row.1)).await?;
+            newest_of_query(store, query, from, max_rows, |row: &Row| (row.0, row.1)).await?;
         let event = |(at, _, event_type, severity, text)| ModuleEvent { at, event_type, severity, text };
         Ok((rows.into_iter().map(event).collect(), history_unavailable))
     }

@@ -3,7 +3,7 @@
 
 use crate::error::{self, NO_VARIABLE};
 use crate::secrets::{ConversionPosition, KeyCache};
-use crate::{Endpoint, StoreError};
+use crate::{Endpoint, Scope, StoreError};
 use sqlx::mysql::{MySqlConnection, MySqlPool, MySqlPoolOptions};
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Executor, MySql};
@@ -30,7 +30,7 @@ tokio::task_local! {
 
 /// This process's handle to the database. Clones share the pool and all state.
 #[derive(Clone)]
-pub struct Store(pub(crate) Arc<Inner>);
+pub struct Store(pub(crate) Arc<Inner>, Scope);
 
 pub(crate) struct Inner {
     pool: RwLock<MySqlPool>,
@@ -86,9 +86,19 @@ impl Store {
             key_cache: Arc::default(),
             conversion: Mutex::default(),
         };
-        let store = Store(Arc::new(inner));
+        let store = Store(Arc::new(inner), Scope::All);
         store.ping().await?;
         Ok(store)
+    }
+
+    /// Returns a handle whose scoped reads return only the objects in `scope`.
+    pub(crate) fn with_scope(&self, scope: Scope) -> Store {
+        Store(self.0.clone(), scope)
+    }
+
+    /// Returns the groups to which this handle's scoped reads are limited.
+    pub(crate) fn scope(&self) -> &Scope {
+        &self.1
     }
 
     /// Switches to the endpoint of a new epoch. Running work is aborted (its outcome may be unknown), all

@@ -2,10 +2,11 @@
 
 use crate::columns::{self, Reader, agent_columns, module_columns, state_columns};
 use crate::pool::run;
+use crate::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::secrets::Codec;
 use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
-use crate::{Secret, Store, StoreError};
+use crate::{Scope, Secret, Store, StoreError};
 use elpis_monitor::{
     Agent, AgentId, GroupId, Module, ModuleId, ModuleState, RollupStatus, Status, StatusCounts,
 };
@@ -53,7 +54,7 @@ macro_rules! module_select {
             module_columns!(),
             ", CAST(CONV(HEX(SUBSTRING(c.seen, m.position * 8 + 1, 4)), 16, 10) AS SIGNED), \
              CAST(CONV(HEX(SUBSTRING(c.seen, m.position * 8 + 5, 4)), 16, 10) AS SIGNED), \
-             SUBSTRING(v.seen, m.position * 12 + 1, 12), COALESCE(c.running_by, ''), a.name, a.alias, ",
+             SUBSTRING(v.seen, m.position * 12 + 1, 12), COALESCE(c.running_by, ''), a.name, a.alias, a.id_group, ",
             state_columns!(),
             " FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
              LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module \
@@ -66,45 +67,47 @@ macro_rules! module_select {
 
 statements! {
     AGENTS = concat!(agent_select!(), "WHERE (?='' OR a.name LIKE ? OR a.alias LIKE ? OR a.address LIKE ?) \
-        AND (?=0 OR a.id_group=?) ORDER BY a.alias, a.id_agent LIMIT ? OFFSET ?");
-    AGENT_BY_NAME = concat!(agent_select!(), "WHERE a.name=?");
-    AGENTS_BY_ALIAS = concat!(agent_select!(), "WHERE a.alias=? ORDER BY a.name LIMIT 5");
-    AGENT_NAMES = "SELECT id_agent, name, alias FROM tagent";
+        AND (?=0 OR a.id_group=?) AND ", in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent LIMIT ? OFFSET ?");
+    AGENT_BY_NAME = concat!(agent_select!(), "WHERE a.name=? AND ", in_scope!("a.id_group"));
+    AGENTS_BY_ALIAS = concat!(agent_select!(), "WHERE a.alias=? AND ", in_scope!("a.id_group"), " ORDER BY a.name LIMIT 5");
+    AGENT_NAMES = concat!("SELECT id_agent, name, alias FROM tagent WHERE ", in_scope!("id_group"));
     AGENTS_BY_ADDRESS = "SELECT address, alias FROM tagent WHERE FIND_IN_SET(address, ?)>0 LIMIT 100";
-    AGENT_BY_ID = concat!(agent_select!(), "WHERE a.id_agent=?");
-    ALL_MODULES = concat!(module_select!(), "WHERE m.delete_pending=0 AND (?=0 OR m.id_module=?) \
-        ORDER BY a.alias, a.id_agent, m.name LIMIT ? OFFSET ?");
-    AGENT_MODULES = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?=0 OR m.id_module=?) \
-        ORDER BY m.name LIMIT ? OFFSET ?");
+    AGENT_BY_ID = concat!(agent_select!(), "WHERE a.id_agent=? AND ", in_scope!("a.id_group"));
+    ALL_MODULES = concat!(module_select!(), "WHERE m.delete_pending=0 AND (?=0 OR m.id_module=?) AND ",
+        in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent, m.name LIMIT ? OFFSET ?");
+    AGENT_MODULES = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?=0 OR m.id_module=?) AND ",
+        in_scope!("a.id_group"), " ORDER BY m.name LIMIT ? OFFSET ?");
     COMPOUND_MODULES = concat!(module_select!(), "WHERE m.delete_pending=0 \
         AND m.id_agent_module IN (SELECT id_agent_module FROM talert_compound)");
     AGENT_MODULES_BY_SEVERITY = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?='' OR m.name LIKE ?) \
         ORDER BY COALESCE(NULLIF(FIELD(s.status, 1, 2, 3), 0), 4), m.name LIMIT ? OFFSET ?");
-    MODULE = concat!(module_select!(), "WHERE m.id_agent_module=? AND m.delete_pending=0");
+    MODULE = concat!(module_select!(), "WHERE m.id_agent_module=? AND m.delete_pending=0 AND ", in_scope!("a.id_group"));
     FAILING_BEFORE_UNKNOWN = "SELECT s.id_agent, m.name, s.known_status FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent=v.id JOIN tagent_module m ON m.id_agent_module=s.id_agent_module \
         WHERE s.status=3 AND s.known_status IN (1, 2) AND m.delete_pending=0 AND m.disabled=0 \
         ORDER BY s.known_status, m.name LIMIT 500";
-    FIND_MODULES = "SELECT m.id_agent_module, m.name, a.alias FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
+    FIND_MODULES = concat!("SELECT m.id_agent_module, m.name, a.alias FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
         WHERE m.delete_pending=0 AND (?='' OR m.name COLLATE utf8mb4_unicode_520_ci LIKE ?) \
-        AND (?='' OR a.name LIKE ? OR a.alias COLLATE utf8mb4_bin LIKE ?) AND (?=0 OR m.id_module=?) ORDER BY a.alias, a.id_agent, m.name LIMIT 10001";
-    FIND_AGENTS = "SELECT id_agent, alias FROM tagent WHERE ?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ? \
-        ORDER BY alias LIMIT 10001";
+        AND (?='' OR a.name LIKE ? OR a.alias COLLATE utf8mb4_bin LIKE ?) AND (?=0 OR m.id_module=?) AND ",
+        in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent, m.name LIMIT 10001");
+    FIND_AGENTS = concat!("SELECT id_agent, alias FROM tagent WHERE (?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ?) \
+        AND ", in_scope!("id_group"), " ORDER BY alias LIMIT 10001");
     FIRED_AGENTS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM talert_template_modules w ", fired!(),
-        " GROUP BY w.id_agent LIMIT 100000");
+        " AND ", in_scope!("a.id_group"), " GROUP BY w.id_agent LIMIT 100000");
     FIRED_BY_AGENT_IDS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN talert_template_modules w ON w.id_agent=v.id ", fired!(), " GROUP BY w.id_agent");
     FIRED_MODULES = concat!("SELECT DISTINCT w.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN talert_template_modules w ON w.id_agent_module=v.id ", fired!());
-    GROUPS = "SELECT id_group, name, parent, password, disabled FROM tgroup ORDER BY name";
+    GROUPS = concat!("SELECT id_group, name, parent, password, disabled FROM tgroup WHERE ", in_scope!("id_group"),
+        " ORDER BY name");
     OPERATING_SYSTEMS = "SELECT id_os, name FROM tconfig_os ORDER BY id_os";
     /// The roll-up data of all enabled agents.
-    ROLL_UP = "SELECT a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, COALESCE(n.normal_count, 0), \
+    ROLL_UP = concat!("SELECT a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, COALESCE(n.normal_count, 0), \
         COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
         COALESCE(n.notinit_count, 0), a.last_contact+3*a.`interval`>=? OR EXISTS (SELECT 1 FROM tagent_module m \
         WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
         AND m.id_type_module NOT IN (21, 22, 23, 100)) \
-        FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0";
+        FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0 AND ", in_scope!("a.id_group"));
 }
 
 /// `read!(store, "activity", |c| work)` acquires a connection and runs the work on it.
@@ -134,6 +137,7 @@ mod rows;
 pub(crate) mod setup;
 pub(crate) mod suggestions;
 use agent_list::WordMatches;
+pub(crate) use events::scoped_event_text;
 pub use events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
 #[cfg(feature = "testdb")]
 pub(crate) use events::{STATEMENTS as EVENT_STATEMENTS, sql_texts};
@@ -150,7 +154,15 @@ pub(crate) async fn module_row(
     c: &mut MySqlConnection,
     id: ModuleId,
 ) -> Result<Option<ModuleRow>, StoreError> {
-    let row = sqlx::query(MODULE).bind(id.0).fetch_optional(&mut *c).await?;
+    module_row_in(c, &Scope::All, id).await
+}
+
+async fn module_row_in(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    id: ModuleId,
+) -> Result<Option<ModuleRow>, StoreError> {
+    let row = sqlx::query(MODULE).bind(id.0).bind_scope(scope).fetch_optional(&mut *c).await?;
     Ok(rows::modules(c, &Vec::from_iter(row)).await?.pop())
 }
 
@@ -161,7 +173,12 @@ impl Store {
         let group = f.group.map_or(0, |g| g.0);
         read!(self, "reading agents", |c| {
             let query = sqlx::query(AGENTS).bind(&f.search).bind(&like).bind(&like).bind(&like);
-            let query = query.bind(group).bind(group).bind(f.limit.min(MAX_ROWS)).bind(f.offset);
+            let query = query
+                .bind(group)
+                .bind(group)
+                .bind_scope(self.scope())
+                .bind(f.limit.min(MAX_ROWS))
+                .bind(f.offset);
             let rows = query.fetch_all(&mut *c).await?;
             rows::agents(c, &rows, now).await
         })
@@ -180,11 +197,17 @@ impl Store {
     pub async fn resolve_agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
         let rows: Vec<AgentRow> = read!(self, "reading an agent", |c| {
             let mut rows = match key.strip_prefix("id:").map(str::parse::<u32>) {
-                Some(Ok(id)) => sqlx::query(AGENT_BY_ID).bind(id).fetch_all(&mut *c).await?,
-                _ => sqlx::query(AGENT_BY_NAME).bind(key).fetch_all(&mut *c).await?,
+                Some(Ok(id)) => {
+                    sqlx::query(AGENT_BY_ID).bind(id).bind_scope(self.scope()).fetch_all(&mut *c).await?
+                }
+                _ => sqlx::query(AGENT_BY_NAME).bind(key).bind_scope(self.scope()).fetch_all(&mut *c).await?,
             };
             if rows.is_empty() && !key.starts_with("id:") {
-                rows = sqlx::query(AGENTS_BY_ALIAS).bind(key).fetch_all(&mut *c).await?;
+                rows = sqlx::query(AGENTS_BY_ALIAS)
+                    .bind(key)
+                    .bind_scope(self.scope())
+                    .fetch_all(&mut *c)
+                    .await?;
             }
             rows::agents(c, &rows, now).await
         })?;
@@ -202,7 +225,8 @@ impl Store {
     /// Returns the id, name and alias of every agent.
     pub async fn agent_names(&self) -> Result<Vec<(AgentId, String, String)>, StoreError> {
         read!(self, "reading agent names", |c| {
-            let rows: Vec<(u32, String, String)> = sqlx::query_as(AGENT_NAMES).fetch_all(&mut *c).await?;
+            let rows: Vec<(u32, String, String)> =
+                sqlx::query_as(AGENT_NAMES).bind_scope(self.scope()).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, name, alias)| (AgentId(id), name, alias)).collect())
         })
     }
@@ -251,7 +275,8 @@ impl Store {
         read!(self, "searching for modules", |c| {
             let query =
                 sqlx::query_as(FIND_MODULES).bind(&name).bind(&name).bind(&agent).bind(&agent).bind(&agent);
-            let rows: Vec<(u32, String, String)> = query.bind(kind).bind(kind).fetch_all(&mut *c).await?;
+            let rows: Vec<(u32, String, String)> =
+                query.bind(kind).bind(kind).bind_scope(self.scope()).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, name, agent)| (ModuleId(id), name, agent)).collect())
         })
     }
@@ -260,7 +285,8 @@ impl Store {
     pub async fn find_agents(&self, name: &str) -> Result<Vec<(AgentId, String)>, StoreError> {
         let name = glob_pattern(name);
         read!(self, "searching for agents", |c| {
-            let query = sqlx::query_as(FIND_AGENTS).bind(&name).bind(&name).bind(&name);
+            let query =
+                sqlx::query_as(FIND_AGENTS).bind(&name).bind(&name).bind(&name).bind_scope(self.scope());
             let rows: Vec<(u32, String)> = query.fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, alias)| (AgentId(id), alias)).collect())
         })
@@ -274,7 +300,12 @@ impl Store {
                 Some(agent) => sqlx::query(AGENT_MODULES).bind(agent.0),
                 None => sqlx::query(ALL_MODULES),
             };
-            let query = query.bind(kind).bind(kind).bind(f.limit.min(MAX_ROWS)).bind(f.offset);
+            let query = query
+                .bind(kind)
+                .bind(kind)
+                .bind_scope(self.scope())
+                .bind(f.limit.min(MAX_ROWS))
+                .bind(f.offset);
             let rows = query.fetch_all(&mut *c).await?;
             rows::modules(c, &rows).await
         })
@@ -290,13 +321,14 @@ impl Store {
 
     /// Returns one module with its state.
     pub async fn module(&self, id: ModuleId) -> Result<Option<ModuleRow>, StoreError> {
-        read!(self, "reading a module", |c| module_row(c, id).await)
+        read!(self, "reading a module", |c| module_row_in(c, self.scope(), id).await)
     }
 
-    /// Returns all groups, sorted by name.
+    /// Returns all groups, sorted by name. A group whose parent is outside the scope appears to have none.
     pub async fn groups(&self) -> Result<Vec<Group>, StoreError> {
         read!(self, "reading groups", |c| {
-            let rows: Vec<(u32, String, u32, String, u8)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
+            let rows: Vec<(u32, String, u32, String, u8)> =
+                sqlx::query_as(GROUPS).bind_scope(self.scope()).fetch_all(&mut *c).await?;
             let (mut groups, mut codec) = (Vec::new(), Codec::default());
             for (id, name, parent, password, disabled) in rows {
                 let password =
@@ -304,7 +336,7 @@ impl Store {
                 groups.push(Group {
                     id: GroupId(id),
                     name,
-                    parent: GroupId(parent),
+                    parent: GroupId(if self.scope().contains(parent) { parent } else { 0 }),
                     password,
                     disabled: disabled != 0,
                 });
@@ -335,10 +367,10 @@ impl Store {
         read!(self, "reading the overview", |c| {
             let mut overview = Overview::default();
             let mut by_group: BTreeMap<GroupId, GroupRow> = BTreeMap::new();
-            let fired = if with_fired { rows::fired(c).await? } else { HashMap::new() };
+            let fired = if with_fired { rows::fired(c, self.scope()).await? } else { HashMap::new() };
             let by_id: HashMap<GroupId, &Group> = groups.iter().map(|group| (group.id, group)).collect();
             let mut with_alerts = HashSet::new();
-            for row in sqlx::query(ROLL_UP).bind(now).fetch_all(&mut *c).await? {
+            for row in sqlx::query(ROLL_UP).bind(now).bind_scope(self.scope()).fetch_all(&mut *c).await? {
                 let rows::AgentRollup { agent, counts, status, severity } = rows::roll_up(&row, now, &fired)?;
                 overview.modules.merge(counts);
                 *overview.agents.entry(status).or_default() += 1;

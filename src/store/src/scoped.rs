@@ -4,7 +4,12 @@
 pub(crate) mod monitoring;
 pub(crate) mod sql;
 
-use crate::{Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, Command, CommandResult, CommitError, CompactionSettings, DatabaseDiagnostics, DeliverySettings, GeneralSettings, HistoryProgress, HistorySettings, JobRow, LinkedProblem, ModuleRow, PurgeCount, PurgeSelection, RestorePause, Retention, RunHistoryReport, SampleSizes, Secret, ServerRow, Store, StoreError, User, Writer};
+use crate::{
+    Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, Command, CommandResult,
+    CommitError, CompactionSettings, DatabaseDiagnostics, DeliverySettings, GeneralSettings, HistoryProgress,
+    HistorySettings, JobRow, LinkedProblem, ModuleRow, PurgeCount, PurgeSelection, RestorePause, Retention,
+    RunHistoryReport, SampleSizes, Secret, ServerRow, Store, StoreError, User, Writer,
+};
 use jiff::tz::TimeZone;
 use std::collections::HashMap;
 
@@ -91,7 +96,8 @@ impl ScopedStore {
 
     /// Returns the scope in which a command runs, or fails if it needs all groups.
     fn command_scope(&self, command: &impl Command) -> Result<crate::command::CommandScope, CommitError> {
-        let scope = crate::command::CommandScope { view: self.scope.clone(), write: self.write_scope.clone() };
+        let scope =
+            crate::command::CommandScope { view: self.scope.clone(), write: self.write_scope.clone() };
         scope.admit(&command.group_targets()).map_err(CommitError::NotCommitted)?;
         Ok(scope)
     }

@@ -6,6 +6,7 @@ use crate::batch::{fenced, write};
 use crate::columns::{self, Reader, agent_columns, module_columns};
 use crate::jobs::{LOAD_JOB_STATE, SAVE_JOB_STATE};
 use crate::pool::run;
+use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
 use crate::{CommitError, ServerRow, Store, StoreError, Writer, server_list};
 use elpis_monitor::self_monitoring::AGENT_NAME;
@@ -34,8 +35,12 @@ statements! {
 }
 
 /// Finds a module of any agent other than the built-in one. Used by the console.
-pub(crate) const OTHER_MODULES: &str = "SELECT 1 FROM tagent a JOIN tagent_module m ON m.id_agent=a.id_agent \
-    WHERE a.name<>? AND m.delete_pending=0 LIMIT 1";
+pub(crate) const OTHER_MODULES: &str = concat!(
+    "SELECT 1 FROM tagent a JOIN tagent_module m ON m.id_agent=a.id_agent \
+    WHERE a.name<>? AND m.delete_pending=0 AND ",
+    in_scope!("a.id_group"),
+    " LIMIT 1"
+);
 
 /// The saved state of the self-monitoring job. Stored as JSON: fields may be added, but never changed. Times
 /// are in Unix seconds.
@@ -152,7 +157,12 @@ impl Store {
     pub async fn monitors_anything(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "checking for modules", |c| {
-            Ok(sqlx::query(OTHER_MODULES).bind(AGENT_NAME).fetch_optional(&mut *c).await?.is_some())
+            Ok(sqlx::query(OTHER_MODULES)
+                .bind(AGENT_NAME)
+                .bind_scope(self.scope())
+                .fetch_optional(&mut *c)
+                .await?
+                .is_some())
         })
     }
 

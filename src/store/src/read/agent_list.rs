@@ -18,17 +18,19 @@ macro_rules! summary_select {
 }
 
 statements! {
-    SUMMARIES = summary_select!();
+    SUMMARIES = concat!(summary_select!(), "WHERE ", in_scope!("a.id_group"));
     SUMMARIES_BY_ID = concat!(summary_select!(),
-        "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=a.id_agent");
-    PARENTS = "SELECT id_agent, id_parent FROM tagent WHERE id_parent>0";
-    COUNT_AGENTS = "SELECT COUNT(*) FROM tagent";
+        "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=a.id_agent WHERE ", in_scope!("a.id_group"));
+    PARENTS = concat!("SELECT c.id_agent, c.id_parent FROM tagent c WHERE c.id_parent>0 AND ", in_scope!("c.id_group"),
+        " AND ", agent_in_scope!("c.id_parent"));
+    COUNT_AGENTS = concat!("SELECT COUNT(*) FROM tagent WHERE ", in_scope!("id_group"));
     /// Selects each agent with the position of every pattern that it matches. The system "Other" has ID 10.
-    MATCHING_WORDS = "SELECT a.id_agent, CAST(w.n AS SIGNED) FROM tagent a LEFT JOIN tconfig_os s ON s.id_os=a.id_os AND s.id_os<>10 \
+    MATCHING_WORDS = concat!("SELECT a.id_agent, CAST(w.n AS SIGNED) FROM tagent a LEFT JOIN tconfig_os s ON s.id_os=a.id_os AND s.id_os<>10 \
         LEFT JOIN tagent_info i ON i.id_agent=a.id_agent LEFT JOIN tagent_own o ON o.id_agent=a.id_agent \
         STRAIGHT_JOIN JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, pattern VARCHAR(500) CHARACTER SET utf8mb4 PATH '$')) w \
         WHERE CONCAT_WS(' ', a.name COLLATE utf8mb4_general_ci, a.alias, a.address, a.comments, a.custom_id, s.name, a.os_version, \
-        JSON_EXTRACT(i.info, '$.addresses'), JSON_EXTRACT(o.own, '$.addresses')) LIKE w.pattern COLLATE utf8mb4_general_ci";
+        JSON_EXTRACT(i.info, '$.addresses'), JSON_EXTRACT(o.own, '$.addresses')) LIKE w.pattern COLLATE utf8mb4_general_ci AND ",
+        in_scope!("a.id_group"));
 }
 
 /// An agent in a list.
@@ -73,7 +75,7 @@ impl Store {
         only: Option<&[AgentId]>,
         now: i64,
     ) -> Result<Vec<AgentSummary>, StoreError> {
-        let (alerting, zone) = (self.alerting(None).await?.unwrap_or_default(), self.time_zone().await?);
+        let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
         let active: Vec<_> = alerting
             .downtimes
             .iter()
@@ -81,12 +83,12 @@ impl Store {
             .collect();
         let ids = only.map(|ids| serde_json::Value::from_iter(ids.iter().map(|id| id.0)).to_string());
         let mut agents: Vec<AgentSummary> = read!(self, "reading agents", |c| {
-            let fired = rows::fired(c).await?;
+            let fired = rows::fired(c, self.scope()).await?;
             let query = match &ids {
                 Some(ids) => sqlx::query(SUMMARIES_BY_ID).bind(now).bind(ids),
                 None => sqlx::query(SUMMARIES).bind(now),
             };
-            let rows = query.fetch_all(&mut *c).await?;
+            let rows = query.bind_scope(self.scope()).fetch_all(&mut *c).await?;
             Ok(rows.iter().map(|row| summary(row, now, &fired)).collect::<Result<Vec<_>, _>>()?)
         })?;
         for row in &mut agents {
@@ -97,10 +99,14 @@ impl Store {
         Ok(agents)
     }
 
-    /// Returns the parent of each agent that has one.
+    /// Returns the parent of each agent that has one, if both are in the scope.
     pub async fn agent_parents(&self) -> Result<BTreeMap<AgentId, AgentId>, StoreError> {
         read!(self, "reading the parents of agents", |c| {
-            let rows: Vec<(u32, u32)> = sqlx::query_as(PARENTS).fetch_all(&mut *c).await?;
+            let rows: Vec<(u32, u32)> = sqlx::query_as(PARENTS)
+                .bind_scope(self.scope())
+                .bind_scope(self.scope())
+                .fetch_all(&mut *c)
+                .await?;
             Ok(rows.into_iter().map(|(child, parent)| (AgentId(child), AgentId(parent))).collect())
         })
     }
@@ -108,7 +114,11 @@ impl Store {
     /// Returns the number of agents.
     pub async fn count_agents(&self) -> Result<u64, StoreError> {
         read!(self, "counting agents", |c| {
-            Ok(sqlx::query_scalar::<_, i64>(COUNT_AGENTS).fetch_one(&mut *c).await?.unsigned_abs())
+            Ok(sqlx::query_scalar::<_, i64>(COUNT_AGENTS)
+                .bind_scope(self.scope())
+                .fetch_one(&mut *c)
+                .await?
+                .unsigned_abs())
         })
     }
 
@@ -127,7 +137,11 @@ impl Store {
         let patterns =
             serde_json::Value::from_iter(words.iter().map(|word| contains_pattern(word))).to_string();
         let rows: Vec<(u32, i64)> = read!(self, "searching for agents", |c| {
-            Ok(sqlx::query_as(MATCHING_WORDS).bind(patterns).fetch_all(&mut *c).await?)
+            Ok(sqlx::query_as(MATCHING_WORDS)
+                .bind(patterns)
+                .bind_scope(self.scope())
+                .fetch_all(&mut *c)
+                .await?)
         })?;
         for (agent, position) in rows {
             *matches.entry(AgentId(agent)).or_default() |= 1 << (position - 1);

@@ -9,10 +9,25 @@ use sqlx::query::Query;
 use std::time::Duration;
 use tokio::time::timeout;
 
-macro_rules! of_event {
+/// The text of the event `e` as users with a scope see it: without the name of the parent agent, sync remote or downtime
+/// that suppressed an alert, which may be outside the scope.
+macro_rules! scoped_event_text {
     () => {
-        "e.id_group, e.event_type, e.severity, e.status, e.utimestamp, e.ack_utimestamp, e.event, e.data, e.module_status \
-         FROM tevent e "
+        "IF(e.event_type='alert_held', REGEXP_REPLACE(REGEXP_REPLACE(REGEXP_REPLACE(e.event, \
+         'a planned downtime [(](.|[[:space:]])*[)]$', 'a planned downtime'), \
+         'the parent agent ''(.|[[:space:]])*'' is down$', 'a parent agent is down'), \
+         'the sync remote ''.*'' is failing$', 'its sync remote is failing'), e.event)"
+    };
+}
+pub(crate) use scoped_event_text;
+
+macro_rules! of_event {
+    ($text:expr) => {
+        concat!(
+            "e.id_group, e.event_type, e.severity, e.status, e.utimestamp, e.ack_utimestamp, ",
+            $text,
+            ", e.data, e.module_status FROM tevent e "
+        )
     };
 }
 
@@ -22,12 +37,14 @@ statements! {
     COUNT_BY_KEY = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
         STRAIGHT_JOIN tevent e ON e.id_event=v.id AND e.utimestamp=v.t";
     EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, COALESCE(a.alias, ''), COALESCE(m.name, ''), ",
-        of_event!(), "LEFT JOIN tagent a ON a.id_agent=e.id_agent LEFT JOIN tagent_module m ON m.id_agent_module=e.id_agent_module ");
+        of_event!("e.event"), "LEFT JOIN tagent a ON a.id_agent=e.id_agent LEFT JOIN tagent_module m ON m.id_agent_module=e.id_agent_module ");
     /// The query for the history database, which has no agent or module names.
-    ARCHIVED_EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, '', '', ", of_event!());
-    NAMES = "SELECT v.agent, v.module, COALESCE(a.alias, ''), COALESCE(m.name, '') FROM JSON_TABLE(?, '$[*]' COLUMNS \
+    ARCHIVED_EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, '', '', ", of_event!("e.event"));
+    /// The query for a scope, in either database. The names are added only for agents that are still in the scope.
+    SCOPED_EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, '', '', ", of_event!(scoped_event_text!()));
+    NAMES = concat!("SELECT v.agent, v.module, COALESCE(a.alias, ''), COALESCE(m.name, '') FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (agent INT UNSIGNED PATH '$[0]', module INT UNSIGNED PATH '$[1]')) v LEFT JOIN tagent a ON a.id_agent=v.agent \
-        LEFT JOIN tagent_module m ON m.id_agent_module=v.module";
+        LEFT JOIN tagent_module m ON m.id_agent_module=v.module WHERE ", in_scope!("a.id_group"));
     EVENT_NOTES = "SELECT n.id_event, n.id_user, n.utimestamp, n.note FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tevent_note n ON n.id_event=v.id ORDER BY n.id_note";
 }
@@ -81,7 +98,7 @@ pub struct EventRow {
     pub id: u64,
     pub agent: AgentId,
     pub module: ModuleId,
-    /// The agent's alias; empty if the agent was deleted or the event has none.
+    /// The agent's alias; empty if the agent was deleted or has left the scope, or the event has none.
     pub agent_alias: String,
     /// The module's name; empty if the module was deleted or the event has none.
     pub module_name: String,
@@ -126,15 +143,20 @@ pub struct EventNote {
 }
 
 /// The conditions of an [`EventFilter`]. The server removes the unused ones before it chooses an index.
-const CONDITIONS: &str = "WHERE (? IS NULL OR e.id_event<?) AND (? IS NULL OR e.id_agent=?) AND (? IS NULL OR e.id_agent_module=?) \
+const CONDITIONS: &str = concat!(
+    "WHERE (? IS NULL OR e.id_event<?) AND (? IS NULL OR e.id_agent=?) AND (? IS NULL OR e.id_agent_module=?) \
     AND (? IS NULL OR e.utimestamp>=?) AND (? IS NULL OR e.utimestamp<=?) AND (?='' OR FIND_IN_SET(e.severity, ?)) \
-    AND (?='' OR FIND_IN_SET(e.event_type, ?)) AND (?='' OR e.event LIKE ?)";
+    AND (?='' OR FIND_IN_SET(e.event_type, ?)) AND (?='' OR IF(?, e.event, ",
+    scoped_event_text!(),
+    ") LIKE ?) AND ",
+    in_scope!("e.id_group")
+);
 const NEWEST_FIRST: &str = " ORDER BY e.id_event DESC LIMIT ? OFFSET ?";
 
 /// Returns the SQL texts that this file builds at run time.
 #[cfg(feature = "testdb")]
 pub(crate) fn sql_texts() -> Vec<String> {
-    [(EVENTS, NEWEST_FIRST), (EVENT_KEYS, " LIMIT ?"), (COUNT_EVENTS, "")]
+    [(EVENTS, NEWEST_FIRST), (SCOPED_EVENTS, NEWEST_FIRST), (EVENT_KEYS, " LIMIT ?"), (COUNT_EVENTS, "")]
         .map(|(select, tail)| format!("{select}{CONDITIONS}{tail}"))
         .into()
 }
@@ -160,6 +182,7 @@ fn stored_values(
 /// Builds a query for the events that match. The caller binds the parameters of `tail`.
 fn matching<'q>(
     select: &str,
+    scope: &Scope,
     f: &EventFilter,
     tail: &str,
 ) -> Result<Query<'q, MySql, MySqlArguments>, StoreError> {
@@ -170,21 +193,22 @@ fn matching<'q>(
     let query = query.bind(f.before).bind(f.before).bind(agent).bind(agent).bind(module).bind(module);
     let query = query.bind(f.from).bind(f.from).bind(f.to).bind(f.to);
     let query = query.bind(severities).bind(severities).bind(types).bind(types);
-    Ok(query.bind(f.search.clone()).bind(contains_pattern(&f.search)))
+    Ok(query.bind(f.search.clone()).bind(scope.is_all()).bind(contains_pattern(&f.search)).bind_scope(scope))
 }
 
 async fn read_events(
     c: &mut MySqlConnection,
     select: &str,
+    scope: &Scope,
     f: &EventFilter,
     (limit, offset): (u32, u32),
 ) -> Result<Vec<EventRow>, StoreError> {
-    let rows = matching(select, f, NEWEST_FIRST)?.bind(limit).bind(offset).fetch_all(&mut *c).await?;
+    let rows = matching(select, scope, f, NEWEST_FIRST)?.bind(limit).bind(offset).fetch_all(&mut *c).await?;
     rows.iter().map(event).collect()
 }
 
-async fn count_events(c: &mut MySqlConnection, f: &EventFilter) -> Result<u64, StoreError> {
-    let row = matching(COUNT_EVENTS, f, "")?.fetch_one(&mut *c).await?;
+async fn count_events(c: &mut MySqlConnection, scope: &Scope, f: &EventFilter) -> Result<u64, StoreError> {
+    let row = matching(COUNT_EVENTS, scope, f, "")?.fetch_one(&mut *c).await?;
     Ok(Reader::new(&row).take::<i64>()?.unsigned_abs())
 }
 
@@ -203,10 +227,15 @@ fn is_simple(f: &EventFilter) -> bool {
 
 async fn events(
     c: &mut MySqlConnection,
+    scope: &Scope,
     f: &EventFilter,
     page: (u32, u32),
 ) -> Result<Vec<EventRow>, StoreError> {
-    let mut rows = read_events(c, EVENTS, f, page).await?;
+    let select = if scope.is_all() { EVENTS } else { SCOPED_EVENTS };
+    let mut rows = read_events(c, select, scope, f, page).await?;
+    if !scope.is_all() {
+        add_names(c, scope, &mut rows).await?;
+    }
     let ids = serde_json::Value::from(rows.iter().map(|row| row.id).collect::<Vec<u64>>()).to_string();
     let notes: Vec<(u64, String, i64, String)> =
         match sqlx::query_as(EVENT_NOTES).bind(ids).fetch_all(&mut *c).await {
@@ -243,13 +272,14 @@ fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
     })
 }
 
-/// Fills in the agent and module names of events by their ids.
-async fn add_names(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(), StoreError> {
+/// Fills in the agent and module names of events by their ids, if the agent is now in the scope.
+async fn add_names(c: &mut MySqlConnection, scope: &Scope, rows: &mut [EventRow]) -> Result<(), StoreError> {
     let mut ids: Vec<(u32, u32)> = rows.iter().map(|row| (row.agent.0, row.module.0)).collect();
     ids.sort_unstable();
     ids.dedup();
     let json = serde_json::to_string(&ids).unwrap_or_default();
-    let names: Vec<(u32, u32, String, String)> = sqlx::query_as(NAMES).bind(json).fetch_all(&mut *c).await?;
+    let names: Vec<(u32, u32, String, String)> =
+        sqlx::query_as(NAMES).bind(json).bind_scope(scope).fetch_all(&mut *c).await?;
     let names: HashMap<(u32, u32), (String, String)> = names
         .into_iter()
         .map(|(agent, module, alias, module_name)| ((agent, module), (alias, module_name)))
@@ -265,7 +295,7 @@ async fn add_names(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(),
 impl Store {
     /// Returns events from the main database, newest first.
     pub async fn events(&self, f: &EventFilter) -> Result<Vec<EventRow>, StoreError> {
-        read!(self, "reading events", |c| events(c, f, (row_limit(f), f.offset)).await)
+        read!(self, "reading events", |c| events(c, self.scope(), f, (row_limit(f), f.offset)).await)
     }
 
     /// Returns events from both databases. The history database is queried only if the main one has fewer
@@ -285,13 +315,15 @@ impl Store {
                 "cannot page beyond {MAX_MERGED_EVENTS} events when some are archived; set a time range instead"
             )));
         }
-        let history_query =
-            async { query_history!(self, &boundary, |c| read_events(c, ARCHIVED_EVENTS, f, merged).await) };
+        let select = if self.scope().is_all() { ARCHIVED_EVENTS } else { SCOPED_EVENTS };
+        let history_query = async {
+            query_history!(self, &boundary, |c| read_events(c, select, self.scope(), f, merged).await)
+        };
         let found = match timeout(HISTORY_TIMEOUT, history_query).await {
             Ok(found) => found,
             // A search can be slow on a healthy server, so do not mark it as unavailable: graphs keep
             // querying it.
-            Err(_) if !is_simple(f) => None,
+            Err(_) if !is_simple(f) || !self.scope().is_all() => None,
             Err(_) => {
                 let timeout_error = StoreError::Timeout {
                     seconds: HISTORY_TIMEOUT.as_secs(),
@@ -305,9 +337,9 @@ impl Store {
             return Ok(EventList { rows, queried_history: true, history_unavailable: true });
         };
         archived.iter_mut().for_each(|row| row.archived = true);
-        read!(self, "reading agent and module names", |c| add_names(c, &mut archived).await)?;
+        read!(self, "reading agent and module names", |c| add_names(c, self.scope(), &mut archived).await)?;
         if f.offset > 0 {
-            rows = read!(self, "reading events", |c| events(c, f, merged).await)?;
+            rows = read!(self, "reading events", |c| events(c, self.scope(), f, merged).await)?;
         }
         // If an event is in both databases, keep the first copy, which is from the main database.
         rows.extend(archived);
@@ -325,7 +357,7 @@ impl Store {
     }
 
     async fn count_in_both_databases(&self, f: &EventFilter) -> Result<Option<u64>, StoreError> {
-        let in_main = read!(self, "counting events", |c| count_events(c, f).await)?;
+        let in_main = read!(self, "counting events", |c| count_events(c, self.scope(), f).await)?;
         let boundary = self.event_boundary().await?;
         if boundary.archived_before <= f.from.unwrap_or(0).max(0) {
             return Ok(Some(in_main));
@@ -335,8 +367,10 @@ impl Store {
         let old =
             &EventFilter { to: Some(f.to.map_or(last_archived, |to| to.min(last_archived))), ..f.clone() };
         let keys: Vec<(u64, i64)> = read!(self, "counting events", |c| {
-            let rows =
-                matching(EVENT_KEYS, old, " LIMIT ?")?.bind(MAX_MERGED_EVENTS).fetch_all(&mut *c).await?;
+            let rows = matching(EVENT_KEYS, self.scope(), old, " LIMIT ?")?
+                .bind(MAX_MERGED_EVENTS)
+                .fetch_all(&mut *c)
+                .await?;
             Ok(rows.iter().map(sqlx::FromRow::from_row).collect::<Result<_, _>>()?)
         })?;
         if keys.len() >= MAX_MERGED_EVENTS as usize {
@@ -345,7 +379,7 @@ impl Store {
         let keys = serde_json::json!(keys).to_string();
         Ok(query_history!(self, &boundary, |c| {
             let in_both: i64 = sqlx::query_scalar(COUNT_BY_KEY).bind(keys).fetch_one(&mut *c).await?;
-            Ok((in_main + count_events(c, old).await?).saturating_sub(in_both.unsigned_abs()))
+            Ok((in_main + count_events(c, self.scope(), old).await?).saturating_sub(in_both.unsigned_abs()))
         }))
     }
 }

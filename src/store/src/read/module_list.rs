@@ -13,15 +13,21 @@ statements! {
     /// Each entry is the ID, a space, the length of the name in bytes, a space and the name.
     PACKED_NAMES = "SET STATEMENT group_concat_max_len=67108864 FOR SELECT id_agent, \
         GROUP_CONCAT(id_agent_module, ' ', LENGTH(name), ' ', name SEPARATOR '') FROM tagent_module FORCE INDEX (agent_name) GROUP BY id_agent";
+    /// Like `PACKED_NAMES`, but starts from the agents, so that it reads only their part of the index.
+    PACKED_NAMES_IN_SCOPE = concat!("SET STATEMENT group_concat_max_len=67108864 FOR SELECT a.id_agent, \
+        GROUP_CONCAT(m.id_agent_module, ' ', LENGTH(m.name), ' ', m.name SEPARATOR '') FROM tagent a \
+        STRAIGHT_JOIN tagent_module m FORCE INDEX (agent_name) ON m.id_agent=a.id_agent WHERE ", in_scope!("a.id_group"),
+        " GROUP BY a.id_agent");
     PACKED_STATUSES = "SET STATEMENT group_concat_max_len=67108864 FOR SELECT status, GROUP_CONCAT(id_agent_module) \
         FROM tmodule_state WHERE status>0 GROUP BY status";
     PACKED_BY_KIND = "SET STATEMENT group_concat_max_len=67108864 FOR SELECT COALESCE(GROUP_CONCAT(id_agent_module), '') \
         FROM tagent_module WHERE id_module=?";
     DELETED = "SELECT id_agent_module FROM tagent_module WHERE delete_pending=1";
     BY_IDS = concat!(module_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j \
-        ON j.id=m.id_agent_module WHERE m.delete_pending=0");
+        ON j.id=m.id_agent_module WHERE m.delete_pending=0 AND ", in_scope!("a.id_group"));
     COUNT_ALL = "SELECT (SELECT COUNT(*) FROM tagent_module) - (SELECT COUNT(*) FROM tagent_module WHERE delete_pending=1)";
-    COUNT_OF_AGENT = "SELECT COUNT(*) FROM tagent_module WHERE id_agent=? AND delete_pending=0";
+    COUNT_IN_SCOPE = concat!("SELECT COUNT(*) FROM tagent a STRAIGHT_JOIN tagent_module m ON m.id_agent=a.id_agent \
+        WHERE (? IS NULL OR a.id_agent=?) AND m.delete_pending=0 AND ", in_scope!("a.id_group"));
 }
 
 /// The sort order of the module list. Ties are sorted by agent and then by name.
@@ -196,7 +202,11 @@ impl Store {
         // Reading the names takes as long as everything else together, so it has its own connection.
         let names = async {
             read!(self, "reading module names", |c| {
-                Ok(sqlx::query_as::<_, (u32, String)>(PACKED_NAMES).fetch_all(&mut *c).await?)
+                let query = match self.scope() {
+                    Scope::All => sqlx::query_as::<_, (u32, String)>(PACKED_NAMES),
+                    scope => sqlx::query_as(PACKED_NAMES_IN_SCOPE).bind_scope(scope),
+                };
+                Ok(query.fetch_all(&mut *c).await?)
             })
         };
         let attributes = async {
@@ -213,7 +223,7 @@ impl Store {
     pub async fn modules_by_id(&self, ids: &[ModuleId]) -> Result<Vec<ModuleRow>, StoreError> {
         let list = serde_json::Value::from_iter(ids.iter().map(|id| id.0)).to_string();
         let mut modules: Vec<ModuleRow> = read!(self, "reading modules", |c| {
-            let rows = sqlx::query(BY_IDS).bind(list).fetch_all(&mut *c).await?;
+            let rows = sqlx::query(BY_IDS).bind(list).bind_scope(self.scope()).fetch_all(&mut *c).await?;
             rows::modules(c, &rows).await
         })?;
         let positions: HashMap<ModuleId, usize> = ids.iter().copied().zip(0..).collect();
@@ -224,9 +234,11 @@ impl Store {
     /// Returns the number of modules, of one agent or of all.
     pub async fn count_modules(&self, agent: Option<AgentId>) -> Result<u64, StoreError> {
         read!(self, "counting modules", |c| {
-            let query = match agent {
-                Some(agent) => sqlx::query_scalar::<_, i64>(COUNT_OF_AGENT).bind(agent.0),
-                None => sqlx::query_scalar(COUNT_ALL),
+            let query = match (agent.map(|id| id.0), self.scope()) {
+                (None, Scope::All) => sqlx::query_scalar::<_, i64>(COUNT_ALL),
+                (agent, scope) => {
+                    sqlx::query_scalar(COUNT_IN_SCOPE).bind(agent).bind(agent).bind_scope(scope)
+                }
             };
             Ok(query.fetch_one(&mut *c).await?.unsigned_abs())
         })

@@ -10,6 +10,7 @@ pub use deliveries::{Coverage, DeliveryStatus, ProblemDelivery};
 pub use filter::{PROBLEM_SEVERITIES, ProblemFilter};
 
 use super::*;
+use crate::alerts::channel_access::limiting_group;
 use crate::{NotificationFilter, NotificationRow};
 use collect::{Collector, collect};
 use elpis_monitor::alert::{
@@ -27,11 +28,12 @@ statements! {
         ON j.id=m.id_agent_module");
     /// For each given module that is unknown because its agent stopped reporting, selects all unknown modules
     /// of that agent.
-    NO_DATA_MODULES = "SELECT DISTINCT o.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    NO_DATA_MODULES = concat!("SELECT DISTINCT o.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=v.id AND s.status=3 \
         JOIN tagent a ON a.id_agent=s.id_agent AND a.last_contact>0 AND a.last_contact+2*a.`interval`<? \
         JOIN tmodule_state o ON o.id_agent=a.id_agent AND o.status=3 \
-        JOIN tagent_module m ON m.id_agent_module=o.id_agent_module AND m.disabled=0 AND m.delete_pending=0";
+        JOIN tagent_module m ON m.id_agent_module=o.id_agent_module AND m.disabled=0 AND m.delete_pending=0 WHERE ",
+        in_scope!("a.id_group"));
 }
 
 /// The acknowledgement of a problem.
@@ -73,6 +75,8 @@ pub struct Problem {
     pub agent_name: String,
     /// The agent's alias.
     pub agent_alias: String,
+    /// The agent's group.
+    pub group_id: GroupId,
     /// The name of the agent's group.
     pub group: String,
     /// The module's name; empty = the whole agent.
@@ -226,25 +230,34 @@ impl ProblemPage {
 }
 
 /// Records why a problem's notifications are suppressed, if they are. `downtimes` are the active ones with their ends,
-/// latest end first.
+/// latest end first. Only causes in `scope` are named; `agents` are those in it that have a problem.
 fn set_suppression(
     problem: &mut Problem,
     agent: &Agent,
     downtimes: &[(&Downtime, i64)],
     cascade: &HashMap<AgentId, CascadeNode>,
+    (scope, agents): (&Scope, &HashMap<AgentId, Agent>),
 ) {
     if let Some((downtime, end)) = downtimes.iter().find(|(one, _)| one.scope.covers(agent, &problem.module))
     {
-        problem.suppressed_by = if downtime.name.is_empty() { "downtime" } else { &downtime.name }.to_owned();
+        let is_named = !downtime.name.is_empty() && scope.contains(limiting_group(&downtime.scope));
+        problem.suppressed_by = if is_named { &downtime.name } else { "downtime" }.to_owned();
         problem.downtime_end = Some(*end);
     } else if let Some(remote) = cascade.get(&agent.id).and_then(|node| node.failing_remote.as_ref())
         // A problem that began after the last report, such as that of a keep-alive module, is caused by the silence too.
         && (problem.status == Status::Unknown || problem.since > agent.last_contact + 1)
     {
-        problem.suppressed_by = format!("the sync remote {remote} is failing");
-    } else if let Some(parent) = find_suppressing_ancestor(agent.id, cascade).and_then(|id| cascade.get(&id))
-    {
-        problem.suppressed_by = format!("the parent agent {} is down", parent.name);
+        problem.suppressed_by = match scope {
+            Scope::All => format!("the sync remote {remote} is failing"),
+            Scope::Groups(_) => "its sync remote is failing".to_owned(),
+        };
+    } else if let Some(parent) = find_suppressing_ancestor(agent.id, cascade) {
+        // A parent that is down has a problem itself.
+        let is_visible = scope.is_all() || agents.contains_key(&parent);
+        problem.suppressed_by = match cascade.get(&parent).filter(|_| is_visible) {
+            Some(parent) => format!("the parent agent {} is down", parent.name),
+            None => "a parent agent is down".to_owned(),
+        };
     } else if !problem.alerts.is_empty() && problem.alerts.iter().all(|one| one.standby) {
         problem.suppressed_by = "standby".to_owned();
     }
@@ -264,13 +277,18 @@ struct Selection {
 }
 
 impl Store {
+    /// Returns the rules and downtimes of all groups, because any of them may apply to an agent in the scope.
+    pub(super) async fn complete_alerting(&self) -> Result<AlertingConfig, StoreError> {
+        Ok(self.with_scope(Scope::All).alerting(None).await?.unwrap_or_default())
+    }
+
     async fn select_problems(&self, now: i64, filter: &ProblemFilter) -> Result<Selection, StoreError> {
         let settings = async {
             let cascade = self.cascade_of_parents().await?;
-            let alerting = self.alerting(None).await?.unwrap_or_default();
+            let alerting = self.complete_alerting().await?;
             Ok::<_, StoreError>((alerting, cascade, self.groups().await?, self.time_zone().await?))
         };
-        let collected = async { read!(self, "reading problems", |c| collect(c, now).await) };
+        let collected = async { read!(self, "reading problems", |c| collect(c, self.scope(), now).await) };
         let ((alerting, cascade, groups, zone), Collector { mut problems, agents, .. }) =
             tokio::try_join!(Box::pin(settings), Box::pin(collected))?;
         let matcher = Matcher::new(filter, &groups)?;
@@ -281,7 +299,7 @@ impl Store {
             ProblemTotals { problems: problems.len(), unacknowledged: 0, agents: agents.len() };
         problems.retain_mut(|problem| {
             let Some(agent) = agents.get(&problem.agent) else { return false };
-            set_suppression(problem, agent, &downtimes, &cascade);
+            set_suppression(problem, agent, &downtimes, &cascade, (self.scope(), &agents));
             unfiltered.unacknowledged += usize::from(problem.attention() == Attention::Unacknowledged);
             matcher.matches(problem, agent)
         });
@@ -340,7 +358,8 @@ impl Store {
             Condition::Invalid { reason, .. } if !rule.disabled => Some((rule.template.name, reason)),
             _ => None,
         };
-        let invalid_rules = alerting.rules.into_iter().filter_map(invalid).collect();
+        let is_in_scope = |rule: &Rule| self.scope().contains(limiting_group(&rule.scope));
+        let invalid_rules = alerting.rules.into_iter().filter(is_in_scope).filter_map(invalid).collect();
         Ok(ProblemPage { problems, counts, unfiltered, invalid_rules })
     }
 
@@ -405,7 +424,12 @@ impl Store {
     pub async fn modules_of_problems(&self, ids: &[ModuleId], now: i64) -> Result<Vec<ModuleId>, StoreError> {
         let list = json_ids(ids.iter().copied());
         let agent_modules: Vec<u32> = read!(self, "reading the modules of problems", |c| {
-            Ok(sqlx::query_scalar(NO_DATA_MODULES).bind(list).bind(now).fetch_all(&mut *c).await?)
+            Ok(sqlx::query_scalar(NO_DATA_MODULES)
+                .bind(list)
+                .bind(now)
+                .bind_scope(self.scope())
+                .fetch_all(&mut *c)
+                .await?)
         })?;
         let mut modules: Vec<ModuleId> =
             agent_modules.into_iter().map(ModuleId).chain(ids.iter().copied()).collect();

@@ -80,6 +80,8 @@ pub struct ModuleRow {
     pub agent: String,
     /// The alias of the module's agent.
     pub agent_alias: String,
+    /// The group of the module's agent.
+    pub group: GroupId,
     /// The node whose server last ran the module; empty = none yet.
     pub running_by: String,
     /// Whether the module has a fired alert that is unacknowledged.
@@ -174,9 +176,9 @@ fn by_agent(fired: Result<Vec<(u32, i64)>, sqlx::Error>) -> Result<FiredCounts, 
     Ok(fired.into_iter().map(|(agent, modules)| (AgentId(agent), modules)).collect())
 }
 
-/// Reads the fired alert counts of all agents.
-pub(super) async fn fired(c: &mut MySqlConnection) -> Result<FiredCounts, sqlx::Error> {
-    by_agent(sqlx::query_as(FIRED_AGENTS).fetch_all(&mut *c).await)
+/// Reads the fired alert counts of all agents in a scope.
+pub(super) async fn fired(c: &mut MySqlConnection, scope: &Scope) -> Result<FiredCounts, sqlx::Error> {
+    by_agent(sqlx::query_as(FIRED_AGENTS).bind_scope(scope).fetch_all(&mut *c).await)
 }
 
 /// Converts query rows to agents and adds their fired alert counts.
@@ -233,8 +235,9 @@ fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
     let last_times = (r.take::<Option<i64>>()?.unwrap_or(0), r.take::<Option<i64>>()?.unwrap_or(0));
     let stored = r.take::<Option<Vec<u8>>>()?.and_then(|entry| crate::states::stored(&entry));
     let (running_by, agent, agent_alias) = (r.take()?, r.take()?, r.take()?);
+    let group = GroupId(r.take()?);
     let state = columns::state(&mut r, &module, last_times, stored)?;
-    Ok(ModuleRow { module, state, agent, agent_alias, running_by, fired: false })
+    Ok(ModuleRow { module, state, agent, agent_alias, group, running_by, fired: false })
 }
 
 /// Converts query rows to modules and marks those with fired alerts.

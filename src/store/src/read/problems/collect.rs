@@ -15,16 +15,18 @@ macro_rules! problem_columns {
 
 statements! {
     NOT_NORMAL = concat!("SELECT ", problem_columns!(), " FROM tmodule_state s STRAIGHT_JOIN tagent a ON a.id_agent=s.id_agent AND a.disabled=0 \
-        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=s.id_agent_module AND m.disabled=0 AND m.delete_pending=0 WHERE s.status IN (1, 2, 3)");
+        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=s.id_agent_module AND m.disabled=0 AND m.delete_pending=0 WHERE s.status IN (1, 2, 3) \
+        AND ", in_scope!("a.id_group"));
     /// Alerts that have fired, or that will fire when their downtime ends.
-    FIRED_ALERTS = "SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, w.standby \
+    FIRED_ALERTS = concat!("SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, w.standby \
         FROM talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
-        WHERE w.internal_counter>0 AND (w.firings>0 OR w.internal_counter>t.min_alerts) AND w.disabled=0";
+        WHERE w.internal_counter>0 AND (w.firings>0 OR w.internal_counter>t.min_alerts) AND w.disabled=0 AND ",
+        agent_in_scope!("w.id_agent"));
     /// Modules that are a problem only because of an alert.
     UNMUTED_MODULES = concat!("SELECT ", problem_columns!(), " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id AND m.disabled=0 AND m.quiet=0 AND m.delete_pending=0 \
         JOIN tagent a ON a.id_agent=m.id_agent AND a.disabled=0 AND a.quiet=0 \
-        LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module");
+        LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module WHERE ", in_scope!("a.id_group"));
     ACKNOWLEDGEMENTS = "SELECT id_agent_module, id_user, note, utimestamp, until FROM tproblem WHERE until=0 OR until>?";
 }
 
@@ -76,6 +78,7 @@ impl Collector {
             None => self.problems.push(Problem {
                 modules: vec![id],
                 agent: agent.id,
+                group_id: agent.group,
                 module: if has_no_data { String::new() } else { name },
                 status,
                 since: if has_no_data { agent.last_contact } else { since },
@@ -104,19 +107,23 @@ impl Collector {
     }
 }
 
-/// Reads all problems with their alerts, acknowledgements and agents.
-pub(super) async fn collect(c: &mut MySqlConnection, now: i64) -> Result<Collector, StoreError> {
+/// Reads all problems in a scope with their alerts, acknowledgements and agents.
+pub(super) async fn collect(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    now: i64,
+) -> Result<Collector, StoreError> {
     let mut collector = Collector { now, ..Collector::default() };
-    for row in sqlx::query(NOT_NORMAL).fetch_all(&mut *c).await? {
+    for row in sqlx::query(NOT_NORMAL).bind_scope(scope).fetch_all(&mut *c).await? {
         collector.add_module(&row)?;
     }
     let fired: Vec<AlertRow> =
-        or_default_before_migration(sqlx::query_as(FIRED_ALERTS).fetch_all(&mut *c).await)?;
+        or_default_before_migration(sqlx::query_as(FIRED_ALERTS).bind_scope(scope).fetch_all(&mut *c).await)?;
     let modules = fired.iter().map(|alert| ModuleId(alert.0));
     let alert_only: BTreeSet<ModuleId> = modules.filter(|id| !collector.by_module.contains_key(id)).collect();
     if !alert_only.is_empty() {
         let ids = json_ids(alert_only.into_iter());
-        for row in sqlx::query(UNMUTED_MODULES).bind(ids).fetch_all(&mut *c).await? {
+        for row in sqlx::query(UNMUTED_MODULES).bind(ids).bind_scope(scope).fetch_all(&mut *c).await? {
             collector.add_module(&row)?;
         }
     }
