@@ -175,7 +175,7 @@
     const typing = e.target instanceof Element && /^(INPUT|TEXTAREA|SELECT)$/.test(e.target.tagName) && !e.target.matches("[type=checkbox]");
     if (e.ctrlKey || e.metaKey || e.altKey || typing || query("dialog[open]")) return;
     const destination = destinations[e.key];
-    if (destination && e.timeStamp - gPressedAt < 1500) { location.href = destination; return; }
+    if (destination && query(`.bar nav a[href="${destination}"]`) && e.timeStamp - gPressedAt < 1500) { location.href = destination; return; }
     gPressedAt = e.key === "g" ? e.timeStamp : -Infinity;
     const rows = queryAll("main tbody tr:has(.name a)"), at = rows.findIndex((r) => r.classList.contains("here")), row = rows[at];
     if (e.key === "/") { const find = query(".find input"); if (find) { e.preventDefault(); find.focus(); } }

@@ -83,23 +83,23 @@ async fn render(app: &Arc<App>, mut request: Parts, status: StatusCode, message:
             body.door { main.card data-reload-on-recovery[retries] {
                 h1.mark { img src=(assets::icon()) alt=""; span { (title) small { (status.as_u16()) } } }
                 (outage::public_region(app).await)
-                (explanation(message))
+                (explanation(message, false))
             } }
         };
         return html_response(html_document(title, theme(&request.headers), &body));
     };
     let body = html! {
         div.head data-error { h1 { (title) } span.sub { "error " (status.as_u16()) } }
-        section.panel { (explanation(message)) }
+        section.panel { (explanation(message, view.may_view_system())) }
     };
     view.render(title, "", &LiveUpdate::Refresh(if retries { RETRY_INTERVAL_S } else { 0 }), &body)
 }
 
-fn explanation(message: &str) -> Markup {
+fn explanation(message: &str, may_view_system: bool) -> Markup {
     html! {
         div.pad.error-text {
             p { (message) }
-            p { a href="/" { "Problems" } " · " a href="/cluster" { "Cluster" } }
+            p { a href="/" { "Problems" } @if may_view_system { " · " a href="/cluster" { "Cluster" } } }
         }
     }
 }

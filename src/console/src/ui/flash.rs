@@ -5,6 +5,7 @@ use super::ellipsize;
 use super::layout::View;
 use crate::auth::sign_in::redirect;
 use axum::response::Response;
+use elpis_access::Permission;
 use elpis_store::CommandResult;
 use maud::{Markup, html};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -78,7 +79,7 @@ impl Flash {
             Flash::Changed { id, objects, signature } => html! {
                 form.note.info.tools method="post" action="/undo" role="status" {
                     span { "Saved" @if objects > 1 { ", " (objects) " items updated" } "." }
-                    @if view.may_change() && signature == view.person.token.sign(id) {
+                    @if view.caller.access().has(Permission::EditChecks) && signature == view.person.token.sign(id) {
                         (view.csrf())
                         input type="hidden" name="id" value=(id);
                         input type="hidden" name="back" value=(view.return_url());

@@ -1,4 +1,4 @@
-//! The layout shared by all pages, the sign-in page, error pages and the theme switch.
+//! The layout shared by all pages, error pages and the theme switch.
 
 use super::menu::{self, Menu};
 use super::{assets, dismiss, error_page, flash, labelled_badge, outage, time};
@@ -9,12 +9,15 @@ use crate::compat;
 use crate::feature::{Feature, Page};
 use crate::health::Fault;
 use crate::http::error::ApiError;
+use crate::http::operation::Operation;
 use crate::node_status::Status;
 use axum::extract::{Form, FromRequestParts, MatchedPath};
 use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use elpis_access::Permission;
+use elpis_monitor::GroupId;
 use elpis_monitor::time::zone_name;
 use elpis_store::StoreError;
 use jiff::tz::TimeZone;
@@ -32,6 +35,8 @@ pub(crate) struct View {
     /// The cluster status from the node daemon; `None` if the daemon does not respond.
     pub(crate) cluster: Option<Arc<Status>>,
     pub(crate) writable: bool,
+    /// Whether this node's console is set to accept no changes.
+    is_read_only: bool,
     /// Why the stored states may be out of date; `None` while monitoring works.
     pub(crate) fault: Option<Fault>,
     /// The name and URL of each other console of this cluster.
@@ -66,6 +71,7 @@ impl FromRequestParts<Arc<App>> for View {
             theme: theme(&parts.headers),
             cluster: app.node.get().await.ok(),
             writable: app.db.can_write(),
+            is_read_only: app.read_only.is_on(),
             fault: app.health.fault(),
             other_consoles: outage::other_consoles(app),
             now: app.now(),
@@ -146,7 +152,8 @@ impl View {
         let flash = html! { @if let Some(flash) = &self.flash { (flash.render(self)) } };
         let content = html! {
             div #live data-title={(title) " · Elpis"} data-refresh=[refresh] data-stream=[stream] {
-                (cluster_badge_template(self.cluster.as_deref(), self.fault.is_some())) (self.banners())
+                @if self.may_view_system() { (cluster_badge_template(self.cluster.as_deref(), self.fault.is_some())) }
+                (self.banners())
                 @if stream.is_none() { (flash) }
                 (body)
             }
@@ -176,7 +183,7 @@ impl View {
         html! {
             header.bar { div {
                 a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" @if !name.is_empty() { " " small { (name) } } }
-                @if !self.person.must_change {
+                @if !self.person.is_restricted() {
                     nav aria-label="Main" { @for entry in menu::entries(self.features, Menu::Main, self.caller.access()) {
                         a href=(entry.path) aria-current=[(nav_entry == entry.label).then_some("page")] {
                             @if entry.label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref(), self.fault.is_some())) } } @else { (entry.label) }
@@ -184,7 +191,7 @@ impl View {
                     } }
                 }
                 div.side {
-                    @if !self.person.must_change {
+                    @if !self.person.is_restricted() {
                         form.find role="search" action="/search" {
                             input type="search" name="q" aria-label="Search" placeholder="Search" maxlength="200"; kbd aria-hidden="true" { "/" }
                         }
@@ -210,6 +217,7 @@ impl View {
                     }
                     hr;
                     a href="/account" { "Account and password" }
+                    a href="/account/access" { "Your access" }
                     a href="/keys" data-dialog { "Keyboard shortcuts" }
                     form method="post" action="/sign-out" { (self.csrf()) button { "Sign out" } }
                 }
@@ -219,10 +227,10 @@ impl View {
 
     fn banners(&self) -> Markup {
         html! {
-            @if self.person.must_change {
-                p.note { strong { "Change your password. " } "Your current password was generated automatically, and an appliance shows it on its \
-                    screen. The other pages become available once you change it." }
+            @if self.is_read_only {
+                p.note { strong { "This console is read-only. " } "To make changes, use the console of another node." }
             }
+            @if let Some(step) = self.person.required_step { (super::sign_in::required_step_banner(step)) }
         }
     }
 
@@ -239,10 +247,32 @@ impl View {
         if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
     }
 
-    /// Returns whether the user has permission to make changes, and so whether the page shows controls for
-    /// them.
-    pub(crate) fn may_change(&self) -> bool {
-        self.caller.can_change()
+    /// Returns whether the user may perform `operation` in at least one group.
+    pub(crate) fn may(&self, operation: &Operation) -> bool {
+        self.caller.may(operation)
+    }
+
+    /// Returns whether the user may perform `operation` on an object in `group`.
+    pub(crate) fn may_in(&self, operation: &Operation, group: GroupId) -> bool {
+        self.caller.access().has_in(operation.permission, group.0)
+    }
+
+    /// Fails unless the user may perform `operation` on an object in `group`, which the user can see.
+    pub(crate) fn require_in(&self, operation: &Operation, group: GroupId) -> Result<(), ApiError> {
+        if self.may_in(operation, group) {
+            return Ok(());
+        }
+        let text = format!(
+            "Permission denied for {}: you do not have the permission {} in this group. Ask an administrator to grant it.",
+            operation.name,
+            operation.permission.name()
+        );
+        Err(ApiError::new(StatusCode::FORBIDDEN, text))
+    }
+
+    /// Returns whether the user may see the cluster's nodes and their state.
+    pub(crate) fn may_view_system(&self) -> bool {
+        self.caller.access().has(Permission::ViewSystem)
     }
 }
 
@@ -270,32 +300,6 @@ pub(crate) fn cluster_badge_template(cluster: Option<&Status>, has_fault: bool) 
 /// Formats the fault tolerance, such as `tolerates 1 node failure`.
 pub(crate) fn format_fault_tolerance(n: u64) -> String {
     format!("tolerates {n} node failure{}", if n == 1 { "" } else { "s" })
-}
-
-/// Renders the sign-in page. `error` is the reason why signing in failed, or empty.
-pub(crate) fn sign_in(
-    headers: &HeaderMap,
-    notices: &Markup,
-    next: &str,
-    name: &str,
-    error: &str,
-) -> Response {
-    let body = html! {
-        body.door {
-            main.card {
-                h1.mark { img src=(assets::icon()) alt=""; span { "Elpis" small { "Sign in to this cluster" } } }
-                (notices)
-                @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
-                form method="post" action="/sign-in" {
-                    input type="hidden" name="next" value=(next);
-                    div.field { label for="name" { "Username" } input #name type="text" name="name" value=(name) autocomplete="username" required autofocus[name.is_empty()]; }
-                    div.field { label for="password" { "Password" } input #password type="password" name="password" autocomplete="current-password" required autofocus[!name.is_empty()]; }
-                    button.button.main { "Sign in" }
-                }
-            }
-        }
-    };
-    html_response(html_document("Sign in", theme(headers), &body))
 }
 
 #[derive(Deserialize)]

@@ -5,7 +5,7 @@
 //! that, using [`ListQuery::offset`] and [`ListQuery::limit`], and the handler builds the [`ListPage`].
 //!
 //! ```ignore
-//! let list = List::new("user", vec![Column::new("name", "Name", |user: &UserRow| user.name.clone()).primary()]);
+//! let list = List::new("user", vec![Column::new("name", "Name", |user: &Account| user.name.clone()).primary()]);
 //! let page = list.paginate(&query, users);
 //! if query.wants_csv() { return list.csv(&page); }
 //! html! { section.panel { (list.render(&view, &query, &page)) } }
@@ -94,7 +94,7 @@ impl<'a, T> List<'a, T> {
         List { row_class: Some(Box::new(class)), ..self }
     }
 
-    /// Lets users who may make changes select rows, each identified by `id`. A row whose `id` is empty cannot be selected.
+    /// Lets the user select rows, each identified by `id`. `id` must be empty for a row that the user may not change.
     pub(crate) fn bulk_actions(
         self,
         id: impl Fn(&T) -> String + Send + Sync + 'a,
@@ -162,7 +162,7 @@ impl<'a, T> List<'a, T> {
         if let Some(empty) = self.empty.as_ref().filter(|_| page.total == 0 && !query.is_filtered()) {
             return html! { div.empty { (empty) } };
         }
-        let row_id = self.row_id.as_ref().filter(|_| view.may_change());
+        let row_id = self.row_id.as_ref().filter(|id| page.rows.iter().any(|row| !id(row).is_empty()));
         html! {
             (self.filter_form(query))
             @if page.rows.is_empty() {

@@ -10,6 +10,7 @@ use crate::node_status::Status;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use elpis_access::Permission;
 use elpis_node_api::{ClusterMap, NodeId, Role, VIP_JOB_PREFIX};
 use maud::{Markup, html};
 use std::net::SocketAddr;
@@ -118,11 +119,11 @@ pub(crate) fn join_names(names: &[impl AsRef<str>]) -> String {
 }
 
 /// Renders the banner, which is empty while monitoring works and this node can write.
-fn banner(fault: Option<&Fault>, status: Option<&Status>, writable: bool, is_signed_in: bool) -> Markup {
+fn banner(fault: Option<&Fault>, status: Option<&Status>, writable: bool, names_nodes: bool) -> Markup {
     html! {
         div #outage data-read-only[!writable] {
             @if let Some(fault) = fault {
-                @let Explanation { headline, advice, manual: (path, title) } = Explanation::new(fault, status, is_signed_in);
+                @let Explanation { headline, advice, manual: (path, title) } = Explanation::new(fault, status, names_nodes);
                 p.note.bad role="alert" { strong { (headline) } " because " (advice) ". " a href=(path) { (title) } }
             } @else if !writable {
                 p.note role="status" { strong { "Read-only. " } "This node is reconnecting to the cluster or the database. Wait a few seconds, or use another node." }
@@ -147,7 +148,7 @@ fn disconnected_notice(zone: Option<&str>, consoles: &[(String, String)]) -> Mar
 /// Renders the notices for a signed-in user.
 pub(super) fn region(view: &View) -> Markup {
     html! {
-        (banner(view.fault.as_ref(), view.cluster.as_deref(), view.writable, true))
+        (banner(view.fault.as_ref(), view.cluster.as_deref(), view.writable, view.may_view_system()))
         (disconnected_notice(view.zone.iana_name(), &view.other_consoles))
     }
 }
@@ -161,13 +162,14 @@ pub(crate) async fn public_region(app: &App) -> Markup {
     }
 }
 
-/// `GET /live/notice`: the current banner and, for a signed-in user, the cluster badge.
+/// `GET /live/notice`: the current banner and, for a user who may view the system, the cluster badge.
 pub(crate) async fn notice(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
     let (user, status) = tokio::join!(optional_user(&app, &headers), app.node.get());
     let (fault, status) = (app.health.fault(), status.ok());
+    let may_view_system = user.is_some_and(|user| user.access.has(Permission::ViewSystem));
     html_response(html! {
-        (banner(fault.as_ref(), status.as_deref(), app.db.can_write(), user.is_some()))
-        @if user.is_some() { (cluster_badge_template(status.as_deref(), fault.is_some())) }
+        (banner(fault.as_ref(), status.as_deref(), app.db.can_write(), may_view_system))
+        @if may_view_system { (cluster_badge_template(status.as_deref(), fault.is_some())) }
     })
 }
 

@@ -98,7 +98,13 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
     let store = caller.store(&app)?;
     // A name without a wildcard refers to a single agent.
     let found: Vec<AgentId> = match request.name.contains('*') {
-        true => store.find_agents(&request.name).await?.into_iter().map(|(id, _)| id).collect(),
+        true => store
+            .limited_to_write_scope()
+            .find_agents(&request.name)
+            .await?
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect(),
         false => vec![find_for_change(&store, &request.name, app.now(), "changed").await?.agent.id],
     };
     if found.is_empty() {

@@ -1,7 +1,7 @@
 //! An agent's settings page, and bulk editing of agents.
 
 use super::list_page::AgentList;
-use super::{service, tabs};
+use super::{SET, service, tabs};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
@@ -40,6 +40,7 @@ async fn render_page(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(app)?;
     let row = service::find_by_key(&store, key, view.now).await?;
+    view.require_in(&SET, row.agent.group)?;
     let settings = service::load_settings(&store, &row, view.now).await?;
     let modules = count_of(row.counts.total(), "module");
     let consequences = format!(
@@ -96,8 +97,9 @@ pub(crate) async fn delete(
     Ok(flash::redirect_with("/agents", "deleted"))
 }
 
-/// Returns the IDs of the agents that a request selects.
+/// Returns the IDs of the agents that a request selects. Filters and patterns match only those that may be changed.
 async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Result<Vec<u32>, ApiError> {
+    let store = &store.limited_to_write_scope();
     Ok(match (Selector::parse(pairs, "/agents")?, value(pairs, "name")) {
         (Selector::Ids(ids), _) => ids,
         (Selector::Filters(query), _) => {

@@ -1,9 +1,10 @@
 //! The agent list, sorted by severity by default, with the groups beside it.
 
+use super::SET_MANY;
 use super::state::{self, AgentState};
 use crate::app::App;
-use crate::features::admission;
 use crate::features::groups::tree::GroupTree;
+use crate::features::{admission, checks, enrollment, groups};
 use crate::http::error::ApiError;
 use crate::ui::format::state_label;
 use crate::ui::layout::{LiveUpdate, View};
@@ -11,6 +12,7 @@ use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
 use crate::ui::{ErrorPage, url_encode};
 use axum::extract::State;
 use axum::response::Response;
+use elpis_access::Permission;
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{GroupId, RollupStatus};
 use elpis_store::{AgentSummary, ScopedStore};
@@ -123,7 +125,7 @@ impl AgentList {
                         span class={"depth-" ((*depth).min(4))} { (state.icon()) (self.groups.label(group.id)) } span.end { (count) }
                     }
                 } }
-                @if view.may_change() { a.button.quiet href="/settings/groups" { "Edit groups" } }
+                @if view.may(&groups::SET) { a.button.quiet href="/settings/groups" { "Edit groups" } }
             }
         }
     }
@@ -179,16 +181,24 @@ pub(crate) async fn list(
         STATES.map(|state| (state, if state == "downtime" { "in downtime" } else { state_label(state) }));
     let groups =
         all.groups.rows().iter().map(|(group, _)| (group.id.to_string(), all.groups.label(group.id)));
+    let (may_install, may_add_check) = (view.may(&enrollment::CREATE_TOKEN), view.may(&checks::ADD));
+    let selectable_id = |row: &AgentSummary| match view.may_in(&SET_MANY, row.agent.group) {
+        true => row.agent.id.to_string(),
+        false => String::new(),
+    };
     let list = List::new("agent", columns(&view, &all.groups))
         .filters(html! {
             (query.select("state", "State", "Any state", states)) (query.select("group", "Group", "All groups", groups)) (query.hidden("parent"))
         })
         .empty(html! {
             strong { "No agents yet" } "An agent appears when it sends its first report or gets its first check"
-            @if view.may_change() { ": " a href="/agents/install" { "install an agent" } " or " a href="/checks/add" { "add a check" } } "."
+            @if may_install || may_add_check { ": " }
+            @if may_install { a href="/agents/install" { "install an agent" } }
+            @if may_install && may_add_check { " or " }
+            @if may_add_check { a href="/checks/add" { "add a check" } } "."
         })
         .row_class(|row| AgentState::of(row).class())
-        .bulk_actions(|row| row.agent.id.to_string(), vec![BulkAction::get("Edit settings…", "/agents/change")]);
+        .bulk_actions(selectable_id, vec![BulkAction::get("Edit settings…", "/agents/change")]);
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
@@ -197,9 +207,10 @@ pub(crate) async fn list(
             h1 { "Agents" @if let Some(group) = group.filter(|id| all.groups.get(*id).is_some()) { " in " (all.groups.label(group)) } }
             @if let Some(parent) = parent { span.sub { "whose parent is " (parent.agent.alias) } }
             div.tools.end {
-                a.button href=(admission::PATH) { "Pending" }
-                a.button href="/agents/identities" { "Identities" }
-                @if view.may_change() { a.button href="/agents/install" { "Install agent" } a.button href="/checks/add" { "Add a check" } }
+                @if view.may(&admission::LIST) { a.button href=(admission::PATH) { "Pending" } }
+                @if view.may(&enrollment::LIST_IDENTITIES) { a.button href="/agents/identities" { "Identities" } }
+                @if may_install { a.button href="/agents/install" { "Install agent" } }
+                @if may_add_check { a.button href="/checks/add" { "Add a check" } }
             }
         }
         (admission::pending_notice(pending))
@@ -217,9 +228,10 @@ pub(crate) async fn list(
 }
 
 /// Returns the agents whose connections were rejected in the last 24 hours, one per address: the agent name
-/// known for that address (or an empty string), and the event text.
+/// known for that address (or an empty string), and the event text. They belong to no group.
 async fn rejected_agents(view: &View, app: &App) -> Result<Vec<(String, String)>, ErrorPage> {
-    let Some(status) = &view.cluster else { return Ok(Vec::new()) };
+    let sees_all_groups = view.caller.access().has_everywhere(Permission::View);
+    let Some(status) = view.cluster.as_ref().filter(|_| sees_all_groups) else { return Ok(Vec::new()) };
     let since_ms = (view.now - 86_400) * 1000;
     let events =
         status.events.iter().filter(|event| event.kind == "agent turned away" && event.at_ms > since_ms);

@@ -81,5 +81,5 @@ pub(super) fn list<'a>(view: &'a View, sparklines: Option<(Span, &'a Sparklines)
             .hide_when_narrow()
             .class("nowrap"),
     ]);
-    columns::list(all).empty(html! { strong { "No modules" } "Modules are created from this agent's reports, or when you add a check." })
+    columns::list(view, all).empty(html! { strong { "No modules" } "Modules are created from this agent's reports, or when you add a check." })
 }

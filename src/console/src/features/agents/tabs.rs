@@ -1,12 +1,14 @@
 //! The header and the tabs that all pages of an agent share.
 
+use super::SET;
+use crate::features::{checks, users};
 use crate::ui::format::{badge, emphasized_badge, group_label, state_label};
 use crate::ui::layout::View;
 use elpis_store::AgentRow;
 use maud::{Markup, html};
 
-/// Renders the header of an agent's page. `active_tab` is `modules`, `graphs`, `inventory`, `logs`, `config` or
-/// `settings`.
+/// Renders the header of an agent's page. `active_tab` is `modules`, `graphs`, `inventory`, `logs`, `config`,
+/// `access` or `settings`.
 pub(crate) fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
     let agent_url = format!("/agents/id:{}", row.agent.id);
     let current = |tab: &str| (tab == active_tab).then_some("page");
@@ -16,7 +18,7 @@ pub(crate) fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
             h1 { (row.agent.alias) } (emphasized_badge(row.severity.as_str(), state_label(row.severity.as_str())))
             @if row.counts.fired > 0 { (badge("alert_fired")) }
             @if row.agent.disabled { span.sub { "disabled" } }
-            @if view.may_change() { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
+            @if view.may_in(&checks::ADD, row.agent.group) { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
         }
         nav.tabs.wrapping aria-label="Agent pages" {
             a href=(agent_url) aria-current=[current("modules")] { "Modules" }
@@ -24,7 +26,8 @@ pub(crate) fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
             a href={(agent_url) "/inventory"} aria-current=[current("inventory")] { "Inventory" }
             a href={(agent_url) "/logs"} aria-current=[current("logs")] { "Logs" }
             a href={(agent_url) "/config"} aria-current=[current("config")] { "Remote configuration" }
-            @if view.may_change() { a href={(agent_url) "/settings"} aria-current=[current("settings")] { "Settings" } }
+            @if view.may_in(&users::AGENT_ACCESS, row.agent.group) { a href={(agent_url) "/access"} aria-current=[current("access")] { "Access" } }
+            @if view.may_in(&SET, row.agent.group) { a href={(agent_url) "/settings"} aria-current=[current("settings")] { "Settings" } }
         }
     }
 }

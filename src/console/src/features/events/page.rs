@@ -1,5 +1,6 @@
 //! The Events page: the event log, newest first.
 
+use super::MARK;
 use crate::app::App;
 use crate::auth::sign_in::{CsrfForm, safe_redirect_path};
 use crate::features::agents;
@@ -21,9 +22,12 @@ use elpis_store::{
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The number of matching events above which the page is refreshed less often, because counting them is slow.
 const MANY_EVENTS: u64 = 100_000;
+/// The query time above which the page is refreshed less often. Finding the few events of a scope among many is slow.
+const SLOW_QUERY: Duration = Duration::from_secs(1);
 
 /// The filters in a URL or in the form of a bulk action.
 struct Filters {
@@ -102,6 +106,7 @@ pub(crate) async fn list(
         let page = view.render("Events", "Events", &LiveUpdate::Refresh(0), &body);
         return Ok((StatusCode::BAD_REQUEST, page).into_response());
     }
+    let started = Instant::now();
     let (EventList { rows, queried_history, history_unavailable }, count) =
         tokio::try_join!(Box::pin(store.event_list(&filter)), Box::pin(store.event_count(&filter)))?;
     // Without a count, the total is a lower bound that keeps the link to the next page.
@@ -135,7 +140,8 @@ pub(crate) async fn list(
     };
     // A refresh would shift the rows of later pages.
     let is_fixed = before.is_some() || query.offset() > 0 || filter.to.is_some_and(|to| to < view.now);
-    let is_slow = queried_history || count.is_none_or(|count| count > MANY_EVENTS);
+    let is_slow =
+        queried_history || count.is_none_or(|count| count > MANY_EVENTS) || started.elapsed() > SLOW_QUERY;
     let live = LiveUpdate::Refresh(match (is_fixed, is_slow) {
         (true, _) => 0,
         (false, true) => 60,
@@ -183,10 +189,14 @@ fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u
         input type="hidden" name="newest" value=(newest);
         input type="text" name="note" placeholder="Note (optional)" aria-label="Note for the selected events" maxlength="1000" autocomplete="off";
     };
+    let selectable_id = |row: &EventRow| match !row.archived && view.may_in(&MARK, row.group) {
+        true => row.id.to_string(),
+        false => String::new(),
+    };
     List::new("event", columns)
         .filters(filters)
         .empty(html! { strong { "No events" } "State changes, new agents and invalid reports are recorded here." })
-        .bulk_actions(|row| if row.archived { String::new() } else { row.id.to_string() }, actions)
+        .bulk_actions(selectable_id, actions)
         .bulk_fields(bulk_fields)
 }
 
@@ -247,7 +257,12 @@ pub(crate) async fn set_status(
     let state =
         EventStatus::parse(state.as_deref().unwrap_or(value("state"))).map_err(ApiError::bad_request)?;
     let ids = if value("all") == "yes" {
-        all_matching(&view, &view.caller.store(&app)?, form.iter().cloned().collect()).await?
+        all_matching(
+            &view,
+            &view.caller.store(&app)?.limited_to_write_scope(),
+            form.iter().cloned().collect(),
+        )
+        .await?
     } else {
         let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| id.parse::<u64>());
         ids.collect::<Result<_, _>>().map_err(|_| ApiError::bad_request("invalid event ID"))?

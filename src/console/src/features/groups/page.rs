@@ -1,7 +1,7 @@
 //! The Groups page, and the pages that edit and delete a group.
 
 use super::tree::GroupTree;
-use super::{ADD, DELETE};
+use super::{ADD, DELETE, SET};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
@@ -22,6 +22,8 @@ use std::sync::Arc;
 const PATH: &str = "/settings/groups";
 /// The group of agents whose reports name none. It cannot be deleted.
 const DEFAULT_GROUP: GroupId = GroupId(10);
+/// The parent of a top-level group. Only a permission in all groups covers it.
+const NO_PARENT: GroupId = GroupId(0);
 
 /// All groups, with the number of agents in each and its subgroups.
 struct Groups {
@@ -56,7 +58,7 @@ impl Groups {
     }
 }
 
-fn columns<'a>(view: &View, groups: &'a Groups, is_tree: bool) -> Vec<Column<'a, (Group, usize)>> {
+fn columns<'a>(view: &'a View, groups: &'a Groups, is_tree: bool) -> Vec<Column<'a, (Group, usize)>> {
     type Row = (Group, usize);
     let mut columns = vec![
         Column::new("name", "Group", |(group, _): &Row| group_label(&group.name).to_owned()).primary().markup(
@@ -71,27 +73,29 @@ fn columns<'a>(view: &View, groups: &'a Groups, is_tree: bool) -> Vec<Column<'a,
         Column::new("parent", "Parent group", |(group, _): &Row| groups.tree.label(group.parent).to_owned()).hide_on_phone(),
         Column::new("agents", "Agents", |(group, _): &Row| groups.agent_count(group).to_string()).numeric(),
     ];
-    if view.may_change() {
+    if view.may(&SET) {
         columns.push(Column::actions(|(group, _): &Row| html! {
-            a.button href={(PATH) "/" (group.id)} aria-label={"Edit " (group_label(&group.name))} { "Edit" }
-            @if group.id != DEFAULT_GROUP { a.button href={(PATH) "/" (group.id) "/delete"} data-dialog aria-label={"Delete " (group_label(&group.name))} { "Delete…" } }
+            @if view.may_in(&SET, group.id) { a.button href={(PATH) "/" (group.id)} aria-label={"Edit " (group_label(&group.name))} { "Edit" } }
+            @if group.id != DEFAULT_GROUP && view.may_in(&DELETE, group.id) { a.button href={(PATH) "/" (group.id) "/delete"} data-dialog aria-label={"Delete " (group_label(&group.name))} { "Delete…" } }
         }));
     }
     columns
 }
 
-/// Renders the fields for a group's name and parent. A group cannot become its own descendant.
-fn name_and_parent(form: &FormState, tree: &GroupTree, group: Option<&Group>) -> Markup {
-    let parents = tree
-        .rows()
-        .iter()
-        .map(|(one, _)| one)
-        .filter(|one| group.is_none_or(|group| !tree.is_within(one.id, group.id)));
-    let parents =
-        std::iter::once(("", "None")).chain(parents.map(|one| (one.name.as_str(), group_label(&one.name))));
+/// Renders the fields for a group's name and parent. A group cannot become its own descendant. Adding and moving
+/// a group need the permission in its parent, or in all groups if it has none.
+fn name_and_parent(view: &View, form: &FormState, tree: &GroupTree, group: Option<&Group>) -> Markup {
+    let parents = tree.rows().iter().map(|(one, _)| one).filter(|one| {
+        view.may_in(&SET, one.id) && group.is_none_or(|group| !tree.is_within(one.id, group.id))
+    });
+    let parents = view
+        .may_in(&SET, NO_PARENT)
+        .then_some(("", "None"))
+        .into_iter()
+        .chain(parents.map(|one| (one.name.as_str(), group_label(&one.name))));
     html! {
         (form.field("name", "Name").hint("New agents join the group whose name is in their reports.").required().text())
-        (form.field("parent", "Parent group").select(parents))
+        @if group.is_none_or(|group| view.may_in(&SET, group.parent)) { (form.field("parent", "Parent group").select(parents)) }
     }
 }
 
@@ -110,10 +114,10 @@ fn list_page(
         (breadcrumbs()) div.head { h1 { "Groups" } span.sub { "Agent counts include subgroups." } }
         div.cols {
             section.panel { (list.render(view, query, &page)) }
-            @if view.may_change() { section.panel {
+            @if view.may(&ADD) { section.panel {
                 header { h2 { "Add a group" } }
                 form.pad method="post" action=(PATH) {
-                    (form.with_summary(&name_and_parent(form, &groups.tree, None)))
+                    (form.with_summary(&name_and_parent(view, form, &groups.tree, None)))
                     (view.csrf())
                     button.button.main name="order" value="add" disabled[!view.writable] { "Add group" }
                 }
@@ -139,7 +143,7 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
             header { h1 #group-title { (title) } }
             form.pad method="post" action=(PATH) {
                 (form.with_summary(&html! {
-                    (name_and_parent(&form, &groups.tree, Some(group)))
+                    (name_and_parent(view, &form, &groups.tree, Some(group)))
                     (form.field("group_password", "Group password").hint(hint).secret())
                     (form.field("require_password", "Require the password in every report")
                         .hint("Reports without it will be rejected, also from existing agents. Enrolled agents are exempt.").checkbox())
@@ -193,7 +197,9 @@ pub(crate) async fn show_edit(
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
     let groups = Groups::load(&view, &app).await?;
-    Ok(edit_page(&view, &groups, groups.find(&id)?, FormState::default()))
+    let group = groups.find(&id)?;
+    view.require_in(&SET, group.id)?;
+    Ok(edit_page(&view, &groups, group, FormState::default()))
 }
 
 pub(crate) async fn show_delete(
@@ -202,13 +208,17 @@ pub(crate) async fn show_delete(
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
     let groups = Groups::load(&view, &app).await?;
-    Ok(delete_page(&view, &groups, groups.find(&id)?, ""))
+    let group = groups.find(&id)?;
+    view.require_in(&DELETE, group.id)?;
+    Ok(delete_page(&view, &groups, group, ""))
 }
 
 /// Executes the submitted action, and returns the key of its confirmation.
 async fn execute(view: &View, app: &App, form: &FormState) -> Result<&'static str, ApiError> {
     let get = |name: &str| form.get(name).to_owned();
-    let mut values: SettingValues = [("parent".to_owned(), get("parent"))].into();
+    // The form has no parent if the user may not move the group.
+    let parent = form.values().get("parent").map(|_| ("parent".to_owned(), get("parent")));
+    let mut values: SettingValues = parent.into_iter().collect();
     if view.caller.performs(&ADD) {
         return view.caller.execute(app, &AddGroup { name: get("name"), values }).await.map(|_| "added");
     }

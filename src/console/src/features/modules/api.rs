@@ -144,7 +144,14 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         [] => {
             let kind = request.checks.then_some(ServerKind::Network);
             let pattern = ModulePattern { name: request.name.clone(), agent: request.agent.clone(), kind };
-            caller.store(&app)?.find_modules(&pattern).await?.into_iter().map(|(id, ..)| id).collect()
+            caller
+                .store(&app)?
+                .limited_to_write_scope()
+                .find_modules(&pattern)
+                .await?
+                .into_iter()
+                .map(|(id, ..)| id)
+                .collect()
         }
         ids => ids.iter().map(|id| ModuleId(*id)).collect(),
     };

@@ -1,5 +1,6 @@
 //! The parts that all lists of modules share.
 
+use super::SET_MANY;
 use crate::ui::format::state_label;
 use crate::ui::layout::View;
 use crate::ui::list::{BulkAction, Column, List, ListQuery};
@@ -12,9 +13,9 @@ use maud::{Markup, html};
 pub(super) const STATES: [Status; 5] =
     [Status::Critical, Status::Warning, Status::Unknown, Status::Normal, Status::NotInit];
 
-pub(crate) fn list(columns: Vec<Column<'_, ModuleRow>>) -> List<'_, ModuleRow> {
+pub(crate) fn list<'a>(view: &'a View, columns: Vec<Column<'a, ModuleRow>>) -> List<'a, ModuleRow> {
     List::new("module", columns).row_class(|row| row.state.status.as_str()).bulk_actions(
-        |row| row.module.id.to_string(),
+        |row| if view.may_in(&SET_MANY, row.group) { row.module.id.to_string() } else { String::new() },
         vec![BulkAction::get("Edit settings…", "/modules/change")],
     )
 }

@@ -1,7 +1,7 @@
 //! A module's settings page, and bulk editing of modules.
 
 use super::page::parse_module_id;
-use super::{list_page, page, service};
+use super::{SET, list_page, page, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::{redirect, safe_redirect_path};
@@ -53,6 +53,7 @@ async fn render_page(
     error: &str,
 ) -> Result<Response, ErrorPage> {
     let row = service::find_by_id(&view.caller.store(app)?, id).await?;
+    view.require_in(&SET, row.group)?;
     let consequences = match row.module.is_check() {
         true => "The check will stop, and its samples will be deleted when their retention period ends.",
         false => {
@@ -116,8 +117,9 @@ pub(crate) async fn delete(
     Ok(flash::redirect_with(&format!("/agents/id:{}", row.module.agent), "deleted"))
 }
 
-/// Returns the IDs of the modules that a request selects.
+/// Returns the IDs of the modules that a request selects. Filters and patterns match only those that may be changed.
 async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Result<Vec<u32>, ApiError> {
+    let store = &store.limited_to_write_scope();
     let (name, agent) = (value(pairs, "name").to_owned(), value(pairs, "agent").to_owned());
     Ok(match Selector::parse(pairs, "/modules")? {
         Selector::Ids(ids) => ids,

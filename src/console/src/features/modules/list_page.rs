@@ -3,6 +3,7 @@
 use super::columns;
 use crate::app::App;
 use crate::features::agents::list_page::search_words;
+use crate::features::checks;
 use crate::ui::ErrorPage;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, ListPage, ListQuery};
@@ -54,7 +55,7 @@ pub(crate) async fn list(
     let name =
         columns::name().markup(|row| html! { (columns::link(row)) small.phone-only { (row.agent_alias) } });
     let all = vec![columns::state(), name, agent, columns::value(), columns::last_seen(&view, "")];
-    let list = columns::list(all)
+    let list = columns::list(&view, all)
         .filters(html! {
             @for (name, label) in [("name", "Module name pattern"), ("agent", "Agent name pattern")] {
                 input.less[query.get(name).is_empty()] type="search" name=(name) value=(query.get(name)) placeholder=(label) aria-label=(label) maxlength="200";
@@ -69,7 +70,7 @@ pub(crate) async fn list(
     let body = html! {
         div.head {
             h1 { "Modules" }
-            @if view.may_change() { div.tools.end { a.button href="/checks/add" { "Add a check" } } }
+            @if view.may(&checks::ADD) { div.tools.end { a.button href="/checks/add" { "Add a check" } } }
         }
         section.panel { (list.render(&view, &query, &page)) }
     };

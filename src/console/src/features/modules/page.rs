@@ -1,13 +1,13 @@
 //! The page of a single module: its state and the reason for it, its history, and its thresholds with a
 //! preview.
 
-use super::{service, thresholds};
+use super::{RUN, SET, service, thresholds};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::features::graphs::page::ModuleGraph;
 use crate::features::graphs::query::GraphQuery;
-use crate::features::{checks, events, module_alerts, notifications};
+use crate::features::{alerts, checks, events, module_alerts, notifications, problems};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::FormState;
@@ -140,7 +140,10 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
         @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }
         p.lead { (format::describe_value(module, &row.state)) }
         @if let Some(CompoundAlert { name, when: condition, .. }) = &data.compound {
-            p.note { strong { "Compound alert, critical while " } a href={"/settings/compound?name=" (url_encode(name))} { (condition) } }
+            p.note {
+                strong { "Compound alert, critical while " }
+                @if view.may_in(&alerts::SET_COMPOUND, row.group) { a href={"/settings/compound?name=" (url_encode(name))} { (condition) } } @else { (condition) }
+            }
         }
         div.cols {
             div.stack {
@@ -155,11 +158,11 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
                         } } }
                     }
                 }
-                @if view.may_change() { (threshold_form) }
+                @if view.may_in(&SET, row.group) { (threshold_form) }
             }
             div.stack {
                 section.panel { header { h2 { "Why " (format::state_label(row.state.status.as_str())) "?" } } (state_explanation(view, row)) }
-                (module_alerts::page::panel(view, module.id, &data.alerts))
+                (module_alerts::page::panel(view, module.id, row.group, &data.alerts))
                 section.panel { header { h2 { "Notifications" } a.end href="/notifications" { "View all" } } (notifications::page::compact_list(view, &data.notifications)) }
                 section.panel { header { h2 { "Details" } } div.pad { (details(row, data.parent.as_ref())) } }
                 section.panel { header { h2 { "Recent events" } } (events::page::compact_list(view, data.events)) }
@@ -180,20 +183,20 @@ pub(super) fn page_header(view: &View, row: &ModuleRow, tab: &str) -> Markup {
             @if row.state.last_status_change > 0 { span.sub { "for " (view.relative_time(row.state.last_status_change)) } }
             @if row.fired { (badge("alert_fired")) }
             @if module.disabled { span.sub { "disabled" } }
-            @if (row.fired || matches!(row.state.status, Status::Critical | Status::Warning | Status::Unknown)) && view.may_change() {
+            @if (row.fired || matches!(row.state.status, Status::Critical | Status::Warning | Status::Unknown)) && view.may_in(&problems::ACK, row.group) {
                 form.end method="post" action="/problems/ack" {
                     (view.csrf()) input type="hidden" name="id" value=(module.id); input type="hidden" name="back" value=(module_url);
                     button.button.main data-ack disabled[!view.writable] { "Acknowledge" }
                 }
             }
-            @if module.check.is_some() && view.may_change() {
+            @if module.check.is_some() && view.may_in(&RUN, row.group) {
                 form.end method="post" action={(module_url) "/run"} {
                     (view.csrf())
                     button.button disabled[!view.writable] title="Run this check once, immediately" { "Run now" }
                 }
             }
         }
-        @if view.may_change() {
+        @if view.may_in(&SET, row.group) {
             nav.tabs aria-label="Module pages" {
                 a href=(module_url) aria-current=[(tab == "module").then_some("page")] { "Graph and thresholds" }
                 a href={(module_url) "/settings"} aria-current=[(tab == "settings").then_some("page")] { "Settings" }

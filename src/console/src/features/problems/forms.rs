@@ -41,7 +41,7 @@ async fn bulk_selection(
     if value(form, "all") == "yes" {
         let filters = form.iter().filter(|(name, _)| !matches!(&**name, "note" | "back" | "csrf"));
         let filter = table::filter(&ListQuery::new("/", filters.cloned().collect())?);
-        return Ok((store.problem_outlines(now, &filter).await?, 0));
+        return Ok((store.limited_to_write_scope().problem_outlines(now, &filter).await?, 0));
     }
     let ids: HashSet<ModuleId> = selected_ids(form)?.into_iter().collect();
     let mut problems = store.problem_outlines(now, &ProblemFilter::default()).await?;

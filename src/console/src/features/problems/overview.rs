@@ -9,8 +9,10 @@ use maud::{Markup, html};
 
 pub(super) fn render(view: &View, overview: &Overview) -> Markup {
     html! {
-        div.cols.thirds {
-            section.panel { header { h2 { "Fault tolerance" } a.end href="/cluster" { "Cluster" } } div.pad { (fault_tolerance(view)) } }
+        div.cols.thirds[view.may_view_system()].even[!view.may_view_system()] {
+            @if view.may_view_system() {
+                section.panel { header { h2 { "Fault tolerance" } a.end href="/cluster" { "Cluster" } } div.pad { (fault_tolerance(view)) } }
+            }
             section.panel { header { h2 { "Modules" } a.end href="/modules" { (overview.modules.total()) } } div.pad { (state_bar(&overview.modules)) } }
             section.panel { header { h2 { "Groups" } } (group_table(&overview.groups)) }
         }

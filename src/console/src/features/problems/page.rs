@@ -2,7 +2,7 @@
 
 use super::{overview, table};
 use crate::app::App;
-use crate::features::{admission, checklist, restore};
+use crate::features::{admission, alerts, checklist, checks, downtimes, restore};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{ListPage, ListQuery};
 use crate::ui::{ErrorPage, count_of, ellipsize, url_encode};
@@ -32,9 +32,14 @@ pub(crate) async fn show(
         return Ok(table::list(&view, &query, &[]).csv(&page)?);
     }
     let surroundings = Box::pin(async {
-        let (restore_banner, checklist) =
-            (restore::page::banner(&view, &store).await?, checklist::render(&view, &app, &store).await?);
-        let pending_agents = if view.may_change() { store.count_undecided_agents().await? } else { 0 };
+        let restore_banner = if view.may_view_system() {
+            restore::page::banner(&view, &store).await?
+        } else {
+            html! {}
+        };
+        let checklist = checklist::render(&view, &app, &store).await?;
+        let pending_agents =
+            if view.may(&admission::APPROVE) { store.count_undecided_agents().await? } else { 0 };
         let notices = html! {
             (restore_banner) (warnings(&view, &store.undelivered(view.now).await?))
             (admission::pending_notice(pending_agents))
@@ -51,15 +56,19 @@ pub(crate) async fn show(
         div.head {
             h1 { (headline(is_monitoring, monitors_anything, unfiltered)) }
             span.sub { (agent_summary(unfiltered.agents, overview.agents.values().sum())) }
-            @if view.may_change() { div.tools.end {
-                a.button href="/downtimes/new" data-dialog { "Schedule downtime" }
-                a.button href="/checks/add" { "Add a check" }
+            @if view.may(&downtimes::ADD) || view.may(&checks::ADD) { div.tools.end {
+                @if view.may(&downtimes::ADD) { a.button href="/downtimes/new" data-dialog { "Schedule downtime" } }
+                @if view.may(&checks::ADD) { a.button href="/checks/add" { "Add a check" } }
             } }
         }
         (notices)
         @for (rule, reason) in &invalid_rules {
             p.note.bad role="alert" {
-                strong { "The alert rule " a href={"/settings/rule?name=" (url_encode(rule))} { (rule) } " never fires. " }
+                strong {
+                    "The alert rule "
+                    @if view.may(&alerts::SET_RULE) { a href={"/settings/rule?name=" (url_encode(rule))} { (rule) } } @else { (rule) }
+                    " never fires. "
+                }
                 "Correct its condition: " (ellipsize(reason, 300))
             }
         }
@@ -111,7 +120,11 @@ fn agent_summary(affected: usize, total: u32) -> String {
 }
 
 fn warnings(view: &View, undelivered: &[UndeliveredSummary]) -> Markup {
-    let list = view.cluster.as_ref().map_or(&[][..], |status| status.warnings.as_slice());
+    let list = view
+        .cluster
+        .as_ref()
+        .filter(|_| view.may_view_system())
+        .map_or(&[][..], |status| status.warnings.as_slice());
     html! {
         @if !undelivered.is_empty() { div.note.bad role="alert" {
             @for one in undelivered.iter().take(8) {
@@ -128,10 +141,10 @@ fn no_problems(view: &View, monitors_anything: bool) -> Markup {
         div.empty {
             @if view.fault.is_some() {
                 strong { "Current problems are unknown" } "The last stored states are normal, but they may be out of date."
-                div.tools { a.button href="/cluster" { "View cluster" } }
+                @if view.may_view_system() { div.tools { a.button href="/cluster" { "View cluster" } } }
             } @else if !monitors_anything {
                 strong { "No modules yet" } "Configure an agent to send reports"
-                @if view.may_change() { ", or " a href="/checks/add" { "add a check" } } "."
+                @if view.may(&checks::ADD) { ", or " a href="/checks/add" { "add a check" } } "."
             } @else {
                 strong { "No problems" } "All modules that have data are within their thresholds."
                 div.tools { a.button href="/events" { "View events" } }

@@ -1,6 +1,7 @@
 //! The list of problems: its filters, its rows, and its CSV export.
 
-use super::notified;
+use super::{ACK, UNACK, notified};
+use crate::features::downtimes;
 use crate::ui::format::{group_label, state_label};
 use crate::ui::layout::View;
 use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
@@ -79,24 +80,25 @@ pub(super) fn render(
     let rows_in = |attention| page.rows.iter().filter(|one| one.attention() == attention).collect::<Vec<_>>();
     let count = |attention| counts.get(&attention).copied().unwrap_or(0);
     let suppressed = rows_in(Attention::Suppressed);
+    let is_selectable = page.rows.iter().any(|one| view.may_in(&ACK, one.group_id));
     html! {
         (list.filter_form(query))
         @if page.rows.is_empty() { div.empty { strong { "No matching problems" } a href="/" { "Show all" } } }
         @if page.rows.len() > suppressed.len() {
             table.cards {
                 thead { tr {
-                    @if view.may_change() { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
+                    @if is_selectable { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
                     th { "Severity" } th { "Problem" } th { "Value" } th { "Duration" } th { "Notified" } th { "Acknowledged by" }
                 } }
                 @for attention in [Attention::Unacknowledged, Attention::Acknowledged] {
                     @let rows = rows_in(attention);
                     @if !rows.is_empty() { tbody {
-                        tr { th colspan=(if view.may_change() { 7 } else { 6 }) scope="rowgroup" { (attention_label(attention)) " " span { (count(attention)) } } }
-                        @for problem in rows { (row(view, problem)) }
+                        tr { th colspan=(if is_selectable { 7 } else { 6 }) scope="rowgroup" { (attention_label(attention)) " " span { (count(attention)) } } }
+                        @for problem in rows { (row(view, problem, is_selectable)) }
                     } }
                 }
             }
-            @if view.may_change() { (list.bulk_form(view, query, page)) }
+            @if is_selectable { (list.bulk_form(view, query, page)) }
         }
         @if !suppressed.is_empty() { details #held open[query.is_filtered() || query.offset() > 0] {
             summary.pager { (labelled_badge("held", &format!("{} suppressed", count(Attention::Suppressed)))) " (no notifications are sent)" }
@@ -124,14 +126,14 @@ fn name(problem: &Problem) -> Markup {
     }
 }
 
-fn row(view: &View, problem: &Problem) -> Markup {
+fn row(view: &View, problem: &Problem, has_selection_column: bool) -> Markup {
     let modules = match problem.modules.len() {
         1 => "1 module".to_owned(),
         count => format!("all {count} modules"),
     };
     html! {
         tr class=(problem.status_name()) {
-            @if view.may_change() { td.mark { input type="checkbox" name="id" value=(problem.id()) form="selection" aria-label={"Select " (ellipsize(problem.subject(), 80)) " on " (problem.agent_alias)}; } }
+            @if has_selection_column { td.mark { @if view.may_in(&ACK, problem.group_id) { input type="checkbox" name="id" value=(problem.id()) form="selection" aria-label={"Select " (ellipsize(problem.subject(), 80)) " on " (problem.agent_alias)}; } } }
             td.state { (badge(problem.status_name())) }
             td.name {
                 (name(problem))
@@ -161,9 +163,9 @@ fn acknowledgement_cell(view: &View, problem: &Problem) -> Markup {
                     @if ack.until > 0 { small { "snoozed until " (notified::short_time(view, ack.until)) } }
                     @else if ack.note.is_empty() { small { "until resolved" } }
                 }
-                @if view.may_change() { form method="post" action="/problems/unack" { (hidden) button.button disabled[!view.writable] { "Unacknowledge" } } }
+                @if view.may_in(&UNACK, problem.group_id) { form method="post" action="/problems/unack" { (hidden) button.button disabled[!view.writable] { "Unacknowledge" } } }
             } }
-            None if view.may_change() => { form.acts method="post" action="/problems/ack" {
+            None if view.may_in(&ACK, problem.group_id) => { form.acts method="post" action="/problems/ack" {
                 (hidden)
                 button.button.soft data-ack disabled[!view.writable] { "Acknowledge" }
                 details.menu.with-note id={"note-" (id)} { summary.button { "Note" } div {
@@ -172,8 +174,10 @@ fn acknowledgement_cell(view: &View, problem: &Problem) -> Markup {
                 } }
                 details.menu id={"snooze-" (id)} { summary.button data-snooze { "Snooze" } div {
                     @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) disabled[!view.writable] { (label) } }
-                    hr;
-                    a href={"/downtimes/new?agent=" (url_encode(&problem.agent_name)) "&module=" (url_encode(&problem.module))} data-dialog { "Schedule downtime…" }
+                    @if view.may_in(&downtimes::ADD, problem.group_id) {
+                        hr;
+                        a href={"/downtimes/new?agent=" (url_encode(&problem.agent_name)) "&module=" (url_encode(&problem.module))} data-dialog { "Schedule downtime…" }
+                    }
                 } }
             } }
             None => { span.muted { "none" } }

@@ -97,7 +97,9 @@ pub(crate) async fn keys(view: View) -> Response {
     let body = html! {
         section.panel.sheet {
             header { h1 #keys-head { "Keyboard shortcuts" } a.button.end href="/" data-close { "Close" } }
-            dl.facts.pad { @for (keys, action) in SHORTCUTS { dt { @for key in keys.split(' ') { kbd { (key) } " " } } dd { (action) } } }
+            dl.facts.pad { @for (keys, action) in SHORTCUTS { @if action != "Cluster" || view.may_view_system() {
+                dt { @for key in keys.split(' ') { kbd { (key) } " " } } dd { (action) }
+            } } }
         }
     };
     view.render("Keyboard shortcuts", "", &LiveUpdate::Refresh(0), &body)

@@ -102,7 +102,7 @@ fn export_modules(
     let communities: HashSet<&str> =
         checks.map(|check| check.community.as_str()).filter(|community| !community.is_empty()).collect();
     // An agent's checks usually have one community, and then need only one variable. Viewers must not learn that.
-    let shares_community = communities.len() == 1 && exporter.caller.can_change();
+    let shares_community = communities.len() == 1 && exporter.caller.access().is_administrator();
     let (mut items, mut seen) = (Vec::new(), HashSet::new());
     for module in rows.iter().map(|row| &row.module) {
         let path = ["agent", agent_name, "module", &module.name];
