@@ -28,6 +28,7 @@ mod replication;
 #[path = "../../../../tests/examples/proof/report.rs"]
 mod report;
 mod reports;
+mod scoped_pages;
 #[path = "../../tests/data_server/fake_snmp_agent.rs"]
 mod snmp;
 mod tentacle;
@@ -72,6 +73,8 @@ enum Part {
     Pages,
     /// Server time of list and detail pages with 100,000 modules and 5,000 problems
     PageLatency,
+    /// Server time of pages for a user with 3 of 500 groups, among 1,000 users and 100,000 modules
+    ScopedPages,
     /// Overhead of the database proxy and of semi-synchronous replicas
     Database,
 }
@@ -199,6 +202,9 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
     }
     if selected(Part::PageLatency) {
         page_latency::run(program, report).await?;
+    }
+    if selected(Part::ScopedPages) {
+        scoped_pages::run(program, report).await?;
     }
     if selected(Part::Database) {
         database::run(program, options.files / 2, report).await?;

@@ -6,10 +6,12 @@ use crate::report::{Report, percentile};
 use anyhow::{Context, Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;
 use http_body_util::BodyExt;
+use hyper::client::conn::http1::SendRequest;
 use hyper::header::{COOKIE, HOST};
 use hyper::{Request, StatusCode};
 use std::path::Path;
 
+pub(crate) const TARGET: &str = "p95 ≤ 100 ms";
 const TARGET_MS: f64 = 100.0;
 const REQUESTS: usize = 60;
 const PAGES: [&str; 13] = [
@@ -29,7 +31,7 @@ const PAGES: [&str; 13] = [
 ];
 
 /// Creates 5,000 agents with 20 modules each, of which one is critical.
-const FIXTURE: &str = "SET @now=UNIX_TIMESTAMP();
+pub(crate) const FIXTURE: &str = "SET @now=UNIX_TIMESTAMP();
     INSERT INTO tagent (id_agent, name, alias, address, id_group, last_contact, `interval`, shard)
     SELECT seq+100, CONCAT('web-', seq, '.site.example'), CONCAT('web-', seq), '10.0.0.1', 2, @now, 3600, seq%4096 FROM seq_1_to_5000;
     INSERT INTO tagent_count (id_agent, normal_count, critical_count) SELECT seq+100, 19, 1 FROM seq_1_to_5000;
@@ -48,20 +50,29 @@ pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
     let console = Console::start(program, &node.socket).await?;
     let mut sender = connect(console.address).await?;
     for page in PAGES {
-        let mut times_ms = Vec::new();
-        for _ in 0..REQUESTS {
-            let request =
-                Request::get(page).header(HOST, console.address.to_string()).header(COOKIE, &console.cookie);
-            sender.ready().await?;
-            let response = sender.send_request(request.body(String::new())?).await?;
-            ensure!(response.status() == StatusCode::OK, "{page}: {}", response.status());
-            let timing = response.headers().get("server-timing").context("no Server-Timing header")?;
-            times_ms.push(timing.to_str()?.trim_start_matches("app;dur=").parse::<f64>()?);
-            response.into_body().collect().await?;
-        }
-        let (p50, p95) = (percentile(&times_ms, 50.0), percentile(&times_ms, 95.0));
-        let result = format!("p50 {p50:.0} ms, p95 {p95:.0} ms");
-        report.add_row(format!("server time of {page}"), "p95 ≤ 100 ms", result, p95 <= TARGET_MS);
+        let (result, is_met) = measure(&mut sender, &console, &console.cookie, page).await?;
+        report.add_row(format!("server time of {page}"), TARGET, result, is_met);
     }
     Ok(())
+}
+
+/// Requests a page repeatedly with a session's cookie. Returns its server time, and whether that meets the target.
+pub(crate) async fn measure(
+    sender: &mut SendRequest<String>,
+    console: &Console,
+    cookie: &str,
+    page: &str,
+) -> Result<(String, bool)> {
+    let mut times_ms = Vec::new();
+    for _ in 0..REQUESTS {
+        let request = Request::get(page).header(HOST, console.address.to_string()).header(COOKIE, cookie);
+        sender.ready().await?;
+        let response = sender.send_request(request.body(String::new())?).await?;
+        ensure!(response.status() == StatusCode::OK, "{page}: {}", response.status());
+        let timing = response.headers().get("server-timing").context("no Server-Timing header")?;
+        times_ms.push(timing.to_str()?.trim_start_matches("app;dur=").parse::<f64>()?);
+        response.into_body().collect().await?;
+    }
+    let (p50, p95) = (percentile(&times_ms, 50.0), percentile(&times_ms, 95.0));
+    Ok((format!("p50 {p50:.0} ms, p95 {p95:.0} ms"), p95 <= TARGET_MS))
 }

@@ -26,6 +26,7 @@ const PAGES: [&str; 5] = ["/", "/agents", "/agents/7", "/modules/20", "/events"]
 pub(crate) struct Console {
     pub(crate) address: SocketAddr,
     pub(crate) cookie: String,
+    pub(crate) password: String,
     _process: Process,
     _dir: tempfile::TempDir,
 }
@@ -42,8 +43,9 @@ impl Console {
         // The console creates the first user after it has connected to the database.
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
-            match sign_in(address, std::fs::read_to_string(&password).unwrap_or_default().trim()).await {
-                Ok(cookie) => return Ok(Console { address, cookie, _process: process, _dir: dir }),
+            let password = std::fs::read_to_string(&password).unwrap_or_default().trim().to_owned();
+            match sign_in(address, "admin", &password).await {
+                Ok(cookie) => return Ok(Console { address, cookie, password, _process: process, _dir: dir }),
                 Err(error) if Instant::now() > deadline => return Err(error),
                 Err(_) => tokio::time::sleep(Duration::from_secs(2)).await,
             }
@@ -85,11 +87,11 @@ pub(crate) async fn connect(address: SocketAddr) -> Result<SendRequest<String>> 
 }
 
 /// Signs in and returns the session cookie.
-async fn sign_in(address: SocketAddr, password: &str) -> Result<String> {
+pub(crate) async fn sign_in(address: SocketAddr, name: &str, password: &str) -> Result<String> {
     let request = Request::post("/sign-in")
         .header(HOST, address.to_string())
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .body(format!("name=admin&password={password}"))?;
+        .body(format!("name={name}&password={password}"))?;
     let response = connect(address).await?.send_request(request).await?;
     let cookie = response
         .headers()
