@@ -245,7 +245,7 @@ impl Prompt {
                     ),
                     'k' => Some("The disk's recovery key is shown only once. Be ready to write it down."),
                     'w' => {
-                        Some("This resets the administrator's password and signs out all sessions of admin.")
+                        Some("This resets the password and second factors of admin and ends its sessions.")
                     }
                     _ => None,
                 }

@@ -1,3 +1,51 @@
--- Sessions, failed sign-ins and second factors. Every statement is idempotent.
+-- Session details, second factors and lockouts. Every statement is idempotent.
 
-SELECT 1;
+CREATE TABLE IF NOT EXISTS tuser_factor (
+  id INT UNSIGNED NOT NULL AUTO_INCREMENT,
+  id_user VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  type VARCHAR(16) NOT NULL,
+  name VARCHAR(64) NOT NULL DEFAULT '',
+  secret VARCHAR(600) NOT NULL DEFAULT '',
+  last_step BIGINT NOT NULL DEFAULT 0,
+  host VARCHAR(255) NOT NULL DEFAULT '',
+  credential TEXT NOT NULL DEFAULT (''),
+  created BIGINT NOT NULL DEFAULT 0,
+  last_used BIGINT NOT NULL DEFAULT 0,
+  PRIMARY KEY (id),
+  KEY id_user (id_user)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS tuser_recovery_code (
+  id_user VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  hash CHAR(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  PRIMARY KEY (id_user, hash)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS tsign_in_failure (
+  id_user VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  source VARCHAR(80) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  failures INT NOT NULL,
+  max_failures INT NOT NULL,
+  is_reported TINYINT UNSIGNED NOT NULL DEFAULT 0,
+  expires BIGINT NOT NULL,
+  PRIMARY KEY (id_user, source),
+  KEY expires (expires)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS tsign_in_source (
+  id_user VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  source VARCHAR(80) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  last_used BIGINT NOT NULL,
+  PRIMARY KEY (id_user, source),
+  KEY last_used (last_used)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+ALTER TABLE tsession
+  ADD COLUMN IF NOT EXISTS method VARCHAR(64) NOT NULL DEFAULT 'password',
+  ADD COLUMN IF NOT EXISTS browser VARCHAR(64) NOT NULL DEFAULT '',
+  ADD COLUMN IF NOT EXISTS second_factor VARCHAR(16) NOT NULL DEFAULT '',
+  ADD COLUMN IF NOT EXISTS is_pending TINYINT UNSIGNED NOT NULL DEFAULT 0,
+  ADD COLUMN IF NOT EXISTS last_activity BIGINT NOT NULL DEFAULT 0,
+  ADD COLUMN IF NOT EXISTS lifetime_end BIGINT NOT NULL DEFAULT 0,
+  ADD COLUMN IF NOT EXISTS challenge MEDIUMTEXT NOT NULL DEFAULT (''),
+  ADD COLUMN IF NOT EXISTS challenge_expires BIGINT NOT NULL DEFAULT 0;

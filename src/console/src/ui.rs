@@ -12,6 +12,7 @@ pub(crate) mod layout;
 pub(crate) mod list;
 pub(crate) mod menu;
 pub(crate) mod outage;
+pub(crate) mod sign_in;
 pub(crate) mod sparkline;
 pub(crate) mod time;
 

@@ -1,4 +1,4 @@
-//! Rate limiting of failed sign-ins, per client address and per user name. Performs no I/O.
+//! Counts failed attempts in this node's memory, per client address and per name. Performs no I/O.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};

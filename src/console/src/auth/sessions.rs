@@ -7,12 +7,13 @@ use crate::http::error::ApiError;
 use aws_lc_rs::{constant_time, digest, hmac, rand};
 use elpis_access::Access;
 use elpis_store::UserTimeZones;
+use elpis_store::sign_in::SessionTimes;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::{Duration, Instant};
 
-/// Lifetime of a session, in seconds.
-pub(crate) const LIFETIME_S: i64 = 12 * 3600;
+/// Minimum time between two writes of a session's last activity, in seconds.
+const ACTIVITY_INTERVAL_S: i64 = 30;
 /// How long a cached session is trusted without a database lookup. A sign-out, or a change to the user, on
 /// another node takes up to this long to apply here.
 const CACHE_TTL: Duration = Duration::from_secs(1);
@@ -33,10 +34,42 @@ const MAX_CACHED_SESSIONS: usize = 1_000;
 pub(crate) struct SessionUser {
     pub(crate) name: String,
     pub(crate) token: SessionToken,
-    /// Whether the password was generated. If so, the user can do nothing but change it.
-    pub(crate) must_change: bool,
+    /// What the user has to do before anything else.
+    pub(crate) required_step: Option<RequiredStep>,
+    /// `password`, or the name of the identity provider.
+    pub(crate) method: String,
+    /// Whether an identity provider authenticates the user, who therefore has no password here.
+    pub(crate) is_external: bool,
+    pub(crate) times: SessionTimes,
     pub(crate) access: Arc<Access>,
     pub(crate) zones: UserTimeZones,
+}
+
+/// A step that restricts a session until the user has taken it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequiredStep {
+    /// The session is pending: the user is not signed in yet.
+    EnterSecondFactor,
+    ChangeGeneratedPassword,
+    ChangeExpiredPassword,
+    /// A role requires a second factor, and the user has none.
+    AddSecondFactor,
+}
+
+impl SessionUser {
+    /// Returns whether most pages are unavailable until the user has taken a required step.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.required_step.is_some()
+    }
+
+    pub(crate) fn is_pending(&self) -> bool {
+        self.required_step == Some(RequiredStep::EnterSecondFactor)
+    }
+
+    pub(crate) fn must_change_password(&self) -> bool {
+        use RequiredStep::{ChangeExpiredPassword, ChangeGeneratedPassword};
+        matches!(self.required_step, Some(ChangeGeneratedPassword | ChangeExpiredPassword))
+    }
 }
 
 /// A session token, as stored in the browser's cookie.
@@ -80,6 +113,11 @@ impl SessionToken {
         hash
     }
 
+    /// Returns the ID under which lists show the session.
+    pub(crate) fn session_id(&self) -> String {
+        hex(&self.hash()[..8])
+    }
+
     /// Returns the CSRF token that forms must submit. Only pages served to this session contain it.
     pub(crate) fn csrf_token(&self) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
@@ -109,7 +147,6 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 struct CachedSession {
     user: SessionUser,
-    expires: i64,
     cached_at: Instant,
 }
 
@@ -123,11 +160,11 @@ impl SessionCache {
     fn cached(&self, hash: &[u8; 32], now: i64, max_age: Duration) -> Option<SessionUser> {
         let cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = cached.get(hash)?;
-        (entry.expires > now && entry.cached_at.elapsed() < max_age).then(|| entry.user.clone())
+        (entry.user.times.expires > now && entry.cached_at.elapsed() < max_age).then(|| entry.user.clone())
     }
 
     /// Caches a session. `read_at` is when its lookup began, so that a slow lookup does not prolong a revoked session.
-    pub(crate) fn insert(&self, user: SessionUser, expires: i64, read_at: Instant) {
+    fn insert(&self, user: SessionUser, read_at: Instant) {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.len() >= MAX_CACHED_SESSIONS {
             cached.retain(|_, entry| entry.cached_at.elapsed() < STALLED_CACHE_TTL);
@@ -135,7 +172,14 @@ impl SessionCache {
         if cached.len() >= MAX_CACHED_SESSIONS {
             cached.clear();
         }
-        cached.insert(user.token.hash(), CachedSession { user, expires, cached_at: read_at });
+        cached.insert(user.token.hash(), CachedSession { user, cached_at: read_at });
+    }
+
+    /// Restarts the idle timeout of a cached session, so that an active user stays signed in during a database outage.
+    fn record_activity(&self, hash: &[u8; 32], now: i64) {
+        if let Some(entry) = self.cached.lock().unwrap_or_else(PoisonError::into_inner).get_mut(hash) {
+            entry.user.times.record_activity(now);
+        }
     }
 
     /// Evicts all sessions of `user` except the one with the hash `keep`.
@@ -156,22 +200,52 @@ pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Opti
         app.sessions.evict(&token.hash());
         return Ok(None);
     };
+    let roles = store.user_access(&session.user).await?;
+    let is_external = session.password.expose().is_empty();
+    let required_step = if session.is_pending {
+        Some(RequiredStep::EnterSecondFactor)
+    } else if origin(session.password.expose()) == PasswordOrigin::Generated {
+        Some(RequiredStep::ChangeGeneratedPassword)
+    } else if !is_external && store.is_password_expired(&session.user, app.now()).await? {
+        Some(RequiredStep::ChangeExpiredPassword)
+    } else {
+        (roles.requires_second_factor && !session.has_second_factor).then_some(RequiredStep::AddSecondFactor)
+    };
     let user = SessionUser {
-        must_change: origin(session.password.expose()) == PasswordOrigin::Generated,
-        access: Arc::new(store.user_access(&session.user).await?.access),
+        required_step,
+        method: session.method,
+        is_external,
+        times: session.times,
+        access: Arc::new(roles.access),
         zones: store.user_time_zones(&session.user).await?,
         name: session.user,
         token,
     };
-    app.sessions.insert(user.clone(), session.expires, read_at);
+    app.sessions.insert(user.clone(), read_at);
     Ok(Some(user))
+}
+
+/// Restarts a session's idle timeout. The request does not wait for the database.
+pub(crate) fn record_activity(app: &App, user: &SessionUser) {
+    let (db, hash, now) = (app.db.clone(), user.token.hash(), app.now());
+    if now - user.times.last_activity < ACTIVITY_INTERVAL_S {
+        return;
+    }
+    app.sessions.record_activity(&hash, now);
+    tokio::spawn(async move {
+        let write = db.write(|store, writer| async move { store.record_activity(&writer, &hash, now).await });
+        // The outage banner already reports an unavailable database, and a later request tries again.
+        if let Err(error) = write.await {
+            tracing::debug!(error = %error.message, "cannot record a session's activity");
+        }
+    });
 }
 
 /// Returns the user of a valid session, from the cache if possible.
 pub(crate) async fn find(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
     let (hash, now) = (token.hash(), app.now());
-    // Bypass the cache if a password change is pending: the user may have changed it on another node.
-    if let Some(user) = app.sessions.cached(&hash, now, CACHE_TTL).filter(|user| !user.must_change) {
+    // Bypass the cache if a step is required: the user may have taken it on another node.
+    if let Some(user) = app.sessions.cached(&hash, now, CACHE_TTL).filter(|user| !user.is_restricted()) {
         return Ok(Some(user));
     }
     let result = match (app.health.check_responsive(), app.sessions.cached(&hash, now, STALLED_CACHE_TTL)) {
@@ -189,8 +263,9 @@ pub(crate) async fn find(app: &App, token: SessionToken) -> Result<Option<Sessio
 pub(crate) async fn wait_until_changed(app: &App, user: &SessionUser) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
-        let is_same =
-            |current: SessionUser| (&current.access, current.must_change) == (&user.access, user.must_change);
+        let is_same = |current: SessionUser| {
+            (&current.access, current.required_step) == (&user.access, user.required_step)
+        };
         if find(app, user.token.clone()).await.is_ok_and(|current| !current.is_some_and(is_same)) {
             return;
         }

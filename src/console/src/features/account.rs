@@ -1,8 +1,12 @@
 //! The signed-in user's account.
 
 pub(crate) mod api;
+mod factors;
 pub(crate) mod page;
+mod passkey;
 pub(crate) mod service;
+mod sessions;
+mod totp;
 
 use crate::app::App;
 use crate::auth::Caller;
@@ -15,10 +19,24 @@ use elpis_api::users::{AccountTimeZone, ChangePasswordRequest, ChangedPassword};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
-    pages: &[page!("/account", &SHOW, get(page::show))],
+    pages: &[
+        page!("/account", &SHOW, get(page::show)),
+        page!("/account/factors/totp", &ADD_FACTOR, get(totp::show)).manual(FACTOR_MANUAL),
+        page!("/account/factors/passkey", &ADD_FACTOR, get(passkey::show)).manual(FACTOR_MANUAL),
+        page!("/account/factors/recovery-codes", &REPLACE_CODES, get(factors::confirm_replacement))
+            .manual(FACTOR_MANUAL),
+        page!("/account/factors/{id}/remove", &REMOVE_FACTOR, get(factors::confirm_removal))
+            .manual(FACTOR_MANUAL),
+    ],
     forms: &[
         page!("/account", &CHANGE_PASSWORD, post(page::submit)),
         page!("/account/timezone", &SET_TIME_ZONE, post(page::submit_time_zone)),
+        page!("/account/factors/totp", &ADD_FACTOR, post(totp::submit)),
+        page!("/account/factors/passkey", &ADD_FACTOR, post(passkey::submit)),
+        page!("/account/factors/passkey/challenge", &ADD_FACTOR, post(passkey::challenge)),
+        page!("/account/factors/recovery-codes", &REPLACE_CODES, post(factors::replace_codes)),
+        page!("/account/factors/{id}/remove", &REMOVE_FACTOR, post(factors::remove)),
+        page!("/account/sessions/end", &END_SESSION, post(sessions::submit)),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 30, "/account", "Account").with_loader(summary)],
     manual: "getting-started/console#time-zone",
@@ -35,7 +53,15 @@ operations! {
 }
 
 static SHOW: Operation = Operation::without_api("account", SignedIn);
+static ADD_FACTOR: Operation = Operation::without_api("account factor add", ChangeOwn);
+static REMOVE_FACTOR: Operation = Operation::without_api("account factor remove", ChangeOwn);
+static REPLACE_CODES: Operation = Operation::without_api("account recovery codes", ChangeOwn);
+static END_SESSION: Operation = Operation::without_api("account session end", ChangeOwn);
+
+const FACTOR_MANUAL: &str = "how-to/sign-in#second-factors";
 
 fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move { Ok(Some(format!("password and time zone of {}", caller.name()))) })
+    Box::pin(async move {
+        Ok(Some(format!("password, second factor, sessions and time zone of {}", caller.name())))
+    })
 }

@@ -36,6 +36,7 @@ const STYLES: &[&str] = &[
     include_str!("../../web/schedules.css"),
     include_str!("../../web/config.css"),
     include_str!("../../web/problems.css"),
+    include_str!("../../web/sign-in.css"),
 ];
 
 /// The scripts, which are served as one file. Each has its own scope.
@@ -50,6 +51,7 @@ const SCRIPTS: &[&str] = &[
     include_str!("../../web/outage.js"),
     include_str!("../../web/checks.js"),
     include_str!("../../web/problems.js"),
+    include_str!("../../web/passkeys.js"),
 ];
 
 static STYLE: LazyLock<Asset> =

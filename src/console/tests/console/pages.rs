@@ -238,7 +238,7 @@ async fn sign_in_is_rate_limited_and_metrics_require_a_token() {
     let password = world.password().await;
     let mut web = WebClient::open(&world).await;
     for _ in 0..10 {
-        assert_eq!(web.post("/sign-in", "name=nobody&password=x").await.status, 401);
+        assert_eq!(web.post("/sign-in", "name=admin&password=x").await.status, 401);
     }
     let correct_password = web.post("/sign-in", &format!("name=admin&password={password}")).await;
     assert!(

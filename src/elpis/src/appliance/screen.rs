@@ -143,22 +143,28 @@ async fn execute(node: &ClusterClient, action: Action) -> Vec<String> {
         Action::FactoryReset(name) => {
             join::factory_reset(node, name.trim()).await.map(|message| vec![message])
         }
-        Action::ResetPassword => {
-            let response =
-                node.call_api(Method::POST, "/api/v1/users/admin/password", Some(&json!({}))).await;
-            response.map(|response| {
-                let password = response["password"].as_str().unwrap_or_default();
-                vec![
-                    format!("The new password of user admin is {password}"),
-                    "It is shown only once, and must be changed at the first sign-in.".to_owned(),
-                ]
-            })
-        }
+        Action::ResetPassword => reset_admin(node).await,
         // Go through systemd, so that the units stop in order.
         Action::Restart => join::systemctl(&["reboot"]).map(|()| vec!["restarting".to_owned()]),
         Action::PowerOff => join::systemctl(&["poweroff"]).map(|()| vec!["powering off".to_owned()]),
     };
     result.unwrap_or_else(|error| vec![format!("{error:#}")])
+}
+
+/// Resets the password of the user admin, and removes the second factors, which would still prevent signing in.
+async fn reset_admin(node: &ClusterClient) -> Result<Vec<String>> {
+    let response = node.call_api(Method::POST, "/api/v1/users/admin/password", Some(&json!({}))).await?;
+    let password = response["password"].as_str().unwrap_or_default();
+    let mut lines = vec![
+        format!("The new password of user admin is {password}"),
+        "It is shown only once, and must be changed at the first sign-in.".to_owned(),
+    ];
+    match node.call_api(Method::DELETE, "/api/v1/users/admin/factors", None).await {
+        Ok(reset) if reset["removed"] == 0 => {}
+        Ok(_) => lines.push("The user's second factors have been removed.".to_owned()),
+        Err(error) => lines.push(format!("Cannot remove the user's second factors, if there are any: {error:#}")),
+    }
+    Ok(lines)
 }
 
 /// Returns the recovery from a lost quorum or primary that the status offers.

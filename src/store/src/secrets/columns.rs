@@ -34,6 +34,7 @@ pub(crate) const ALL: &[&SecretColumn] = &[
     &SNMP_COMMUNITY,
     &CHECK_SEND,
     &CREDENTIAL_SECRET,
+    &TOTP_SECRET,
     &CHANNEL_TARGET,
     &CHANNEL_SECRET,
     &DELIVERY,
@@ -47,6 +48,8 @@ pub(crate) const ALL: &[&SecretColumn] = &[
     &AGENT_CONFIG,
     &PUBLISHED_CONFIG,
     &UPLOADED_CONFIG,
+    &PROVIDER_SECRET,
+    &HELD_REPORT,
 ];
 
 /// A module's ID is unknown until its row is inserted, but its position is known, and is never reused.
@@ -84,6 +87,25 @@ pub(crate) const CREDENTIAL_SECRET: SecretColumn = SecretColumn {
     max_bytes: TEXT_BYTES,
 };
 
+/// A user has at most one authenticator app.
+pub(crate) const TOTP_SECRET: SecretColumn = SecretColumn {
+    kind: "Authenticator secrets",
+    table: "tuser_factor",
+    column: "secret",
+    key: "id",
+    row: "t.id_user",
+    label: "CONCAT('authenticator app of user ', t.id_user)",
+    filter: "TRUE",
+    max_bytes: 600,
+};
+
+pub(crate) const PROVIDER_SECRET: SecretColumn = SecretColumn {
+    kind: "Sign-in provider secrets",
+    table: "tidentity_provider",
+    label: "CONCAT('secret of sign-in provider ', t.name)",
+    ..CREDENTIAL_SECRET
+};
+
 pub(crate) const CHANNEL_TARGET: SecretColumn = SecretColumn {
     kind: "Channel targets and keys",
     table: "talert_actions",
@@ -107,7 +129,7 @@ pub(crate) const DELIVERY: SecretColumn = SecretColumn {
     row: "IF(t.token='paused_heartbeat', 'heartbeat', t.token)",
     label: "CONCAT('setting ', t.token)",
     filter: "t.token IN ('relay_password', 'oauth_client_secret', 'oauth_refresh_token', 'proxy_password', \
-        'heartbeat', 'paused_heartbeat', 's3_secret_key', 'sftp_key', 'history_db_pass')",
+        'heartbeat', 'paused_heartbeat', 's3_secret_key', 'sftp_key', 'history_db_pass', 'audit_stream_key')",
     max_bytes: TEXT_BYTES,
 };
 
@@ -205,7 +227,19 @@ pub(crate) const UPLOADED_CONFIG: SecretColumn = SecretColumn {
     ..AGENT_CONFIG
 };
 
-/// Returns the row identifier for [`UPLOADED_CONFIG`]. The database ignores trailing spaces in names.
+/// Only the reports that contain a group password.
+pub(crate) const HELD_REPORT: SecretColumn = SecretColumn {
+    kind: AGENT_PASSWORD.kind,
+    table: "treport_held",
+    column: "content",
+    key: "id",
+    row: "RTRIM(t.agent_name)",
+    label: "CONCAT('held report of agent ', t.agent_name)",
+    filter: "(LEFT(t.content, 8)='$elpis1$' OR LOCATE('group_password', t.content)>0)",
+    max_bytes: MEDIUM_TEXT_BYTES,
+};
+
+/// Returns the row identifier for [`UPLOADED_CONFIG`] and [`HELD_REPORT`]. The database ignores trailing spaces in names.
 pub(crate) fn upload_row(agent: &str) -> &str {
     agent.trim_end_matches(' ')
 }

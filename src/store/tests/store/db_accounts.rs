@@ -2,6 +2,7 @@
 //! statements and nothing else, and errors tell the administrator which privilege is missing.
 
 use elpis_monitor::*;
+use elpis_store::sign_in::NewSession;
 use elpis_store::testdb::{TestDb, role};
 use elpis_store::*;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
@@ -179,18 +180,23 @@ async fn each_role_can_do_its_work_under_its_account() {
     let user =
         User { name: "admin".into(), full_name: String::new(), password: Secret::new("p"), is_admin: true };
     // A viewer may be created before the console creates the administrator.
-    let viewer = AddUser(User { name: "anna".into(), is_admin: false, ..user.clone() });
+    let viewer = AddUser {
+        actor: elpis_access::Access::of_preset(elpis_access::Preset::Administrator),
+        name: "anna".into(),
+        full_name: String::new(),
+        password: user.password.clone(),
+        grants: vec![elpis_store::access::NamedGrant::global(elpis_access::Preset::Viewer)],
+    };
     s.run_command(&w, &viewer, NOW).await.unwrap();
     assert!(!s.has_admin().await.unwrap());
     s.create_first_user(&w, &user, NOW).await.unwrap();
     s.create_first_user(&w, &User { name: "second".into(), ..user.clone() }, NOW).await.unwrap();
     assert!(s.has_admin().await.unwrap() && s.user("second").await.unwrap().is_none());
-    let session =
-        Session { token: [7; 32], user: "admin".into(), created: NOW, expires: NOW + 9, address: "x".into() };
-    s.open_session(&w, &session, &Secret::new("p")).await.unwrap();
+    let session = NewSession { token: [7; 32], user: "admin".into(), created: NOW, ..NewSession::default() };
+    s.open_session(&w, &session, Some(&Secret::new("p"))).await.unwrap();
     assert!(s.session(&[7; 32], NOW).await.unwrap().is_some());
-    let other = Session { token: [8; 32], ..session };
-    s.open_session(&w, &other, &Secret::new("p")).await.unwrap();
+    let other = NewSession { token: [8; 32], ..session };
+    s.open_session(&w, &other, Some(&Secret::new("p"))).await.unwrap();
     let password =
         |user: &str, keep| SetPassword { user: user.into(), password: Secret::new("q"), keep_session: keep };
     s.run_command(&w, &password("admin", Some([7; 32])), NOW).await.unwrap();
@@ -200,7 +206,7 @@ async fn each_role_can_do_its_work_under_its_account() {
         sessions.0.is_some() && sessions.1.is_none(),
         "all sessions but one should have ended: {sessions:?}"
     );
-    let old = s.open_session(&w, &Session { token: [9; 32], ..other.clone() }, &Secret::new("p")).await;
+    let old = s.open_session(&w, &NewSession { token: [9; 32], ..other.clone() }, Some(&Secret::new("p"))).await;
     assert!(matches!(old, Err(CommitError::NotCommitted(StoreError::NotFound(_)))), "{old:?}");
     let unknown_user = s.run_command(&w, &password("nobody", None), NOW).await;
     assert!(

@@ -1,6 +1,7 @@
-//! The account page of the signed-in user: password change, time zone and metrics token.
+//! The account page of the signed-in user: password, second factor, sessions, time zone and metrics token.
 
 use super::service::{change_password, set_time_zone};
+use super::{factors, sessions};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::redirect;
@@ -8,10 +9,12 @@ use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::sign_in::error_line;
 use crate::ui::time::zone_options;
-use crate::ui::{ErrorPage, flash, labelled_badge};
+use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use elpis_access::{MAX_PASSWORD_CHARS, PasswordPolicy, Permission};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -32,8 +35,8 @@ pub(crate) async fn show(
     view: View,
     State(app): State<Arc<App>>,
     Query(query): Query<AccountQuery>,
-) -> Response {
-    view.account_page("", query.changed.is_some(), &app.metrics_token)
+) -> Result<Response, ErrorPage> {
+    render(&view, &app, "", query.changed.is_some()).await
 }
 
 pub(crate) async fn submit(
@@ -47,9 +50,7 @@ pub(crate) async fn submit(
     };
     Ok(match result {
         Ok(()) => redirect("/account?changed=1"),
-        Err(error) => {
-            (error.status, view.account_page(&error.message, false, &app.metrics_token)).into_response()
-        }
+        Err(error) => (error.status, render(&view, &app, &error.message, false).await?).into_response(),
     })
 }
 
@@ -84,42 +85,65 @@ fn time_zone_panel(view: &View) -> Markup {
     }
 }
 
-/// No auto-refresh: it would discard form input.
-const NO_REFRESH: LiveUpdate = LiveUpdate::Refresh(0);
-
-impl View {
-    /// Renders the account page. `error` is the reason why the password was not changed, or empty.
-    /// `metrics_token` is the bearer token that `/metrics` requires. Only administrators see it.
-    pub(crate) fn account_page(&self, error: &str, changed: bool, metrics_token: &str) -> Response {
-        let name = &self.person.name;
-        let body = html! {
-            div.head { h1 { "Account " (name) } }
-            @if changed {
-                p.note role="status" { strong { "Password changed. " } "All other sessions of this account have been signed out." }
-            }
-            section.panel.account {
-                header { h2 { "Password" } }
+fn password_panel(view: &View, policy: &PasswordPolicy, error: &str) -> Markup {
+    let name = &view.person.name;
+    html! {
+        section.panel.account {
+            header { h2 { "Password" } }
+            @if view.person.is_external {
+                p.pad { "You sign in with " strong { (view.person.method) } ", so you have no password here. Change it there." }
+            } @else {
                 form.pad method="post" action="/account" {
-                    @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } }
-                    (self.csrf())
+                    (error_line(error))
+                    (view.csrf())
                     input type="hidden" name="username" value=(name) autocomplete="username";
                     label { "Current password" input type="password" name="current" autocomplete="current-password" required; }
-                    label { "New password (at least 12 characters)" input type="password" name="new" autocomplete="new-password" minlength="12" maxlength="128" required; }
-                    label { "Confirm new password" input type="password" name="again" autocomplete="new-password" minlength="12" maxlength="128" required; }
+                    label {
+                        "New password"
+                        input type="password" name="new" autocomplete="new-password" minlength=(policy.min_length) maxlength=(MAX_PASSWORD_CHARS) required;
+                        small.muted { (policy.describe()) }
+                    }
+                    label { "Confirm new password" input type="password" name="again" autocomplete="new-password" maxlength=(MAX_PASSWORD_CHARS) required; }
                     button.button.main { "Change password" }
                 }
             }
+        }
+        @if !view.person.is_external {
             p.muted.account { "To reset a lost password, run " code { "elpis user reset-password " (name) } " on a node, or press " kbd { "w" } " on an appliance's screen." }
-            @if !self.person.must_change {
-                (time_zone_panel(self))
-                @if self.caller.can_change() {
-                    section.panel.account {
-                        header { h2 { "Prometheus metrics" } span.muted { "for this node; each node has its own token" } }
-                        div.pad { p { code { "GET /metrics" } " with the header" } p { code { "Authorization: Bearer " (metrics_token) } } }
-                    }
-                }
-            }
-        };
-        self.render("Account", "", &NO_REFRESH, &body)
+        }
     }
+}
+
+fn metrics_panel(token: &str) -> Markup {
+    html! {
+        section.panel.account {
+            header { h2 { "Prometheus metrics" } span.muted { "for this node; each node has its own token" } }
+            div.pad { p { code { "GET /metrics" } " with the header" } p { code { "Authorization: Bearer " (token) } } }
+        }
+    }
+}
+
+/// Renders the account page. `error` is the reason why the password was not changed, or empty.
+async fn render(view: &View, app: &App, error: &str, changed: bool) -> Result<Response, ErrorPage> {
+    let (user, store) = (&view.person, view.caller.store(app)?);
+    let password = password_panel(view, &store.password_policy().await?, error);
+    let second_factor = factors::panel(view, &store.factors(&user.name).await?);
+    let own_sessions = store.own_sessions(&user.name, view.now).await?;
+    let body = html! {
+        div.head { h1 { "Account " (user.name) } }
+        @if changed {
+            p.note role="status" { strong { "Password changed. " } "All other sessions of this account have been signed out." }
+        }
+        @if user.must_change_password() { (password) }
+        @else if user.is_restricted() { (second_factor) (password) }
+        @else {
+            (password)
+            (second_factor)
+            (sessions::panel(view, &own_sessions))
+            (time_zone_panel(view))
+            @if view.caller.access().has(Permission::ManageCluster) { (metrics_panel(&app.metrics_token)) }
+        }
+    };
+    // No auto-refresh: it would discard form input.
+    Ok(view.render("Account", "", &LiveUpdate::Refresh(0), &body))
 }

@@ -1,8 +1,8 @@
 //! Logic for the signed-in user's account that the API and the pages share.
 
 use crate::app::App;
-use crate::auth::password::{set_password, validation_error};
-use crate::auth::sign_in::{PasswordOrigin, rate_limited, verify_password};
+use crate::auth::password::set_password;
+use crate::auth::sign_in::{PasswordOrigin, confirm_identity};
 use crate::auth::{Caller, SessionUser};
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
@@ -15,8 +15,7 @@ pub(crate) async fn set_time_zone(app: &App, caller: &Caller, timezone: String) 
     Ok(result.output)
 }
 
-/// Changes the signed-in user's password. Attempts are rate-limited so that a stolen session cannot be used
-/// to guess the current password.
+/// Changes the signed-in user's password.
 pub(crate) async fn change_password(
     app: &App,
     caller: &Caller,
@@ -24,29 +23,15 @@ pub(crate) async fn change_password(
     current: String,
     new: String,
 ) -> Result<(), ApiError> {
-    let limit_key = format!("change {}", user.name);
-    let attempt = verify_and_change(app, caller, user, &current, new);
-    rate_limited(app, &limit_key, &user.name, StatusCode::FORBIDDEN, attempt).await
-}
-
-async fn verify_and_change(
-    app: &App,
-    caller: &Caller,
-    user: &SessionUser,
-    current: &str,
-    new: String,
-) -> Result<(), ApiError> {
-    if let Some(why) = validation_error(&new, &user.name) {
-        return Err(ApiError::bad_request(why));
+    if user.is_external {
+        let text =
+            format!("You sign in with {}, so you have no password here. Change it there.", user.method);
+        return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
     if new == current {
         return Err(ApiError::bad_request("The new password must be different from the current one."));
     }
-    let account = caller.store(app)?.user(&user.name).await?;
-    let account = account.ok_or_else(|| ApiError::not_found("The user no longer exists."))?;
-    if !verify_password(app, current, account.password.expose()).await? {
-        return Err(ApiError::new(StatusCode::FORBIDDEN, "The current password is incorrect."));
-    }
+    confirm_identity(app, caller, user, &current).await?;
     set_password(app, caller, &user.name, new, PasswordOrigin::Chosen, Some(user.token.hash())).await?;
     tracing::warn!(user = %user.name, "user changed their password; all their other sessions were ended");
     Ok(())

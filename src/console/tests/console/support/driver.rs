@@ -179,6 +179,14 @@ impl Driver {
         assert!(response.get("error").is_none(), "{command}: {response}");
     }
 
+    /// Attaches a virtual authenticator that approves every passkey request.
+    pub(crate) async fn add_authenticator(&self) {
+        let options = json!({"protocol": "ctap2", "transport": "internal", "hasResidentKey": true,
+            "hasUserVerification": true, "isUserConsenting": true, "isUserVerified": true});
+        let response = self.session_call("POST", "/webauthn/authenticator", Some(options)).await;
+        assert!(response.is_string(), "{response}");
+    }
+
     /// Sets the viewport size in pixels. A width below 700 emulates a phone.
     pub(crate) async fn set_viewport(&self, width: u32, height: u32) {
         let metrics =

@@ -1,0 +1,33 @@
+//! The `sign_in` section of configuration files.
+
+use crate::config::{Exporter, Plan, Section, schema};
+use crate::http::error::ApiError;
+use elpis_store::SettingsUpdate;
+use elpis_store::sign_in::{SIGN_IN_SETTINGS, SetSignIn};
+use serde_json::Value;
+
+const KEY: &str = "sign_in";
+
+pub(super) static SECTIONS: &[Section] = &[Section {
+    key: KEY,
+    help: "Session timeouts, lockout thresholds and the sign-in notice",
+    position: 93,
+    schema: || schema::object(schema::keys(SIGN_IN_SETTINGS)),
+    export: |exporter| Box::pin(export(exporter)),
+    plan: |plan, value| Box::pin(plan_settings(plan, value)),
+}];
+
+async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
+    let stored = exporter.store.sign_in_settings().await?;
+    Ok(Exporter::all_settings(&[], SIGN_IN_SETTINGS, &stored).into())
+}
+
+async fn plan_settings(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
+    let stored = plan.store.sign_in_settings().await?;
+    let values = plan.changed_values(KEY, SIGN_IN_SETTINGS, Some(&stored), Plan::object(value)?);
+    if !values.is_empty() {
+        plan.caller.for_operation(&super::SET)?;
+        plan.step(KEY, SetSignIn(SettingsUpdate::new((), values)));
+    }
+    Ok(())
+}
