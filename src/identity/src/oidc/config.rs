@@ -1,0 +1,132 @@
+//! The settings of an OpenID Connect provider.
+
+use super::discovery::DISCOVERY_PATH;
+use crate::setting::split_list;
+use crate::sso::{CA_CERTIFICATES, EXTERNAL_URL, external_url, parse_secure_url};
+use crate::{ProviderSetting, SECRET_SETTING};
+use std::collections::BTreeMap;
+use url::Url;
+
+const ISSUER: ProviderSetting = ProviderSetting::new(
+    "issuer",
+    "Issuer URL",
+    "The provider's issuer, such as https://login.example.com/realms/staff.",
+)
+.required();
+const CLIENT_ID: ProviderSetting =
+    ProviderSetting::new("client_id", "Client ID", "The ID under which Elpis is registered at the provider.")
+        .required();
+const CLIENT_SECRET: ProviderSetting =
+    ProviderSetting::new(SECRET_SETTING, "Client secret", "A public client has no secret.");
+const CLIENT_AUTHENTICATION: ProviderSetting = ProviderSetting::new(
+    "client_authentication",
+    "Client authentication",
+    "How the secret is sent: client_secret_basic, client_secret_post, or auto for the first of these that the \
+     provider supports.",
+)
+.with_default("auto");
+const SCOPES: ProviderSetting = ProviderSetting::new(
+    "scopes",
+    "Scopes",
+    "Separated by spaces. Some providers send groups only if you add the scope groups.",
+)
+.with_default("openid profile email");
+const NAME_CLAIM: ProviderSetting = ProviderSetting::new(
+    "name_claim",
+    "User name claim",
+    "The claim email is accepted only if the provider has verified the address.",
+)
+.with_default("preferred_username");
+const FULL_NAME_CLAIM: ProviderSetting =
+    ProviderSetting::new("full_name_claim", "Full name claim", "The claim with the user's display name.")
+        .with_default("name");
+const GROUPS_CLAIM: ProviderSetting = ProviderSetting::new(
+    "groups_claim",
+    "Groups claim",
+    "The claim with the user's groups or roles. Use dots for a nested claim, such as realm_access.roles.",
+)
+.with_default("groups");
+const SECOND_FACTOR_VALUES: ProviderSetting = ProviderSetting::new(
+    "second_factor_values",
+    "Second factor values",
+    "Values of the amr or acr claim which mean that the provider checked a second factor, separated by spaces.",
+)
+.with_default("mfa");
+
+/// The settings, in the order of the form.
+pub const SETTINGS: &[ProviderSetting] = &[
+    EXTERNAL_URL,
+    ISSUER,
+    CLIENT_ID,
+    CLIENT_SECRET,
+    CLIENT_AUTHENTICATION,
+    SCOPES,
+    NAME_CLAIM,
+    FULL_NAME_CLAIM,
+    GROUPS_CLAIM,
+    SECOND_FACTOR_VALUES,
+    CA_CERTIFICATES,
+];
+
+/// How the client secret is sent to the token endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClientAuthentication {
+    Basic,
+    Post,
+}
+
+/// Validated settings.
+#[derive(Clone)]
+pub struct Config {
+    pub(super) issuer: Url,
+    pub(super) client_id: String,
+    pub(super) client_secret: String,
+    /// `None` = as the discovery document says.
+    pub(super) client_authentication: Option<ClientAuthentication>,
+    pub(super) scopes: String,
+    pub(super) name_claim: String,
+    pub(super) full_name_claim: String,
+    pub(super) groups_claim: String,
+    pub(super) second_factor_values: Vec<String>,
+}
+
+impl std::fmt::Debug for Config {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Config").field("issuer", &self.issuer.as_str()).finish_non_exhaustive()
+    }
+}
+
+impl Config {
+    /// Validates the settings.
+    pub fn from_settings(values: &BTreeMap<String, String>, secret: &str) -> Result<Config, String> {
+        external_url(values)?;
+        let issuer = ISSUER.required_value(values)?;
+        let issuer = parse_secure_url(issuer.strip_suffix(DISCOVERY_PATH).unwrap_or(issuer));
+        let issuer = issuer.map_err(|why| ISSUER.error(why))?;
+        if issuer.query().is_some() || issuer.fragment().is_some() {
+            return Err(ISSUER.error("the URL must not have a query or fragment"));
+        }
+        let client_authentication = match CLIENT_AUTHENTICATION.value(values) {
+            "auto" => None,
+            "client_secret_basic" => Some(ClientAuthentication::Basic),
+            "client_secret_post" => Some(ClientAuthentication::Post),
+            _ => {
+                return Err(
+                    CLIENT_AUTHENTICATION.error("expected auto, client_secret_basic or client_secret_post")
+                );
+            }
+        };
+        let other_scopes = split_list(SCOPES.value(values)).filter(|scope| *scope != "openid");
+        Ok(Config {
+            issuer,
+            client_id: CLIENT_ID.required_value(values)?.to_owned(),
+            client_secret: secret.to_owned(),
+            client_authentication,
+            scopes: std::iter::once("openid").chain(other_scopes).collect::<Vec<_>>().join(" "),
+            name_claim: NAME_CLAIM.value(values).to_owned(),
+            full_name_claim: FULL_NAME_CLAIM.value(values).to_owned(),
+            groups_claim: GROUPS_CLAIM.value(values).to_owned(),
+            second_factor_values: split_list(SECOND_FACTOR_VALUES.value(values)).map(str::to_owned).collect(),
+        })
+    }
+}
