@@ -76,13 +76,14 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
             response.status,
             response.text
         );
-        assert_eq!(denied_count().await, denied_before + 1, "{} should add one audit record", op.name);
+        let expected = denied_before + i64::from(op.method != "GET");
+        assert_eq!(denied_count().await, expected, "{}: each denied change adds one audit record", op.name);
         attempted.insert(op.name);
     }
     assert!(attempted.len() > 20, "{attempted:?}");
-    for (path, operation) in
-        elpis_console::forms().filter(|(_, operation)| !["password", "account timezone"].contains(operation))
-    {
+    let is_for_own_account =
+        |name: &str| name == "password" || name.starts_with("account ") || name.starts_with("token ");
+    for (path, operation) in elpis_console::forms().filter(|(_, operation)| !is_for_own_account(operation)) {
         let denied_before = denied_count().await;
         let response = web.post(&fill_path(path), &format!("csrf={token}")).await;
         assert!(response.status == 403 && response.text.contains("<html"), "{path}: {}", response.status);

@@ -300,20 +300,31 @@ async fn changes_general_settings_without_leaking_secrets() {
 #[tokio::test]
 async fn last_administrator_cannot_be_demoted_or_deleted() {
     let (_db, store, w) = setup().await;
-    let user = |name: &str, is_admin| {
-        AddUser(User { name: name.into(), full_name: String::new(), password: Secret::new("x"), is_admin })
+    use elpis_access::{Access, Preset};
+    use elpis_store::access::{ChangeGrants, GrantChange, NamedGrant};
+    let actor = Access::of_preset(Preset::Administrator);
+    let grants =
+        |is_admin| vec![NamedGrant::global(if is_admin { Preset::Administrator } else { Preset::Viewer })];
+    let user = |name: &str, is_admin| AddUser {
+        actor: actor.clone(),
+        name: name.into(),
+        full_name: String::new(),
+        password: Secret::new("x"),
+        grants: grants(is_admin),
     };
     store.run_command(&w, &user("kim", true), NOW).await.unwrap();
     store.run_command(&w, &user("sasha", false), NOW).await.unwrap();
     assert!(error_text(store.run_command(&w, &user("sasha", true), NOW).await).contains("already"));
-    let set = |name: &str, is_admin| SetUser { name: name.into(), is_admin };
+    let set = |name: &str, is_admin| ChangeGrants {
+        actor: actor.clone(),
+        user: name.into(),
+        change: GrantChange::Replace(grants(is_admin)),
+    };
+    let delete = DeleteUser { actor: actor.clone(), name: "kim".into() };
     assert!(error_text(store.run_command(&w, &set("kim", false), NOW).await).contains("only administrator"));
-    assert!(
-        error_text(store.run_command(&w, &DeleteUser("kim".into()), NOW).await)
-            .contains("only administrator")
-    );
+    assert!(error_text(store.run_command(&w, &delete, NOW).await).contains("only administrator"));
     store.run_command(&w, &set("sasha", true), NOW).await.unwrap();
-    store.run_command(&w, &DeleteUser("kim".into()), NOW).await.unwrap();
+    store.run_command(&w, &delete, NOW).await.unwrap();
     assert!(store.user("kim").await.unwrap().is_none());
     store.run_command(&w, &user("kim", false), NOW).await.unwrap();
     assert!(!store.user("kim").await.unwrap().unwrap().is_admin);

@@ -13,7 +13,7 @@ use elpis_monitor::{ModuleId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
-    LOCK_FULL_NAME = "SELECT fullname FROM tuser WHERE id_user=? AND disabled=0 FOR UPDATE";
+    LOCK_FULL_NAME = "SELECT fullname FROM tuser WHERE id_user=? AND disabled<>1 FOR UPDATE";
     SET_FULL_NAME = "UPDATE tuser SET fullname=? WHERE id_user=?";
 }
 

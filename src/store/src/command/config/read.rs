@@ -11,7 +11,6 @@ use std::collections::HashMap;
 statements! {
     GROUP_DESCRIPTIONS = "SELECT id_group, description FROM tgroup";
     GROUPS_REQUIRING_PASSWORD = "SELECT id_group FROM tgroup_password_required";
-    ALL_USER_TIME_ZONES = "SELECT id_user, timezone FROM tuser WHERE disabled=0 AND timezone<>''";
     ALL_ALERT_MODES = "SELECT a.name, a.alias, a.id_group, m.name, w.id_alert_template, w.disabled, w.standby \
         FROM talert_template_modules w JOIN tagent_module m ON m.id_agent_module=w.id_agent_module AND m.delete_pending=0 \
         JOIN tagent a ON a.id_agent=m.id_agent WHERE w.disabled<>0 OR w.standby<>0 LIMIT 100000";
@@ -40,15 +39,6 @@ impl Store {
             group,
         });
         Ok(settings.collect())
-    }
-
-    /// Returns the time zone of each user who has chosen one.
-    pub async fn all_user_time_zones(&self) -> Result<HashMap<String, String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(String, String)> = run!(conn, "reading users", |c| {
-            Ok(or_default_before_migration(sqlx::query_as(ALL_USER_TIME_ZONES).fetch_all(&mut *c).await)?)
-        })?;
-        Ok(rows.into_iter().collect())
     }
 
     /// Returns every rule that is disabled or on standby for a module, and whether it still applies to that
