@@ -305,7 +305,10 @@ async fn build_store(paths: &RecoveryPaths, request: &RecoveryRequest) -> Result
     }
     let (index, term) = (last + RECOVERY_INDEX_JUMP, term + RECOVERY_JUMP);
     let audit = recovery_audit(request.at_ms, request.who.clone(), &request.what);
-    let state = old.recovered_with(request.node, index, &audit).map_err(RecoveryError::State)?;
+    let mut state = old.recovered_with(request.node, index, &audit).map_err(RecoveryError::State)?;
+    if request.restores {
+        state.mark_recovery_as_restore();
+    }
     let address = state.nodes.get(&request.node).map(|node| node.address.clone()).unwrap_or_default();
     let vote = VoteOf::<TypeConfig>::new(term, request.node);
     let id: LogIdOf<TypeConfig> = LogId::new(vote.leader_id, index);

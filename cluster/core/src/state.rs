@@ -9,6 +9,7 @@
 
 mod addresses;
 mod apply;
+mod audit_seal;
 mod command;
 pub mod history;
 mod hold_down;
@@ -29,7 +30,7 @@ pub use shards::{Shard, Shards};
 use crate::database::Group;
 use crate::profile::ProfileState;
 use crate::update::Rollout;
-use elpis_node_api::{ClusterMap, Database, Job, Move, NodeId, Owner};
+use elpis_node_api::{AuditSeal, ClusterMap, Database, Job, Move, NodeId, Owner};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,6 +86,9 @@ pub struct ClusterState {
     pub roles: Roles,
     pub joins: BTreeMap<String, JoinCode>,
     pub audit: Vec<AuditRecord>,
+    /// The signed head of the hash chain over the database's audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit_seal: Option<AuditSeal>,
     /// The failover timeline, oldest first.
     pub failovers: Vec<Failover>,
 }
@@ -175,6 +179,7 @@ impl Default for ClusterState {
             roles: Roles::default(),
             joins: BTreeMap::new(),
             audit: Vec::new(),
+            audit_seal: None,
             failovers: Vec::new(),
         }
     }

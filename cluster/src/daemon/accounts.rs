@@ -345,7 +345,7 @@ impl PendingChanges {
     }
 
     fn command(self, epoch: u64) -> Command {
-        Command::AccountsMade { epoch, made: self.create, dropped: self.drop }
+        Command::AccountsMade { epoch, made: self.create, dropped: self.drop, audit_seal: None }
     }
 }
 
@@ -412,14 +412,21 @@ mod tests {
             ready: true,
         };
         state.apply(200, &set).unwrap();
-        state.apply(201, &Command::AccountsMade { epoch: 1, made: vec![2, 3], dropped: vec![] }).unwrap();
+        state
+            .apply(
+                201,
+                &Command::AccountsMade { epoch: 1, made: vec![2, 3], dropped: vec![], audit_seal: None },
+            )
+            .unwrap();
         assert_eq!(pending_now(&state, false), (vec![4], vec![]));
         assert_eq!(pending_now(&state, true), (vec![2, 3, 4], vec![]));
         assert_eq!(pending_changes(&state, 2, false).create, [2, 3, 4], "a new database needs all accounts");
         state.apply(202, &Command::Remove { node: 3 }).unwrap();
         state.apply(203, &Command::Remove { node: 4 }).unwrap();
         assert_eq!(pending_now(&state, false), (vec![], vec![3]));
-        state.apply(204, &Command::AccountsMade { epoch: 1, made: vec![], dropped: vec![3] }).unwrap();
+        state
+            .apply(204, &Command::AccountsMade { epoch: 1, made: vec![], dropped: vec![3], audit_seal: None })
+            .unwrap();
         assert_eq!(pending_now(&state, false), (vec![], vec![]));
         assert_eq!(pending_now(&state, true), (vec![2], vec![3, 4]), "a new master does a full pass");
     }

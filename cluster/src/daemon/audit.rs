@@ -1,8 +1,11 @@
 //! Audit log of cluster actions. It is stored in Raft, because these actions must work without the database.
+//! Also stores the signed head of the database's audit log.
 
 use super::member::Member;
 use super::sock::HttpError;
 use crate::state::{AuditRecord, Command};
+use elpis_node_api::{AUDIT_CHAIN_LEVEL, AuditSealUpdate};
+use hyper::StatusCode;
 use serde::Deserialize;
 
 /// Maximum length of a user name or description, in characters.
@@ -28,6 +31,17 @@ pub(super) async fn record_for_user(member: &Member, request: AuditRequest) -> R
     let truncate = |text: String| text.chars().take(MAX_FIELD_CHARS).collect();
     let (who, what) = (truncate(request.who), truncate(request.what));
     member.node.propose(Command::Audit { at_ms: member.cluster_now_ms(), who, what }).await?;
+    Ok(())
+}
+
+/// Handles `POST /v1/audit-seal`.
+pub(super) async fn seal(member: &Member, update: AuditSealUpdate) -> Result<(), HttpError> {
+    let level = member.lease.borrow().level;
+    if level < AUDIT_CHAIN_LEVEL {
+        let why = "a node runs a version that cannot store the head of the audit log; update it";
+        return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
+    }
+    member.node.propose(Command::seal_audit(update)).await?;
     Ok(())
 }
 

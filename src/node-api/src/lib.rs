@@ -6,6 +6,7 @@
 //! rules, so both sides can use it without depending on each other.
 
 pub mod atomic_file;
+mod audit_seal;
 mod client;
 mod clock;
 mod database_kind;
@@ -18,6 +19,10 @@ mod role;
 pub mod status;
 mod types;
 
+pub use audit_seal::{
+    AUDIT_CHAIN_LEVEL, AuditHead, AuditSeal, AuditSealUpdate, DatabaseRecovery, read_audit_seal,
+    write_audit_seal,
+};
 pub use client::NodeClient;
 pub use clock::boottime_ms;
 pub use database_kind::{DatabaseKind, PerDatabase};

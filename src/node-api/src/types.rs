@@ -112,7 +112,7 @@ pub struct Lease {
 /// 1. The latest values of modules are stored in their agents' rows.
 /// 2. The cluster state may contain a second database group.
 /// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
-/// 4. [`ENCRYPTED_SECRETS_LEVEL`].
+/// 4. [`ENCRYPTED_SECRETS_LEVEL`] and [`AUDIT_CHAIN_LEVEL`](crate::AUDIT_CHAIN_LEVEL).
 pub const COMPATIBILITY_LEVEL: u16 = 4;
 
 /// From this compatibility level on, services decrypt stored credentials and resolve named credentials.

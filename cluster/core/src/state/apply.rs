@@ -43,6 +43,7 @@ impl ClusterState {
         let keeps_revision = matches!(
             command,
             Command::Audit { .. }
+                | Command::AccountsMade { audit_seal: Some(_), .. }
                 | Command::OpenJoin { .. }
                 | Command::BurnJoin { .. }
                 | Command::CodeReplaces { .. }
@@ -165,8 +166,17 @@ impl ClusterState {
                 });
                 Ok(ApplyOutcome::Done)
             }
-            Command::AccountsMade { epoch, made, dropped } => Ok(self.record_accounts(*epoch, made, dropped)),
-            Command::Database(entry) => self.apply_group_entry(entry),
+            Command::AccountsMade { audit_seal: Some(update), .. } => self.seal_audit(update),
+            Command::AccountsMade { epoch, made, dropped, audit_seal: None } => {
+                Ok(self.record_accounts(*epoch, made, dropped))
+            }
+            Command::Database(entry) => {
+                let outcome = self.apply_group_entry(entry)?;
+                if matches!(entry, Entry::Adopt { .. }) {
+                    self.record_database_recovery(index, "forced database failover");
+                }
+                Ok(outcome)
+            }
             Command::Update(entry) => {
                 Rollout::apply(&mut self.rollout, entry).map(done_if).map_err(CommandError::Update)
             }
@@ -391,6 +401,9 @@ fn check_size_limits(command: &Command) -> Result<(), CommandError> {
         Command::OpenJoin { code, verifier, .. } => &[code, verifier],
         Command::CodeReplaces { code, .. } => &[code],
         Command::Audit { who, what, .. } => &[who, what],
+        Command::AccountsMade { audit_seal: Some(update), .. } => {
+            &[&update.head.hash, &update.head.public_key, &update.head.signature]
+        }
         Command::FailoverSeen(failover) => &[&failover.name, &failover.reason],
         Command::Update(update::RolloutEntry::Begin { image, turns, .. }) => {
             if turns.len() > MAX_NODES {

@@ -4,7 +4,7 @@ use crate::database::{self, Entry};
 use crate::profile::ProfileChange;
 use crate::state::{history, roles};
 use crate::update;
-use elpis_node_api::{NodeId, Role};
+use elpis_node_api::{AuditSealUpdate, NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -97,7 +97,14 @@ pub enum Command {
     Batch(Vec<Command>),
     /// Records that the database accounts of the nodes in `made` were created for this database epoch, and
     /// that those of the nodes in `dropped` were dropped.
-    AccountsMade { epoch: u64, made: Vec<NodeId>, dropped: Vec<NodeId> },
+    AccountsMade {
+        epoch: u64,
+        made: Vec<NodeId>,
+        dropped: Vec<NodeId>,
+        /// Set only by [`Command::seal_audit`], which leaves the other fields empty.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        audit_seal: Option<Box<AuditSealUpdate>>,
+    },
     /// A change to the database replication group that the nodes run.
     Database(Entry),
     /// Makes an open join code replace a node that is not live.
@@ -136,7 +143,10 @@ impl fmt::Display for Command {
             Command::AbortMoves { shards, reason } => write!(f, "abort {} moves: {reason}", shards.len()),
             Command::SetJob { name, node } => write!(f, "job {name} to node {node}"),
             Command::SetDatabase { url, ready, .. } => write!(f, "database {url}, ready: {ready}"),
-            Command::AccountsMade { epoch, made, dropped } => {
+            Command::AccountsMade { audit_seal: Some(update), .. } => {
+                write!(f, "audit log sealed up to link {}", update.head.sequence)
+            }
+            Command::AccountsMade { epoch, made, dropped, audit_seal: None } => {
                 write!(f, "database accounts for epoch {epoch} created for {made:?}, dropped for {dropped:?}")
             }
             Command::Database(entry) => write!(f, "database group: {entry:?}"),
@@ -260,4 +270,6 @@ pub enum CommandError {
     )]
     #[serde(rename = "FewCopies")]
     TooFewCopies(NodeId),
+    #[error("the audit log is already sealed up to link {current}, so the head at link {given} is stale")]
+    StaleAuditHead { given: u64, current: u64 },
 }

@@ -65,6 +65,9 @@ impl ClusterState {
         for job in next.jobs.values_mut() {
             job.epoch += RECOVERY_JUMP;
         }
+        if let Command::Audit { what, .. } = audit {
+            next.record_database_recovery(index, what);
+        }
         next.apply(index, audit)?;
         Ok(next)
     }
@@ -122,7 +125,8 @@ mod tests {
 
     fn three_nodes() -> ClusterState {
         let mut state = live_cluster(3);
-        let accounts = Command::AccountsMade { epoch: 1, made: vec![2, 4], dropped: vec![] };
+        let accounts =
+            Command::AccountsMade { epoch: 1, made: vec![2, 4], dropped: vec![], audit_seal: None };
         let database = Command::SetDatabase {
             url: String::new(),
             user: "a".into(),

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 const SERVICE_PATHS: [&str; 7] =
     ["/v1/backup", "/v1/hello", "/v1/watch", "/v1/heartbeat", "/v1/released", "/v1/traffic", "/v1/event"];
 /// Additional paths that the console may use on behalf of signed-in users.
-const CONSOLE_PATHS: [&str; 20] = [
+const CONSOLE_PATHS: [&str; 21] = [
     "/metrics",
     "/v1/audit",
+    "/v1/audit-seal",
     "/v1/status",
     "/v1/cluster/accept",
     "/v1/cluster/add-node",
@@ -32,8 +33,8 @@ const CONSOLE_PATHS: [&str; 20] = [
     "/v1/update/stop",
 ];
 
-/// Additional paths that the worker needs for self-monitoring.
-const WORKER_PATHS: [&str; 2] = ["/v1/status", "/v1/worker-state"];
+/// Additional paths that the worker needs for self-monitoring and for sealing the audit log.
+const WORKER_PATHS: [&str; 3] = ["/v1/audit-seal", "/v1/status", "/v1/worker-state"];
 
 /// Trust level of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +117,8 @@ mod tests {
             (705, "/v1/cluster/join", false),
             (708, "/v1/status", true),
             (708, "/v1/worker-state", true),
+            (708, "/v1/audit-seal", true),
+            (701, "/v1/audit-seal", false),
             (708, "/v1/node/drain", false),
             (705, "/v1/worker-state", false),
             (701, "/v1/worker-state", false),

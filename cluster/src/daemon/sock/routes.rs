@@ -124,6 +124,20 @@ async fn route(
             audit::record_for_user(&*require_member(daemon)?, read_json(body).await?).await?;
             json(&EmptyResponse {})
         }
+        (&Method::GET, "/v1/audit-seal") => {
+            let member = require_member(daemon)?;
+            // While it replays its log, a restarted node has an outdated head or none.
+            if !member.is_caught_up(&member.node.raft_view()) {
+                let why = "this node has not caught up with the cluster yet; try again in a moment";
+                return Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
+            }
+            json(&member.state().audit_seal)
+        }
+        (&Method::POST, "/v1/audit-seal") => {
+            peer.trust.authorize_role(Role::Worker)?;
+            audit::seal(&*require_member(daemon)?, read_json(body).await?).await?;
+            json(&EmptyResponse {})
+        }
         (&Method::POST, "/v1/cluster/add-node") => json(&admin::add_node(&*require_member(daemon)?).await?),
         (&Method::POST, "/v1/cluster/accept") => {
             add_node::accept(daemon, &require_member(daemon)?, &read_json(body).await?)?;

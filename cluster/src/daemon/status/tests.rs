@@ -77,7 +77,9 @@ fn warns_about_missing_accounts_and_tls() {
         let set = Command::SetDatabase { url, user, password: Default::default(), mode, ready: true };
         state.apply(at, &set).unwrap();
         let epoch = state.database.as_ref().map_or(0, |database| database.epoch);
-        state.apply(at, &Command::AccountsMade { epoch, made: vec![2, 4], dropped: vec![] }).unwrap();
+        state
+            .apply(at, &Command::AccountsMade { epoch, made: vec![2, 4], dropped: vec![], audit_seal: None })
+            .unwrap();
         let status = build_status(state, &view, Some(info), Status::default());
         (status.database.unwrap(), status.warnings)
     };

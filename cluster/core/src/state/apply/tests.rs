@@ -190,6 +190,8 @@ fn state_round_trips_through_postcard() {
     // Postcard has no field names, so a field that is skipped while unused must be set for this test.
     let primary = state.live_nodes().into_iter().next().unwrap();
     state.apply(at + 1, &Command::History(history::HistoryChange::Enable { primary })).unwrap();
+    let seal = elpis_node_api::AuditSealUpdate { head: Default::default(), recovery_index: None };
+    state.apply(at + 2, &Command::seal_audit(seal)).unwrap();
     let bytes = postcard::to_allocvec(&state).unwrap();
     assert!(bytes.len() < 64 << 10, "{}", bytes.len());
     assert_eq!(postcard::from_bytes::<ClusterState>(&bytes).unwrap(), state);
