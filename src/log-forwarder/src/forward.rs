@@ -72,7 +72,7 @@ pub struct Timing {
     pub show_after: Duration,
 }
 
-const DEFAULT_TIMING: Timing = Timing {
+pub(crate) const DEFAULT_TIMING: Timing = Timing {
     write_timeout: Duration::from_secs(30),
     confirm_after: Duration::from_secs(35),
     clean_close_after: Duration::from_secs(5),
@@ -149,7 +149,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     Ok(())
 }
 
-async fn connect(
+pub(crate) async fn connect(
     server: &Server,
     connector: &TlsConnector,
     write_timeout: Duration,
@@ -168,7 +168,7 @@ async fn connect(
 
 struct Forwarder {
     config: Config,
-    positions: PositionTracker,
+    positions: PositionTracker<String>,
     failures: FailureTracker,
     started: Instant,
     /// The last saved position, and the last error from saving it.
@@ -187,10 +187,11 @@ impl Forwarder {
         let server_error = |why: String| Error::Server { server: server.clone(), reason: why };
         let Timing { write_timeout, clean_close_after, save_interval, .. } = self.config.timing;
         let now = self.now_ms();
-        let mut journal = match Journal::open(&self.config.journalctl, self.positions.confirmed(now)) {
-            Ok(journal) => journal,
-            Err(error) => return error,
-        };
+        let mut journal =
+            match Journal::open(&self.config.journalctl, self.positions.confirmed(now).as_deref()) {
+                Ok(journal) => journal,
+                Err(error) => return error,
+            };
         tracing::info!(server, "forwarding the journal to the log server");
         let (mut reader, mut writer) = tokio::io::split(stream);
         let (mut save_interval, mut discard, mut last_write) =
@@ -246,7 +247,7 @@ impl Forwarder {
     /// continues even if the position cannot be saved.
     fn save_position(&mut self) {
         let now = self.now_ms();
-        let confirmed = self.positions.confirmed(now).map(str::to_owned);
+        let confirmed = self.positions.confirmed(now);
         if confirmed == self.saved_position {
             return;
         }

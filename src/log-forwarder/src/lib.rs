@@ -1,14 +1,18 @@
-//! Forwards the machine's journal to a log server as syslog records (RFC 5424) over TLS (RFC 5425).
+//! Forwards the machine's journal to a log server as syslog records (RFC 5424) over TLS (RFC 5425). [`Client`]
+//! sends other messages in the same way.
 //!
 //! The protocol has no acknowledgements, so anything that a broken connection may have lost is resent. A
 //! record may arrive twice, but none is skipped while it is still in the journal.
 
+mod client;
 mod forward;
 mod position;
 mod record;
 mod tls;
 
+pub use client::{Client, Connection};
 pub use forward::{Config, Timing, run};
+pub use record::{MAX_MESSAGE_BYTES, Message};
 pub use tls::Server;
 
 /// Reason why the journal cannot be forwarded.

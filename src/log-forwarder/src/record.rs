@@ -6,10 +6,49 @@ use serde_json::{Map, Value};
 
 /// Maximum message length in bytes, which log servers accept by default. A longer message is truncated and
 /// ends in `…`.
-const MAX_MESSAGE_BYTES: usize = 8000;
+pub const MAX_MESSAGE_BYTES: usize = 8000;
 /// Defaults for an entry that specifies neither: priority informational, facility daemon.
 const DEFAULT_PRIORITY: u8 = 6;
 const DEFAULT_FACILITY: u8 = 3;
+const NOTICE_PRIORITY: u8 = 5;
+const AUDIT_FACILITY: u8 = 13;
+
+/// A syslog message (RFC 5424).
+#[derive(Clone, Copy, Debug)]
+pub struct Message<'a> {
+    /// The facility times 8, plus the severity.
+    pub priority: u8,
+    pub time: Timestamp,
+    pub host: &'a str,
+    pub app_name: &'a str,
+    /// The process ID; empty = unknown.
+    pub process: &'a str,
+    pub text: &'a str,
+}
+
+impl<'a> Message<'a> {
+    /// Creates a message with the facility "log audit", and the severity notice or informational.
+    #[must_use]
+    pub fn audit(is_notable: bool, time: Timestamp, host: &'a str, text: &'a str) -> Message<'a> {
+        let priority = AUDIT_FACILITY * 8 + if is_notable { NOTICE_PRIORITY } else { DEFAULT_PRIORITY };
+        Message { priority, time, host, app_name: "elpis-audit", process: "", text }
+    }
+
+    /// Returns the record, prefixed with its length (RFC 5425, section 4.3).
+    #[must_use]
+    pub fn frame(&self) -> Vec<u8> {
+        let record = format!(
+            "<{}>1 {:.6} {} {} {} - - \u{feff}{}",
+            self.priority,
+            self.time,
+            header_field(self.host, 255),
+            header_field(self.app_name, 48),
+            header_field(self.process, 128),
+            truncate(&self.text.replace('\0', "\u{fffd}")),
+        );
+        format!("{} {record}", record.len()).into_bytes()
+    }
+}
 
 /// A journal entry that is ready to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,14 +72,10 @@ pub(crate) fn parse_entry(line: &str) -> Option<Record> {
         none if none.is_empty() => field(&entry, "SYSLOG_PID"),
         process => process,
     };
-    let record = format!(
-        "<{priority}>1 {time:.6} {} {} {} - - \u{feff}{}",
-        header_field(&field(&entry, "_HOSTNAME"), 255),
-        header_field(&app_name(&entry), 48),
-        header_field(&process, 128),
-        truncate(&field(&entry, "MESSAGE").replace('\0', "\u{fffd}")),
-    );
-    Some(Record { cursor, frame: format!("{} {record}", record.len()).into_bytes() })
+    let (host, app_name, text) = (field(&entry, "_HOSTNAME"), app_name(&entry), field(&entry, "MESSAGE"));
+    let message =
+        Message { priority, time, host: &host, app_name: &app_name, process: &process, text: &text };
+    Some(Record { cursor, frame: message.frame() })
 }
 
 /// Returns the syslog application name. All Elpis services share one binary, so they are identified by their
