@@ -22,7 +22,7 @@ const INTERNAL_RETENTION_DAYS: u32 = 7;
 /// Retention of sent notifications, in days.
 const NOTIFICATION_RETENTION_DAYS: u32 = 90;
 /// Retention of the audit log, in days.
-const AUDIT_RETENTION_DAYS: u32 = 400;
+pub(crate) const AUDIT_RETENTION_DAYS: u32 = 400;
 /// Tables added by later schema versions. During a rolling update, the master may not have created them yet.
 const OPTIONAL_TABLES: [&str; 13] = [
     "tagent_address_change",
@@ -86,7 +86,8 @@ statements! {
         WHERE m.id_agent_module IS NULL LIMIT ?) gone)";
     NOTES = "DELETE FROM tevent_note WHERE id_note IN (SELECT id FROM (SELECT n.id_note AS id FROM tevent_note n \
         LEFT JOIN tevent e ON e.id_event=n.id_event WHERE e.id_event IS NULL LIMIT ?) gone)";
-    AUDIT = "DELETE FROM taudit WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
+    /// Once the chain exists, the `audit` job deletes expired records, after signing a checkpoint.
+    AUDIT = "DELETE FROM taudit WHERE utimestamp<? AND NOT EXISTS (SELECT 1 FROM taudit_chain) ORDER BY utimestamp LIMIT ?";
     COUNTS = "DELETE FROM tagent_count WHERE id_agent IN (SELECT id FROM (SELECT c.id_agent AS id \
         FROM tagent_count c LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
     STALE_COUNTERS = "SELECT id_agent, update_module_count FROM tagent WHERE update_module_count>0 \

@@ -1,6 +1,7 @@
 //! The cluster-wide jobs, one per module.
 
 mod alerts;
+mod audit;
 mod backup;
 mod compaction;
 mod events;
@@ -31,5 +32,7 @@ pub fn all(runner: Option<Runner>) -> Vec<Arc<dyn Job>> {
     jobs.push(Arc::new(self_monitoring::SelfMonitoring::new(&jobs, runner)));
     // Each remote has its own self-monitoring module, which becomes unknown if this job fails.
     jobs.push(Arc::new(sync::SyncServer));
+    // This job has its own modules too.
+    jobs.push(Arc::new(audit::Audit));
     jobs
 }

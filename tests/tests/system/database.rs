@@ -3,6 +3,7 @@
 
 use crate::support::{dev, lock_exclusive, writers};
 
+mod audit;
 mod backup;
 mod binlogs;
 mod disk;

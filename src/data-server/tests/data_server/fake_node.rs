@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use elpis_node_api::{
-    ClusterMap, Database, Frame, Heartbeat, Hello, Lease, Move, Node, Owner, Released, SHARDS, VERSION,
-    Welcome, boottime_ms,
+    AuditSeal, AuditSealUpdate, ClusterMap, Database, Frame, Heartbeat, Hello, Lease, Move, Node, Owner,
+    Released, SHARDS, VERSION, Welcome, boottime_ms,
 };
 use elpis_store::{Endpoint, testdb::TestDb};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
@@ -31,6 +31,7 @@ pub(crate) struct FakeNodeDaemon {
     frame: watch::Sender<Frame>,
     released: Mutex<Vec<(u16, u64)>>,
     pub(crate) heartbeats: Mutex<Vec<Heartbeat>>,
+    pub(crate) audit_seal: Mutex<Option<AuditSeal>>,
     incarnations: Mutex<u64>,
     _dir: tempfile::TempDir,
 }
@@ -109,6 +110,7 @@ impl FakeNodeDaemon {
             }),
             released: Mutex::default(),
             heartbeats: Mutex::default(),
+            audit_seal: Mutex::default(),
             incarnations: Mutex::new(40),
             _dir: dir,
         });
@@ -212,6 +214,17 @@ async fn handle(
             let released: Released = serde_json::from_slice(&body).unwrap();
             daemon.released.lock().unwrap().extend(released.shards);
             json(200, &empty)
+        }
+        "/v1/audit-seal" => {
+            let mut seal = daemon.audit_seal.lock().unwrap();
+            if let Ok(AuditSealUpdate { head, recovery_index }) = serde_json::from_slice(&body) {
+                let recovery = seal.take().and_then(|seal| seal.recovery);
+                *seal = Some(AuditSeal {
+                    head,
+                    recovery: recovery.filter(|one| Some(one.index) != recovery_index),
+                });
+            }
+            json(200, &*seal)
         }
         _ => json(200, &empty),
     })

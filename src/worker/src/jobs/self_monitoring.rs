@@ -4,6 +4,7 @@
 //! and then records the time in its state row. That time proves that results are being stored: consoles, the heartbeat and
 //! each node's [`outage`] notifier read it.
 
+mod audit;
 mod encryption;
 mod gap;
 mod ingest;
@@ -108,8 +109,9 @@ impl SelfMonitoring {
         let job_errors =
             job_metrics::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
         encryption::measure(&mut report, &summary, run.link.lease_guard().lease().level);
-        // A read error fails the report, because omitting the remotes' modules would resolve their alerts.
+        // A read error fails the report, because omitting these modules would resolve their alerts.
         sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
+        audit::measure(&mut report, run.store.audit_job_state().await?.as_ref());
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;
 

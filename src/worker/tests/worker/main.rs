@@ -8,6 +8,7 @@ mod fake;
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
 mod recorder;
 
+mod audit;
 mod delivery;
 mod secrets;
 

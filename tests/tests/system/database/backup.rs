@@ -104,6 +104,7 @@ async fn restores_onto_a_new_cluster() {
         SELECT id, 'test', 1, UNIX_TIMESTAMP() * 1000, (UNIX_TIMESTAMP() + 86400) * 1000, '{}' FROM elpis.talert_actions";
     sqlx::query(queued).execute(&mut server).await.unwrap();
     drop(server);
+    super::audit::wait_until_intact(&original, |_| true).await;
     let backup = original.json(&["backup", "now", "--to", &backups.destination]).unwrap();
     assert_eq!(backup["verified"], true, "{backup}");
     let agents = original.json(&["agent", "list"]).unwrap();
@@ -146,6 +147,7 @@ async fn restores_onto_a_new_cluster() {
     assert_eq!(texts.fetch_all(&mut new.connect_to_server("n1").await.unwrap()).await.unwrap().len(), 1);
     let status = new.status().await.unwrap();
     assert_eq!(status["generation"], 2, "{status}");
+    super::audit::assert_intact_after_restore(&new).await;
 
     let due = sqlx::query("UPDATE elpis.tmessage SET due_ms=queued_ms WHERE kind='test'");
     due.execute(&mut new.connect_to_server("n1").await.unwrap()).await.unwrap();
@@ -366,6 +368,7 @@ async fn restores_to_a_point_in_time() {
     new.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     assert_eq!(names(&users()), ["admin", "anna", "bert"]);
     planted.assert_check_works().await;
+    super::audit::assert_intact_after_restore(&new).await;
     // The last archive is encrypted to the new backup key.
     assert_restore_fails("latest", "put the old and the new key in that file");
     fs::write(&backups.key, [&backups.key, &new_key].map(|file| fs::read(file).unwrap()).concat()).unwrap();
@@ -373,6 +376,7 @@ async fn restores_to_a_point_in_time() {
     new.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     assert_eq!(names(&users()), ["admin", "anna", "bert", "carl", "dora"]);
     planted.assert_check_works().await;
+    super::audit::assert_intact_after_restore(&new).await;
 }
 
 /// A backup whose data key is wrapped to another backup key fails verification. It still restores, and that

@@ -1,0 +1,47 @@
+//! Adds committed records to the chain. While there are none, it costs one indexed query per second.
+
+use super::{Context, RECOVERED, Restart, TICK, raft_head};
+use crate::job::JobError;
+use elpis_store::audit_chain::Position;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::time::sleep;
+
+/// `known_tip` is the last link that this run has seen.
+pub(super) async fn run(context: &Context, mut known_tip: Position) -> Restart {
+    loop {
+        match Box::pin(chain_new_records(context, &mut known_tip)).await {
+            Ok(Some(reason)) => return reason,
+            Ok(None) => context.update(|state| state.chain_error.clear()),
+            Err(error) => context.update(|state| state.chain_error = error.to_string()),
+        }
+        sleep(TICK).await;
+    }
+}
+
+async fn chain_new_records(context: &Context, known_tip: &mut Position) -> Result<Option<Restart>, JobError> {
+    let store = &context.run.store;
+    // IDs are committed out of order, so every pass starts at the settled one.
+    let mut next = Some(context.settled_id.load(Relaxed));
+    while let Some(after_id) = next {
+        let records = store.unchained_audit_records(after_id).await?;
+        if records.is_empty() {
+            break;
+        }
+        if context.has_old_node() {
+            return Ok(Some("a node runs an older version"));
+        }
+        // In this order, a tip that a recovery has shortened is never seen without that recovery.
+        let tip =
+            store.audit_chain_tip().await?.ok_or("the table taudit_chain is missing or may not be read")?;
+        let (head, None) = raft_head::read(context).await? else { return Ok(Some(RECOVERED)) };
+        if tip.is_acceptance && tip.position != *known_tip {
+            return Ok(Some("an administrator accepted a break"));
+        }
+        let last_used = known_tip.sequence.max(head.map_or(0, |head| head.sequence));
+        *known_tip =
+            store.chain_audit_records(&context.run.writer, &records, &tip.position, last_used).await?;
+        context.tip.send_replace(known_tip.sequence);
+        next = records.continues_after();
+    }
+    Ok(None)
+}

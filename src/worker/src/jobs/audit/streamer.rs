@@ -1,0 +1,121 @@
+//! Sends the chain's links to a syslog server, each at least once.
+//!
+//! Every change of the settings adds a link, so they are read only then and are not polled.
+
+use super::{Context, TICK, syslog};
+use crate::job::JobError;
+use elpis_log_forwarder::{Client, Connection};
+use elpis_store::AuditStreamSettings;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// Delay before reconnecting, unless a new link arrives. It doubles from [`TICK`] up to this.
+const MAX_BACKOFF: Duration = Duration::from_secs(16);
+/// Time after which an idle connection proves that the server has accepted the client.
+const STABLE_AFTER: Duration = Duration::from_secs(3);
+
+pub(super) async fn run(context: &Context, sealed_sequence: u64) -> Infallible {
+    // Unsealed links may have been replaced since they were sent.
+    context.update(|state| state.stream_position = state.stream_position.min(sealed_sequence));
+    let (mut tip, mut backoff) = (context.tip.subscribe(), TICK);
+    loop {
+        let Err(error) = Box::pin(follow_settings(context, &mut tip)).await else { continue };
+        let had_failed = !context.state.borrow().stream_error.is_empty();
+        backoff = if had_failed { MAX_BACKOFF.min(backoff * 2) } else { TICK };
+        if !had_failed {
+            tracing::warn!(%error, "cannot stream the audit log; will retry");
+        }
+        context.update(|state| state.stream_error = error.to_string());
+        sleep(TICK).await;
+        tokio::select! {
+            () = sleep(backoff - TICK) => {}
+            _ = tip.changed() => {}
+        }
+    }
+}
+
+/// Streams until the settings change or the server closes an idle connection.
+async fn follow_settings(context: &Context, tip: &mut watch::Receiver<u64>) -> Result<(), JobError> {
+    let last = *tip.borrow_and_update();
+    let settings = context.run.store.audit_stream_settings().await?;
+    context.update(|state| state.stream_server.clone_from(&settings.server));
+    if settings.server.is_empty() {
+        // The stream will start with the record that enables it.
+        context.update(|state| (state.stream_position, state.stream_error) = (last, String::new()));
+        return Ok(tip.changed().await?);
+    }
+    let client = Client::new(settings.address()?, &settings.ca, &settings.cert, settings.key.expose())?;
+    let position = context.state.borrow().stream_position;
+    let connection = client.connect(position).await?;
+    Box::pin(Stream { context, connection, sent: position }.run(&settings, tip)).await
+}
+
+struct Stream<'a> {
+    context: &'a Context,
+    connection: Connection,
+    /// The sequence number of the last link that was written.
+    sent: u64,
+}
+
+impl Stream<'_> {
+    async fn run(
+        mut self,
+        settings: &AuditStreamSettings,
+        tip: &mut watch::Receiver<u64>,
+    ) -> Result<(), JobError> {
+        let (connected, mut has_more) = (Instant::now(), true);
+        loop {
+            let has_links = tokio::select! {
+                // Detect a broken connection before anything written to it counts as delivered.
+                biased;
+                closed = self.connection.closed() => {
+                    closed?;
+                    self.confirm(true);
+                    return Ok(());
+                }
+                () = std::future::ready(()), if has_more => true,
+                changed = tip.changed() => changed.map(|()| true)?,
+                () = sleep(TICK) => false,
+            };
+            self.confirm(connected.elapsed() >= STABLE_AFTER);
+            if has_links {
+                has_more = self.send_batch().await?;
+                // Checked after sending, so that the server learns who turned the stream off.
+                if !has_more && self.context.run.store.audit_stream_settings().await? != *settings {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.context.run.now_ms().max(0).unsigned_abs()
+    }
+
+    /// Advances the durable position. Progress ends a failure, and so does a stable connection with nothing to confirm.
+    fn confirm(&mut self, is_stable: bool) {
+        let confirmed = self.connection.confirmed(self.now_ms());
+        self.context.update(|state| {
+            if confirmed > state.stream_position || (is_stable && confirmed == self.sent) {
+                state.stream_error.clear();
+            }
+            state.stream_position = confirmed;
+        });
+    }
+
+    /// Returns whether there were links to send.
+    async fn send_batch(&mut self) -> Result<bool, JobError> {
+        let run = &self.context.run;
+        let links = run.store.export_audit_links(self.sent).await?;
+        let Some(last) = links.last().map(|link| link.sequence) else { return Ok(false) };
+        let (node, now) = (&run.link.welcome().name, self.context.now());
+        let frames: Vec<u8> =
+            links.into_iter().flat_map(|link| syslog::frames(link, run.cluster(), node, now)).collect();
+        self.connection.write(&frames).await?;
+        self.sent = last;
+        self.connection.mark_sent(self.now_ms(), last);
+        Ok(true)
+    }
+}
