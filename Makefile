@@ -1,4 +1,4 @@
-.PHONY: setup build run clean-run demo test cases test-faults test-iso bench proof faults-db fuzz sim mutants iso iso-test deb agent test-agent bench-agent iso-manifest help
+.PHONY: setup build run clean-run demo test cases test-faults test-identity test-iso bench proof faults-db fuzz sim mutants iso iso-test deb agent test-agent bench-agent check-advisories iso-manifest help
 DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
 ARCH = amd64
@@ -19,6 +19,7 @@ help:
 	@echo "make test          run setup, then the linters and tests that every change must pass"
 	@echo "make cases         run the test cases for the monitoring rules (ELPIS_CASES=directory uses other cases)"
 	@echo "make test-faults   inject database, network and disk faults into clusters of real processes (20 min)"
+	@echo "make test-identity sign in with Samba's Active Directory and real SAML and OpenID Connect providers (requires root)"
 	@echo "make test-iso      build the image twice, then test booting, disks, encryption, updates and a three-node cluster (90 min)"
 	@echo "make bench         measure samples and check results stored per second, and memory, against targets (20 min; ARGS=--help)"
 	@echo "                   AGAINST=REV: alternate with that commit's binary and print the results relative to it"
@@ -34,6 +35,7 @@ help:
 	@echo "make test-agent    install and purge the agent's packages, and have x86-64, arm64 and Windows (Wine) report to a cluster (requires root)"
 	@echo "make bench-agent   measure the agent's memory, CPU and size beside zabbix-agent2 and prometheus-node-exporter (3 min)"
 	@echo "make iso-manifest  download current Debian packages and pin them for releases in iso/manifest (requires root)"
+	@echo "make check-advisories  check an image's bill of materials against OSV or RustSec databases (DATABASE='path ...', SBOM=file)"
 	@echo "make fuzz          fuzz the report parser and the Tentacle session, coverage-guided, for 5 minutes each (SECONDS_EACH=300)"
 setup:
 	@scripts/setup
@@ -89,12 +91,20 @@ bench-agent: setup
 	cargo build --workspace --bins --test system --features elpis/systemd
 	@scripts/install-packages openssl:openssl
 	@scripts/bench-agent
+# The default is the bill of materials of the image that was built last.
+SBOM ?= $(shell ls -t target/iso/*.spdx.json 2>/dev/null | head -n 1)
+check-advisories:
+	@test -n "$(SBOM)" || { echo "no bill of materials; run make iso, or set SBOM=FILE" >&2; exit 2; }
+	@/usr/bin/python3 -B iso/advisories.py $(SBOM) $(DATABASE)
 iso-manifest:
 	@scripts/setup image
 	@base=$$(iso/cached-base anew) && iso/differing iso/manifest "$$base.manifest" && cp "$$base.manifest" iso/manifest
 test-faults: setup
 	cargo build --workspace --bins --test system --features elpis/systemd
 	@scripts/timed test-faults cargo test --workspace --test system -- --include-ignored --nocapture database:: faults:: history:: operating:: self_monitoring::
+test-identity:
+	@scripts/setup identity
+	@scripts/timed test-identity cargo test --workspace --test console -- --ignored ::identity_
 test-iso: export ELPIS_AGENT_PACKAGES = $(CURDIR)/$(AGENT_BUNDLE)
 test-iso: setup
 	@packaging/agent/bundle $(AGENT_BUNDLE) amd64

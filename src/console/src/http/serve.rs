@@ -2,6 +2,7 @@
 //! to read request headers.
 
 use crate::auth::Principal;
+use crate::auth::providers::ClientCertificates;
 use axum::body::Body;
 use axum::{Extension, Router};
 use elpis_access::{Access, Preset};
@@ -11,6 +12,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use nix::unistd::{Uid, User};
+use rustls::ServerConfig;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -18,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -70,6 +72,7 @@ pub(crate) async fn local(
                     auth_method: "command",
                     address: String::new(),
                     access: Arc::new(Access::of_preset(role)),
+                    token: None,
                 };
                 let routes = routes.clone().layer(Extension(principal));
                 tracker.spawn(serve_connection(stream, Peer(None), routes, permit, stop.clone()));
@@ -92,7 +95,7 @@ fn peer_user_name(stream: &UnixStream) -> String {
 pub(crate) async fn tls_by_role(
     link: &NodeClient,
     (mut port, address): (Option<TcpListener>, SocketAddr),
-    acceptor: TlsAcceptor,
+    config: watch::Receiver<Arc<ServerConfig>>,
     routes: Router,
     stop: CancellationToken,
 ) {
@@ -117,7 +120,7 @@ pub(crate) async fn tls_by_role(
         let end = stop.child_token();
         let _stop_guard = end.clone().drop_guard();
         tokio::select! {
-            () = tls(port, acceptor.clone(), routes.clone(), end) => return,
+            () = tls(port, config.clone(), routes.clone(), end) => return,
             Ok(_) = map.wait_for(|map| !has_console_role(link, map)) => {}
         }
         tracing::info!(%address, "the console role was disabled on this node; closed its port");
@@ -132,7 +135,7 @@ pub(crate) fn has_console_role(link: &NodeClient, map: &ClusterMap) -> bool {
 /// Serves TLS until shutdown.
 pub(crate) async fn tls(
     listener: TcpListener,
-    acceptor: TlsAcceptor,
+    config: watch::Receiver<Arc<ServerConfig>>,
     routes: Router,
     stop: CancellationToken,
 ) {
@@ -147,10 +150,14 @@ pub(crate) async fn tls(
             }
         };
         let _ = stream.set_nodelay(true);
-        let (acceptor, routes, stop) = (acceptor.clone(), routes.clone(), stop.clone());
+        let acceptor = TlsAcceptor::from(config.borrow().clone());
+        let (mut routes, stop) = (routes.clone(), stop.clone());
         tracker.spawn(async move {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
                 Ok(Ok(stream)) => {
+                    if let Some(chain) = stream.get_ref().1.peer_certificates() {
+                        routes = routes.layer(Extension(ClientCertificates(chain.into())));
+                    }
                     serve_connection(stream, Peer(Some(from.ip().to_canonical())), routes, permit, stop)
                         .await;
                 }

@@ -35,7 +35,9 @@ operations! {
     SetModule = "module set";
     AddGroup = "group add";
     SetGroup = "group set";
+    SetAuditStream = "audit stream set";
     SetGeneral = "settings set";
+    SetPasswordPolicy = "password-policy set";
     SetHistory = "history set";
     TestHistory = "history test";
     SetUpAlerts = "alert setup";
@@ -45,6 +47,9 @@ operations! {
     PutChannel = "alert way set";
     AddCredential = "credential add";
     SetCredential = "credential set";
+    SetSignIn = "sign-in set";
+    AddProvider = "identity-provider add";
+    SetProvider = "identity-provider set";
     AddSyncRemote = "sync add";
     SetSyncRemote = "sync set";
 }
@@ -60,7 +65,7 @@ fn fields(operation: &str) -> Vec<Field> {
 
 /// Whether the value is a document that is read from a file.
 fn is_file(field: &Field) -> bool {
-    ["ca_certificates", "agents_ca", "ca", "cert"].contains(&field.name)
+    ["ca_certificates", "agents_ca", "ca", "cert", "metadata_xml", "revocation_lists"].contains(&field.name)
 }
 
 fn read_file(path: &str) -> Result<String, clap::Error> {

@@ -157,12 +157,13 @@ mod tests {
         std::fs::write(&certificate, cert.pem()).unwrap();
         std::fs::write(&key, signing_key.serialize_pem()).unwrap();
         let resolver = elpis_tls::CertResolver::open(&certificate, &key, None).unwrap();
-        let acceptor = std::sync::Arc::new(resolver.server_config(None, &[]).unwrap()).into();
+        let config = std::sync::Arc::new(resolver.server_config(None, &[]).unwrap());
+        let (_sender, config) = tokio::sync::watch::channel(config);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let stop = tokio_util::sync::CancellationToken::new();
         let _end = stop.clone().drop_guard();
-        tokio::spawn(crate::http::serve::tls(listener, acceptor, test_routes(), stop));
+        tokio::spawn(crate::http::serve::tls(listener, config, test_routes(), stop));
         assert_eq!(
             download_length(&format!("https://localhost:{port}/moved"), &cert.pem()).await,
             Ok(3 << 20)
