@@ -136,7 +136,7 @@ struct SignInRecorder;
 
 impl tracing::Subscriber for SignInRecorder {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        metadata.is_event() && metadata.target().ends_with("::sign_in")
+        metadata.is_event() && metadata.target().contains("::sign_in")
     }
     fn event(&self, event: &tracing::Event<'_>) {
         let mut fields = Vec::new();

@@ -205,8 +205,9 @@ async fn run_cli(console: &ConsoleProcess, arguments: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_console_and_its_commands_share_codes_lockouts_and_sessions() {
-    let world = start().await;
+    let world = World::start().await;
     let other = ConsoleProcess::start(&world, &[]).await;
+    api(&world, "POST", "/users", json!({"name": "kim", "password": PASSWORD})).await;
     run_cli(&other, "sign-in set --user-failures 3").await;
     assert!(run_cli(&other, "sign-in --json").await.contains(r#""3""#));
     let (key, _) = add_app(&world, &mut signed_in(&world, "kim").await).await;
