@@ -65,6 +65,7 @@ pub(crate) async fn enroll(
         auth_method: "token",
         address: request.address.map_or_else(String::new, |ip| ip.to_string()),
         access: Access::in_all_groups(&[ENROLL.permission]).into(),
+        token: None,
     };
     let result = Caller { principal, operation: &ENROLL }.execute(app, command).await;
     result.and_then(|result| result.output.map_err(unusable_token)).inspect_err(|error| {

@@ -2,10 +2,11 @@
 
 use super::retry::TransientFailure;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
 use elpis_node_api::{ErrorResponse, NodeApiError, VERSION};
 use elpis_store::StoreError;
+use std::time::Duration;
 
 /// Maximum number of lines in a message, and of characters in a line.
 const MAX_LINES: usize = 50;
@@ -37,11 +38,20 @@ pub(crate) struct ApiError {
     pub(crate) message: String,
     /// Whether the same request may succeed if it is retried shortly.
     pub(crate) is_transient: bool,
+    /// The seconds for the `Retry-After` header of an API response.
+    pub(crate) retry_after_s: Option<u64>,
 }
 
 impl ApiError {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
-        ApiError { status, message: shorten(message.into()), is_transient: false }
+        ApiError { status, message: shorten(message.into()), is_transient: false, retry_after_s: None }
+    }
+    /// Creates the error for an exceeded rate limit. The time to wait is appended to `reason`.
+    pub(crate) fn too_many_requests(reason: &str, delay: Duration) -> ApiError {
+        let seconds = delay.as_secs() + u64::from(delay.subsec_nanos() > 0);
+        let error =
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, format!("{reason}; try again in {seconds} s"));
+        ApiError { retry_after_s: Some(seconds), ..error }
     }
     pub(crate) fn bad_request(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, message)
@@ -97,6 +107,9 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let payload = ErrorResponse { version: VERSION, error: self.message.clone() };
         let body = serde_json::to_string(&payload).unwrap_or_default();
-        self.mark_transient((self.status, [(CONTENT_TYPE, "application/json")], body).into_response())
+        let retry_after = self.retry_after_s.map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
+        self.mark_transient(
+            (self.status, retry_after, [(CONTENT_TYPE, "application/json")], body).into_response(),
+        )
     }
 }

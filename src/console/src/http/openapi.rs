@@ -101,6 +101,13 @@ fn describe_responses(schema: &Value, query: &[&Field]) -> Value {
     json!({ "2XX": success, "default": { "$ref": "#/components/responses/Refused" } })
 }
 
+/// Returns the alternative authentication methods of an operation.
+fn security(op: &Operation) -> Value {
+    let session =
+        if op.method == "GET" { json!({ "session": [] }) } else { json!({ "session": [], "csrf": [] }) };
+    op.accepts_tokens().then(|| json!({ "token": [] })).into_iter().chain([session]).collect()
+}
+
 /// Adds the routes with which a client signs in. They precede the permission check, so they are not operations.
 fn add_session_paths(paths: &mut Map<String, Value>, session: &Value) {
     let form = json!({
@@ -179,9 +186,8 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
             operation["requestBody"] =
                 json!({ "required": true, "content": { "application/octet-stream": file } });
         }
-        if op.method != "GET" {
-            operation["security"] = json!([{ "session": [], "csrf": [] }]);
-        }
+        operation["security"] = security(op);
+        operation["x-permission"] = op.permission.name().into();
         let mut add = |path: &str, name: &str, mut operation: Value| {
             operation["operationId"] = name.replace([' ', '-'], "_").into();
             operation["tags"] = json!([name.split(' ').next().unwrap_or_default()]);
@@ -213,15 +219,17 @@ pub(crate) fn document(features: &[&Feature]) -> Value {
         "info": {
             "title": "Elpis",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Sign in with POST /sign-in (name, password); the response sets a session cookie. Requests \
-                that make changes also need the X-CSRF-Token header with the token from GET \
-                /api/v1/session.",
+            "description": "Send an API token as `Authorization: Bearer TOKEN`. Alternatively, sign in with POST /sign-in \
+                (name, password), which sets a session cookie; requests that make changes then also need the \
+                X-CSRF-Token header with the token from GET /api/v1/session. An operation's `x-permission` is the \
+                permission that it requires.",
         },
         "paths": paths,
         "security": [{ "session": [] }],
         "components": {
             "schemas": schemas,
             "securitySchemes": {
+                "token": { "type": "http", "scheme": "bearer", "description": "An API token" },
                 "session": { "type": "apiKey", "in": "cookie", "name": "__Host-elpis" },
                 "csrf": { "type": "apiKey", "in": "header", "name": "X-CSRF-Token" },
             },

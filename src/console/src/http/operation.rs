@@ -72,6 +72,8 @@ pub(crate) struct Types {
     pub(crate) has_config_sections: bool,
     /// Whether the body is a file instead of JSON.
     pub(crate) has_binary_body: bool,
+    /// Whether API tokens are rejected, whatever their permissions.
+    rejects_tokens: bool,
 }
 
 impl Types {
@@ -82,6 +84,7 @@ impl Types {
         response_settings: NO_PARAMS,
         has_config_sections: false,
         has_binary_body: false,
+        rejects_tokens: false,
     };
 }
 
@@ -122,6 +125,17 @@ impl Operation {
     pub(crate) const fn binary_body(mut self) -> Operation {
         self.types.has_binary_body = true;
         self
+    }
+
+    /// Declares that no API token may perform the operation, because it changes how a user signs in.
+    pub(crate) const fn without_tokens(mut self) -> Operation {
+        self.types.rejects_tokens = true;
+        self
+    }
+
+    /// Returns whether an API token with the required permission may perform the operation.
+    pub(crate) fn accepts_tokens(&self) -> bool {
+        !self.types.rejects_tokens && self.permission != Permission::ChangeOwn
     }
 
     /// Sets the type of the response.

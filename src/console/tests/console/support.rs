@@ -1,5 +1,7 @@
 //! Test support: a mock node, a browser driver and an HTTP client.
 
+pub(crate) mod console_process;
+pub(crate) mod directory;
 pub(crate) mod drills;
 pub(crate) mod driver;
 pub(crate) mod fixtures;

@@ -34,7 +34,10 @@ impl Response {
 }
 
 async fn connect(connector: &TlsConnector, address: std::net::SocketAddr) -> SendRequest<Full<Bytes>> {
-    let stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    handshake(connector, tokio::net::TcpStream::connect(address).await.unwrap()).await
+}
+
+async fn handshake(connector: &TlsConnector, stream: tokio::net::TcpStream) -> SendRequest<Full<Bytes>> {
     let stream = connector.connect(ServerName::try_from("localhost").unwrap(), stream).await.unwrap();
     let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
@@ -43,7 +46,26 @@ async fn connect(connector: &TlsConnector, address: std::net::SocketAddr) -> Sen
 
 impl WebClient {
     pub(crate) async fn open(world: &World) -> WebClient {
+        WebClient::open_at(world.listen, &world.dir.path().join("console.crt")).await
+    }
+
+    /// Connects to any console whose certificate is, or was issued by, `trusted`.
+    pub(crate) async fn open_at(address: std::net::SocketAddr, trusted: &std::path::Path) -> WebClient {
+        let connector = trust::connector(trusted);
+        let sender = connect(&connector, address).await;
+        WebClient { sender, connector, address, cookie: String::new() }
+    }
+
+    /// Opens a connection from the loopback address 127.0.0.`host`.
+    pub(crate) async fn open_from(world: &World, host: u8) -> WebClient {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, host], 0).into()).unwrap();
         let connector = trust::connector(&world.dir.path().join("console.crt"));
+        let sender = handshake(&connector, socket.connect(world.listen).await.unwrap()).await;
+        WebClient { sender, connector, address: world.listen, cookie: String::new() }
+    }
+
+    pub(crate) async fn open_with(world: &World, connector: TlsConnector) -> WebClient {
         let sender = connect(&connector, world.listen).await;
         WebClient { sender, connector, address: world.listen, cookie: String::new() }
     }
@@ -86,7 +108,10 @@ impl WebClient {
         body: &str,
         headers: &[(&str, &str)],
     ) -> Response {
-        let mut request = hyper::Request::builder().method(method).uri(path).header("host", "localhost");
+        let mut request = hyper::Request::builder().method(method).uri(path);
+        if !headers.iter().any(|(name, _)| *name == "host") {
+            request = request.header("host", "localhost");
+        }
         if !self.cookie.is_empty() {
             request = request.header("cookie", &self.cookie);
         }
