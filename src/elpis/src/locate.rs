@@ -1,9 +1,10 @@
 //! Locates the cluster that a command applies to, and sends requests to its nodes through their local
-//! sockets.
+//! sockets, or to its console over TLS.
 
 use crate::cli::GlobalOptions;
 use crate::dev::layout::Layout;
 use crate::dev::process::{self, ProcessState};
+use crate::remote::{LOCAL_ONLY, RemoteClient};
 use anyhow::{Context, Result, bail, ensure};
 use elpis_node_api::{Method, NodeApiError};
 use serde_json::Value;
@@ -37,7 +38,7 @@ enum SocketKind {
 }
 
 /// Outcome of trying every node once.
-enum RequestOutcome {
+pub(crate) enum RequestOutcome {
     Response(Value),
     /// The request had no effect, and a node reported that it is temporarily unavailable, as during an
     /// election.
@@ -63,6 +64,8 @@ pub(crate) struct ClusterClient {
     selected_node: Option<String>,
     /// Whether requests use the read-only socket, which rejects all changes.
     read_only: bool,
+    /// The console that receives all requests instead of the sockets.
+    remote: Option<RemoteClient>,
 }
 
 /// Returns whether the current user lacks permission to access `path`.
@@ -70,10 +73,22 @@ fn is_permission_denied(path: &Path) -> bool {
     path.try_exists().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
+/// Returns the timeout of a request that may take longer than other writes.
+fn long_timeout(path: &str) -> Option<Duration> {
+    match path {
+        "/api/v1/config" | "/api/v1/audit/accept" => Some(APPLY_CONFIG_TIMEOUT),
+        "/api/v1/checks/test" => Some(TEST_CHECK_TIMEOUT),
+        _ => None,
+    }
+}
+
 impl ClusterClient {
-    /// Locates the cluster, in this order: `--dir` or `ELPIS_DEV_DIR`, the node installed on this machine,
-    /// the development cluster in the working directory.
+    /// Locates the cluster, in this order: `--url` or `ELPIS_URL`, `--dir` or `ELPIS_DEV_DIR`, the node installed
+    /// on this machine, the development cluster in the working directory.
     pub(crate) fn locate(scope: &GlobalOptions) -> Result<ClusterClient> {
+        if let remote @ Some(_) = RemoteClient::from_options(scope)? {
+            return Ok(ClusterClient { dev: None, selected_node: None, read_only: scope.read_only, remote });
+        }
         let dev = match &scope.dir {
             Some(dir) => Some(Layout::open(dir)?),
             None if Path::new(RUN_DIR).join("node.sock").exists() => None,
@@ -107,17 +122,18 @@ impl ClusterClient {
             "--on selects a node of a development cluster; add --dir"
         );
         let is_viewer = dev.is_none() && is_permission_denied(&Path::new(RUN_DIR).join("node.sock"));
-        Ok(ClusterClient { dev, selected_node: scope.on.clone(), read_only: scope.read_only || is_viewer })
+        let read_only = scope.read_only || is_viewer;
+        Ok(ClusterClient { dev, selected_node: scope.on.clone(), read_only, remote: None })
     }
 
     /// Returns a client for the node installed on this machine, which need not be running yet.
     pub(crate) fn for_system_node() -> ClusterClient {
-        ClusterClient { dev: None, selected_node: None, read_only: false }
+        ClusterClient { dev: None, selected_node: None, read_only: false, remote: None }
     }
 
     /// Returns a client for a development cluster that is known to exist.
     pub(crate) fn for_dev_cluster(layout: Layout, selected_node: Option<String>) -> ClusterClient {
-        ClusterClient { dev: Some(layout), selected_node, read_only: false }
+        ClusterClient { dev: Some(layout), selected_node, read_only: false, remote: None }
     }
 
     /// Restricts the client to one node.
@@ -129,7 +145,7 @@ impl ClusterClient {
     /// Returns whether this client is for the node installed on this machine rather than a development
     /// cluster.
     pub(crate) fn is_system_node(&self) -> bool {
-        self.dev.is_none()
+        self.dev.is_none() && self.remote.is_none()
     }
 
     /// Returns whether a node-specific command still needs `--on`, because a development cluster has several
@@ -140,7 +156,10 @@ impl ClusterClient {
 
     /// Sends a request to the first node daemon that responds.
     pub(crate) async fn call_node(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        self.call(SocketKind::Node, method, path, body).await
+        match self.remote {
+            Some(_) => self.call_api(method, RemoteClient::api_path(path)?, body).await,
+            None => self.call(SocketKind::Node, method, path, body).await,
+        }
     }
 
     /// Sends a request to the API of the first node that responds.
@@ -169,6 +188,7 @@ impl ClusterClient {
                 }
                 RequestOutcome::Unavailable(failures) | RequestOutcome::Unreachable(failures) => failures,
             };
+            ensure!(self.remote.is_none(), "{failures}");
             match (&self.dev, kind) {
                 (Some(layout), _) => {
                     bail!(
@@ -194,16 +214,20 @@ impl ClusterClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<RequestOutcome> {
+        if let Some(remote) = &self.remote {
+            ensure!(
+                !self.read_only || *method == Method::GET,
+                "this command makes a change, which --read-only does not allow; omit the option to run it"
+            );
+            return remote.send(method, path, body, long_timeout(path).unwrap_or(WRITE_TIMEOUT)).await;
+        }
         let mut failures = Vec::new();
         let mut unavailable = false;
         for (name, socket) in self.sockets(kind)? {
-            let is_quick = *method == Method::GET && !path.starts_with("/api/v1/config");
-            let long_timeout = match path {
-                "/api/v1/config" => Some(APPLY_CONFIG_TIMEOUT),
-                "/api/v1/checks/test" => Some(TEST_CHECK_TIMEOUT),
-                _ => None,
-            };
-            let long_request = body.zip(long_timeout);
+            let is_quick = *method == Method::GET
+                && !path.starts_with("/api/v1/config")
+                && path != "/api/v1/audit/verify";
+            let long_request = body.zip(long_timeout(path));
             let timeout =
                 if is_quick { READ_TIMEOUT } else { long_request.map_or(WRITE_TIMEOUT, |(_, limit)| limit) };
             let request = async {
@@ -257,6 +281,7 @@ impl ClusterClient {
 
     /// Returns the nodes on this machine, whether or not they are running.
     pub(crate) fn local_nodes(&self) -> Result<Vec<LocalNode>> {
+        ensure!(self.remote.is_none(), LOCAL_ONLY);
         let Some(layout) = &self.dev else {
             let socket = |name: &str| Path::new(RUN_DIR).join(name);
             let (node_socket, api_socket) = (socket("node.sock"), socket("api.sock"));

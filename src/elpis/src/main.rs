@@ -14,6 +14,7 @@ mod interfaces;
 mod locate;
 mod log;
 mod output;
+mod remote;
 mod run;
 mod sd_notify;
 
@@ -45,6 +46,10 @@ fn main() -> ExitCode {
             "elpis: this command changes this machine, which --read-only does not allow; omit the option \
              to run it"
         );
+        return ExitCode::FAILURE;
+    }
+    if cli.globals.remote.url.is_some() && cli.command.needs_this_machine() {
+        eprintln!("elpis: {}", remote::LOCAL_ONLY);
         return ExitCode::FAILURE;
     }
     match cli.command {
@@ -92,6 +97,9 @@ fn main() -> ExitCode {
         Command::OnCall(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::OnCall(subcommand))
         }
+        Command::IdentityProvider(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::IdentityProvider(subcommand))
+        }
         Command::Credential(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::Credential(subcommand))
         }
@@ -101,7 +109,11 @@ fn main() -> ExitCode {
         Command::Housekeeping(Housekeeping::Run(subcommand)) => {
             commands::main(&cli.globals, commands::AdminCommand::Housekeeping(subcommand))
         }
+        Command::Role(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Role(subcommand)),
+        Command::Session(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Session(subcommand)),
+        Command::SignIn { subcommand } => commands::main(&cli.globals, commands::AdminCommand::SignIn(subcommand)),
         Command::User(subcommand) => commands::main(&cli.globals, commands::AdminCommand::User(subcommand)),
+        Command::Token(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Token(subcommand)),
         Command::Certificate { subcommand } => {
             commands::main(&cli.globals, commands::AdminCommand::Certificate(subcommand))
         }
