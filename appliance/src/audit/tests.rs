@@ -11,8 +11,8 @@ fn hardened_snapshot() -> SystemSnapshot {
                   1: 3500007F:0035 00000000:0000 0A 0\n   2: 0F02000A:C001 0F02000A:01BB 01 0\n   \
                   3: 00000000000000000000000001000000:0035 00000000:0000 0A 0\n"
                 .into(),
-            firewall_config: "    tcp dport { 443, 7946 } accept\n".into(),
-            firewall_rules: "chain input { policy drop;\n tcp dport { 443, 7946 } accept\n}\nchain forward { policy drop; }".into(),
+            firewall_config: "    tcp dport { 80, 443, 7946 } accept\n".into(),
+            firewall_rules: "chain input { policy drop;\n tcp dport { 80, 443, 7946 } accept\n}\nchain forward { policy drop; }".into(),
             shadow: "root:!*:20000:0\nelpis:!:20000\n_chrony:*:1\n".into(),
             sysctl_config: "# why\nnet.core.bpf_jit_harden = 2\nkernel.sysrq = 0\nnet.ipv4.ping_group_range = 0 2147483647\n".into(),
             sysctl_values: [("kernel.sysrq", "0\n"), ("net.ipv4.ping_group_range", "0\t2147483647\n")]
@@ -20,7 +20,7 @@ fn hardened_snapshot() -> SystemSnapshot {
                 .into(),
             lockdown: "none [integrity] confidentiality\n".into(),
             signed_modules: "Y\n".into(),
-            units: [("elpis-console", "--listen 0.0.0.0:443"), ("elpis-network-server", "")]
+            units: [("elpis-console", "--listen 0.0.0.0:443 --redirect-listen 0.0.0.0:80"), ("elpis-network-server", "")]
                 .map(|(name, listen)| {
                     let text = format!(
                         "ExecStart=/usr/bin/elpis x {listen}\nUser={name}\nRestrictAddressFamilies=AF_UNIX AF_INET\n"
@@ -97,7 +97,7 @@ fn reports_whether_state_is_encrypted() {
 #[test]
 fn detects_each_weakness() {
     type Change = fn(&mut SystemSnapshot);
-    let changes: [(&str, Change); 27] = [
+    let changes: [(&str, Change); 28] = [
         ("/dev/vda6 is not encrypted", |s| s.encrypted_devices = vec!["/dev/vda5".into()]),
         ("found /dev/vda3", |s| s.mounts = s.mounts.replace("/dev/mapper/root", "/dev/vda3")),
         ("found /dev/mapper/root", |s| s.command_line.clear()),
@@ -112,8 +112,8 @@ fn detects_each_weakness() {
         ("kernel.sysrq is \"1\"", |s| drop(s.sysctl_values.insert("kernel.sysrq".into(), "1".into()))),
         ("defines no settings", |s| s.sysctl_config.clear()),
         ("not loaded", |s| s.firewall_rules.clear()),
-        ("open ports are {22, 443, 7946}", |s| {
-            s.firewall_rules = s.firewall_rules.replace("{ 443", "{ 22, 443");
+        ("open ports are {22, 80, 443, 7946}", |s| {
+            s.firewall_rules = s.firewall_rules.replace("{ 80", "{ 22, 80");
         }),
         ("also listening on {22}", |s| s.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n")),
         ("cannot read the listening sockets", |s| s.tcp.clear()),
@@ -130,6 +130,9 @@ fn detects_each_weakness() {
         ("runs as root", |s| s.units[1].1 = s.units[1].1.replace("User=elpis-network-server", "")),
         ("user elpis-network-server does not exist", |s| {
             s.users = s.users.replace("elpis-network-server", "other");
+        }),
+        ("port 80 runs as user 700", |s| {
+            s.tcp.push_str("   4: 00000000:0050 00000000:0000 0A 0:0 0:0 0 700\n");
         }),
         ("port 443 runs as user 700", |s| s.tcp = s.tcp.replace(" 705\n", " 700\n")),
         ("cannot read any unit", |s| s.units.clear()),

@@ -246,6 +246,9 @@ pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
     config.viewer_socket = options.readers;
     config.has_screen = options.has_screen;
     config.notice = options.notice;
+    config.redirect_listen = options.redirect_listen;
+    config.api_rate_limit = options.api_rate_limit;
+    config.has_access_log = !options.no_access_log;
     serve(async move |stop| match elpis_console::run(config, stop).await {
         // Unwrap the `LinkError`, because `serve` derives the exit code from its type.
         Err(ConsoleError::Link(error)) => Err(error.into()),

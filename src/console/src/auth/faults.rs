@@ -22,7 +22,7 @@ impl Faults {
     }
 
     /// Records the result of a task's latest attempt, and logs a change.
-    pub(super) fn record(&self, task: &'static str, result: Result<(), String>) {
+    pub(crate) fn record(&self, task: &'static str, result: Result<(), String>) {
         let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
         if errors.get(task) == result.as_ref().err() {
             return;

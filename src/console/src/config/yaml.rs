@@ -16,7 +16,7 @@ use std::fmt;
 const LEADING_KEYS: [&str; 9] = ["version", "name", "env", "type", "check", "agent", "module", "group", "to"];
 
 /// Maximum number of YAML nodes and parser events in a file. The largest export has about half a million.
-const MAX_NODES: usize = 4_000_000;
+const MAX_NODES: usize = 1_000_000;
 
 /// The structure of a value. The parser returns a scalar's literal text only if asked for a string, so a first
 /// pass finds out where the scalars are.

@@ -1,6 +1,7 @@
 //! Request parsing and response helpers for the JSON API.
 
 use super::error::ApiError;
+use super::json_limits::JsonLimits;
 use axum::body::to_bytes;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
@@ -57,6 +58,20 @@ pub(crate) fn json_response(body: &impl Serialize) -> Response {
 
 /// Parses a JSON request body, and reports failures in the API's error format.
 pub(crate) fn parse_body<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
+    parse_body_within(body, JsonLimits::REQUEST)
+}
+
+/// Like [`parse_body`], with other limits.
+pub(crate) fn parse_body_within<T: DeserializeOwned>(
+    body: &Bytes,
+    limits: JsonLimits,
+) -> Result<T, ApiError> {
+    limits.check(body).map_err(|excess| {
+        ApiError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("the request body has {excess}; split the request"),
+        )
+    })?;
     serde_json::from_slice(body).map_err(|e| ApiError::bad_request(format!("invalid request body: {e}")))
 }
 
@@ -100,8 +115,13 @@ pub(crate) fn list_changes(changes: &[AuditChange]) -> Changes {
     Changes { changed: changes.len(), objects, undo: None }
 }
 
+/// Like [`changed_object`], but with the settings of a created or deleted object, which can name other groups.
+pub(crate) fn audited_object(mut change: AuditChange) -> ChangedObject {
+    ChangedObject { values: std::mem::take(&mut change.values), ..changed_object(change) }
+}
+
 pub(crate) fn changed_object(change: AuditChange) -> ChangedObject {
-    let AuditChange { kind, id, name, agent_name, action, changes, overrides, summary } = change;
+    let AuditChange { kind, id, name, agent_name, action, changes, overrides, summary, values: _ } = change;
     let action = match action {
         AuditAction::Added => "added",
         AuditAction::Changed => "changed",
@@ -114,6 +134,7 @@ pub(crate) fn changed_object(change: AuditChange) -> ChangedObject {
         name,
         agent: agent_name,
         action: action.to_owned(),
+        values: Vec::new(),
         changes,
         overrides,
         summary,

@@ -1,5 +1,5 @@
-//! Limits that apply to every authorized request: only known parameters, a timeout for reads, and no blocking
-//! of the runtime.
+//! Limits that apply to every authorized request: only known parameters, an acceptable body, a timeout for reads, and
+//! no blocking of the runtime.
 //!
 //! When a client disconnects, hyper drops the handler's future, which also cancels the database query of a
 //! read.
@@ -7,6 +7,8 @@
 use super::error::ApiError;
 use super::operation::{Operation, ParamLocation};
 use super::query::error_response;
+use super::request_body;
+use crate::app::App;
 use axum::extract::{Query, Request};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
@@ -38,11 +40,15 @@ const PAGING_PARAMETERS: [&str; 12] = [
 ];
 
 /// Runs an operation's handler within these limits.
-pub(crate) async fn run(operation: &Operation, request: Request, next: Next) -> Response {
+pub(crate) async fn run(app: &App, operation: &Operation, mut request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
     if let Err(error) = check_parameters(operation, &uri) {
         return error_response(uri.path(), error);
     }
+    let _large_body = match request_body::admit(&app.large_body_permits, operation, &mut request).await {
+        Ok(permit) => permit,
+        Err(error) => return error_response(uri.path(), error),
+    };
     let is_read = request.method() == Method::GET;
     let handler = without_blocking(next.run(request));
     if !is_read {

@@ -2,7 +2,7 @@
 
 use super::error::ApiError;
 use super::json::{MAX_BODY_BYTES, not_found, rejection_as_json};
-use super::retry;
+use super::{access_log, api_rate_limit, retry, security_headers};
 use crate::app::App;
 use crate::auth::{require_permission, sign_in};
 use crate::compat;
@@ -64,8 +64,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .iter()
         .map(|feature| (feature.public_routes)())
         .fold(page_routes(&app, pages), Router::merge)
-        .route("/sign-in", get(sign_in::sign_in_page).post(sign_in::sign_in))
-        .route("/sign-out", post(sign_in::sign_out))
+        .merge(sign_in::routes())
         .route("/theme", post(set_theme))
         .route("/dismiss", post(dismiss::dismiss))
         .route(outage::NOTICE_PATH, get(outage::notice))
@@ -79,10 +78,14 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .route("/api/v1/session", get(sign_in::session))
         .route("/api/{*rest}", any(not_found))
         .fallback(page_not_found)
+        .layer(middleware::from_fn_with_state(app.clone(), api_rate_limit::enforce))
+        .layer(middleware::from_fn(access_log::note_user))
         .layer(middleware::from_fn_with_state(app.clone(), sign_in::auth_middleware))
         .layer(middleware::from_fn_with_state(app.clone(), error_page::render_errors))
         .layer(middleware::from_fn(retry::retry_reads))
         .layer(middleware::from_fn_with_state(app.clone(), record_metrics))
+        .layer(middleware::from_fn_with_state(app.clone(), security_headers::add))
+        .layer(middleware::from_fn_with_state(app.clone(), access_log::record))
         .with_state(app)
 }
 

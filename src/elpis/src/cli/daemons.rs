@@ -231,6 +231,15 @@ pub(crate) struct ConsoleOptions {
     /// Address to listen on for browsers and API clients (TLS)
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: SocketAddr,
+    /// Address on which to redirect plain HTTP to TLS, such as 0.0.0.0:80
+    #[arg(long, value_name = "IP:PORT", env = "ELPIS_REDIRECT_LISTEN")]
+    pub(crate) redirect_listen: Option<SocketAddr>,
+    /// API requests per second that each user and each token may send; 0 = unlimited
+    #[arg(long, value_name = "N", env = "ELPIS_API_RATE_LIMIT", default_value_t = elpis_console::ConsoleConfig::DEFAULT_API_RATE_LIMIT)]
+    pub(crate) api_rate_limit: u32,
+    /// Do not log each request
+    #[arg(long, env = "ELPIS_NO_ACCESS_LOG", value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) no_access_log: bool,
     /// File with the initial administrator password; created if missing. By default admin.password in the
     /// data directory, in which case the password must be changed at the first sign-in
     #[arg(long, value_name = "PATH")]

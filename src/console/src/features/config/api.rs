@@ -4,7 +4,8 @@ use super::service;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, MAX_BODY_BYTES, json_response, parse_body};
+use crate::http::json::{ApiResult, MAX_BODY_BYTES, json_response, parse_body_within};
+use crate::http::json_limits::JsonLimits;
 use crate::http::query::Query;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
@@ -31,5 +32,6 @@ pub(crate) async fn apply(caller: Caller, State(app): State<Arc<App>>, body: Bod
         );
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     })?;
-    Ok(json_response(&service::apply(&caller, &app, parse_body(&body)?).await?))
+    let document = parse_body_within(&body, JsonLimits::CONFIGURATION)?;
+    Ok(json_response(&service::apply(&caller, &app, document).await?))
 }

@@ -1,0 +1,125 @@
+//! The access log: one line in the process log for each request on the TLS port.
+
+use super::serve::Peer;
+use crate::app::App;
+use crate::auth::Principal;
+use crate::auth::api_tokens::TOKEN_PREFIX;
+use crate::ui::ellipsize;
+use axum::body::{Body, HttpBody};
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use http_body_util::BodyExt;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+const MAX_METHOD_CHARS: usize = 16;
+const MAX_PATH_CHARS: usize = 300;
+const REDACTED: &str = "[redacted]";
+/// The status of a request whose client disconnected before the response, as other web servers log it.
+const CLIENT_DISCONNECTED: u16 = 499;
+/// The paths that agents, load balancers and browsers request automatically. Their successes are logged at the debug
+/// level, because they would displace everything else from the journal.
+const ROUTINE_PREFIXES: [&str; 4] = ["/agent/", "/healthz", "/metrics", "/static/"];
+
+/// A request extension in which [`note_user`] leaves the user's name.
+#[derive(Clone, Default)]
+struct UserSlot(Arc<OnceLock<String>>);
+
+/// A line of the log. It is written when it is dropped, so that interrupted requests are logged too.
+struct Entry {
+    user: UserSlot,
+    address: String,
+    method: String,
+    path: String,
+    status: u16,
+    bytes: u64,
+    started: Instant,
+}
+
+impl Entry {
+    fn add_bytes(&mut self, count: usize) {
+        self.bytes += count as u64;
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        let Entry { address, method, path, status, bytes, .. } = &*self;
+        let user = self.user.0.get().map_or("-", String::as_str);
+        let ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        if *status < 400 && ROUTINE_PREFIXES.iter().any(|prefix| path.starts_with(prefix)) {
+            tracing::debug!(target: "access", user, %address, %method, ?path, status, bytes, ms, "request");
+        } else {
+            tracing::info!(target: "access", user, %address, %method, ?path, status, bytes, ms, "request");
+        }
+    }
+}
+
+/// Returns a path without the token of an acknowledgement link, and without an API token that was put there by mistake.
+fn loggable_path(path: &str) -> String {
+    let secret_start = [path.find("/p/").map(|at| at + "/p/".len()), path.find(TOKEN_PREFIX)];
+    match secret_start.into_iter().flatten().min() {
+        Some(at) => format!("{}{REDACTED}", ellipsize(&path[..at], MAX_PATH_CHARS)),
+        None => ellipsize(path, MAX_PATH_CHARS),
+    }
+}
+
+/// Middleware that logs the request. Query strings are never logged, because they carry search terms and the codes of
+/// single sign-on.
+pub(crate) async fn record(State(app): State<Arc<App>>, mut request: Request, next: Next) -> Response {
+    if !app.has_access_log {
+        return next.run(request).await;
+    }
+    let address = request.extensions().get::<Peer>().and_then(|peer| peer.0);
+    let mut entry = Entry {
+        user: UserSlot::default(),
+        address: address.map_or_else(String::new, |ip| ip.to_string()),
+        method: ellipsize(request.method().as_str(), MAX_METHOD_CHARS),
+        path: loggable_path(request.uri().path()),
+        status: CLIENT_DISCONNECTED,
+        bytes: 0,
+        started: Instant::now(),
+    };
+    request.extensions_mut().insert(entry.user.clone());
+    let response = next.run(request).await;
+    entry.status = response.status().as_u16();
+    if let Some(length) = response.body().size_hint().exact() {
+        entry.bytes = length;
+        return response;
+    }
+    // A stream is logged when it ends.
+    response.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            entry.add_bytes(frame.data_ref().map_or(0, bytes::Bytes::len));
+            frame
+        }))
+    })
+}
+
+/// Middleware that passes the authenticated user to [`record`]. It must run after authentication.
+pub(crate) async fn note_user(request: Request, next: Next) -> Response {
+    let extensions = request.extensions();
+    if let (Some(slot), Some(principal)) = (extensions.get::<UserSlot>(), extensions.get::<Principal>()) {
+        slot.0.get_or_init(|| principal.label());
+    }
+    next.run(request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_lose_their_secrets() {
+        for (path, expected) in [
+            ("/agents/web-1", "/agents/web-1"),
+            ("/p/abc", "/p/[redacted]"),
+            ("//p/abc/", "//p/[redacted]"),
+            ("/api/v1/tokens/elpis_api_00ff", "/api/v1/tokens/[redacted]"),
+        ] {
+            assert_eq!(loggable_path(path), expected);
+        }
+        assert!(loggable_path(&"/a".repeat(5_000)).chars().count() <= MAX_PATH_CHARS + 1);
+    }
+}
