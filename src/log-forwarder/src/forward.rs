@@ -7,7 +7,7 @@ use crate::tls::{self, Server};
 use elpis_node_api::atomic_file::write_atomic;
 use elpis_node_api::status;
 use futures_util::{FutureExt, StreamExt};
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -23,6 +23,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Probes keep an idle connection open in firewalls, and detect that one has dropped it.
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(10));
 /// Approximate size of the kernel's send buffer, in bytes. It is smaller than a batch, so earlier data has
 /// left the buffer once a batch has been accepted.
 const SEND_BUFFER_BYTES: usize = 32 << 10;
@@ -158,12 +161,18 @@ pub(crate) async fn connect(
     let name = tls::server_name(server)?;
     let connected = timeout(CONNECT_TIMEOUT, async {
         let stream = TcpStream::connect((server.host.as_str(), server.port)).await?;
-        SockRef::from(&stream).set_tcp_user_timeout(Some(write_timeout))?;
-        SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES)?;
+        configure_socket(&stream, write_timeout)?;
         connector.connect(name, stream).await
     });
     let timed_out = || failed(format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs()));
     connected.await.map_err(|_| timed_out())?.map_err(|error| failed(error.to_string()))
+}
+
+fn configure_socket(stream: &TcpStream, write_timeout: Duration) -> std::io::Result<()> {
+    let socket = SockRef::from(stream);
+    socket.set_tcp_user_timeout(Some(write_timeout))?;
+    socket.set_tcp_keepalive(&KEEPALIVE)?;
+    socket.set_send_buffer_size(SEND_BUFFER_BYTES)
 }
 
 struct Forwarder {
@@ -412,5 +421,20 @@ impl FailureTracker {
         {
             tracing::warn!(%error, "cannot remove {}", self.file.display());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_idle_connection_is_probed_after_a_minute() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        configure_socket(&stream, DEFAULT_TIMING.write_timeout).unwrap();
+        let socket = SockRef::from(&stream);
+        assert!(socket.keepalive().unwrap());
+        assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(60));
     }
 }

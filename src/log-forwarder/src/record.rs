@@ -24,26 +24,30 @@ pub struct Message<'a> {
     /// The process ID; empty = unknown.
     pub process: &'a str,
     pub text: &'a str,
+    /// Whether a byte order mark declares the text as UTF-8. rsyslog passes it on, which breaks JSON parsers.
+    pub has_bom: bool,
 }
 
 impl<'a> Message<'a> {
-    /// Creates a message with the facility "log audit", and the severity notice or informational.
+    /// Creates a message with the facility "log audit", and the severity notice or informational. `text` should be
+    /// ASCII, because the message has no byte order mark.
     #[must_use]
     pub fn audit(is_notable: bool, time: Timestamp, host: &'a str, text: &'a str) -> Message<'a> {
         let priority = AUDIT_FACILITY * 8 + if is_notable { NOTICE_PRIORITY } else { DEFAULT_PRIORITY };
-        Message { priority, time, host, app_name: "elpis-audit", process: "", text }
+        Message { priority, time, host, app_name: "elpis-audit", process: "", text, has_bom: false }
     }
 
     /// Returns the record, prefixed with its length (RFC 5425, section 4.3).
     #[must_use]
     pub fn frame(&self) -> Vec<u8> {
         let record = format!(
-            "<{}>1 {:.6} {} {} {} - - \u{feff}{}",
+            "<{}>1 {:.6} {} {} {} - - {}{}",
             self.priority,
             self.time,
             header_field(self.host, 255),
             header_field(self.app_name, 48),
             header_field(self.process, 128),
+            if self.has_bom { "\u{feff}" } else { "" },
             truncate(&self.text.replace('\0', "\u{fffd}")),
         );
         format!("{} {record}", record.len()).into_bytes()
@@ -73,8 +77,15 @@ pub(crate) fn parse_entry(line: &str) -> Option<Record> {
         process => process,
     };
     let (host, app_name, text) = (field(&entry, "_HOSTNAME"), app_name(&entry), field(&entry, "MESSAGE"));
-    let message =
-        Message { priority, time, host: &host, app_name: &app_name, process: &process, text: &text };
+    let message = Message {
+        priority,
+        time,
+        host: &host,
+        app_name: &app_name,
+        process: &process,
+        text: &text,
+        has_bom: true,
+    };
     Some(Record { cursor, frame: message.frame() })
 }
 

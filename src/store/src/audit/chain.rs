@@ -11,6 +11,8 @@ mod finding;
 mod job_state;
 mod key;
 mod link;
+mod recovery;
+mod stream_server;
 mod verifier;
 mod verify;
 mod write;
@@ -30,6 +32,9 @@ use crate::db_accounts::TablePrivileges;
 use crate::scoped::reads;
 use crate::{ScopedStore, StoreError};
 
+/// Seconds after which a record expires.
+pub const RETENTION_S: i64 = crate::purge::AUDIT_RETENTION_DAYS as i64 * 86_400;
+
 pub(crate) const PRIVILEGES: TablePrivileges =
     &[("taudit_chain", ["", "", "SID", "SI"]), ("taudit_head", ["", "", "SID", "S"])];
 
@@ -40,13 +45,15 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
     let lists: &[&[(&str, &str)]] = match role {
         crate::DbRole::Worker => &[
             export::STATEMENTS,
+            stream_server::STATEMENTS,
             verify::STATEMENTS,
             write::STATEMENTS,
             &[("LAST_ID", LAST_ID), ("NEXT_WITH_SEND", NEXT_WITH_SEND)],
         ],
-        crate::DbRole::Console => {
-            &[verify::STATEMENTS, &[("TIP", write::TIP), ("INSERT_LINKS", write::INSERT_LINKS)]]
-        }
+        crate::DbRole::Console => &[
+            verify::STATEMENTS,
+            &[("TIP", write::TIP), ("LAST_HEAD", write::LAST_HEAD), ("INSERT_LINKS", write::INSERT_LINKS)],
+        ],
         crate::DbRole::Data | crate::DbRole::Network => &[],
     };
     lists.iter().copied().flatten().map(|(name, sql)| (format!("CHAIN_{name}"), (*sql).to_owned())).collect()

@@ -1,7 +1,7 @@
 //! Tests of the audit log's hash chain: each kind of tampering, and each legitimate discontinuity.
 
 use elpis_store::audit_chain::FindingKind::{
-    Deleted, Forged, Inserted, Missing, Modified, Recomputed, Truncated,
+    Deleted, Forged, Inserted, Missing, Modified, Recomputed, Truncated, Unconfirmed,
 };
 use elpis_store::audit_chain::{
     AUDIT_JOB, AcceptBreak, ChainKey, Extent, FindingKind, SignedHead, Verification,
@@ -101,7 +101,7 @@ impl Log {
             ("recovered", is_restore),
             NOW,
         );
-        self.head = recorded.await.unwrap();
+        self.head = recorded.await.unwrap().0;
     }
 
     /// Removes everything after a link, as a restore would.
@@ -176,7 +176,7 @@ async fn each_kind_of_tampering_is_named_and_can_be_accepted() {
         (insert("35_to_36", NOW), Inserted, Some(35), false),
         (cut("> 7"), Truncated, Some(70), true),
         (cut("> 0"), Truncated, None, true),
-        ("UPDATE taudit_head SET utimestamp=1 WHERE seq=5".to_owned(), Forged, None, false),
+        ("UPDATE taudit_head SET utimestamp=1 WHERE seq=10".to_owned(), Forged, None, true),
     ];
     for (sql, kind, record, blocks_sealing) in cases {
         let mut log = Log::sealed().await;
@@ -337,4 +337,67 @@ async fn only_a_restore_makes_another_clusters_signatures_valid() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn only_a_restore_explains_a_rewritten_or_emptied_log() {
+    for (kind, is_restore) in
+        [(Recomputed, false), (Unconfirmed, false), (Recomputed, true), (Unconfirmed, true)]
+    {
+        let mut log = Log::sealed().await;
+        if kind == Recomputed {
+            log.recompute("sasha").await;
+            log.sql("DELETE FROM taudit_head WHERE seq>5").await;
+        } else {
+            log.cut_after(0).await;
+        }
+        log.recover(is_restore).await;
+        if !is_restore {
+            log.recover(false).await;
+            assert_eq!(log.findings().await, [(kind, None)]);
+            log.accept_with(log.key.clone()).await;
+        }
+        assert_eq!(log.findings().await, [], "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_failover_does_not_explain_the_loss_of_hours() {
+    // Neither a head without its link nor one with a false time counts as a recent one.
+    for sql in ["DO 0".to_owned(), format!("UPDATE taudit_head SET utimestamp={}", NOW + 7200)] {
+        let mut log = Log::sealed().await;
+        log.add("110_to_111", NOW).await;
+        let tip = log.store.audit_chain_tip().await.unwrap().unwrap();
+        log.cut_after(11).await;
+        log.head = log.key.sign_head(tip.position, tip.max_record_id, NOW + 7200);
+        log.store.save_audit_head(&log.writer, &log.head).await.unwrap();
+        log.sql(&sql).await;
+        log.recover(false).await;
+        assert!(log.findings().await.contains(&(Unconfirmed, None)), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn the_signature_of_an_earlier_head_is_checked_only_to_locate_damage() {
+    let log = Log::sealed().await;
+    log.sql("UPDATE taudit_head SET utimestamp=1 WHERE seq=5").await;
+    assert_eq!(log.findings().await, []);
+    log.recompute("sasha").await;
+    assert_eq!(log.findings().await, [(Recomputed, Some(10)), (Forged, None)]);
+}
+
+#[tokio::test]
+async fn the_export_marks_a_record_that_differs_from_its_link() {
+    let log = Log::sealed().await;
+    log.sql("UPDATE taudit SET id_user='sasha' WHERE id_audit=20; DELETE FROM taudit WHERE id_audit=30")
+        .await;
+    let links = log.store.export_audit_links(0).await.unwrap();
+    let marks = [0, 1].map(|index| (links[index].json["modified"].as_bool(), links[index].is_notable));
+    assert_eq!(marks, [(None, false), (Some(true), true)]);
+    assert_eq!(links[2].json["record"]["deleted"], true);
+    let stored = "SELECT CONCAT_WS(' ', content_hash, LOWER(HEX(order_key)), SHA2(detail, 256)) FROM taudit \
+        JOIN taudit_chain USING (id_audit) WHERE seq=1";
+    let json = &links[0].json;
+    let sent = [&json["content_hash"], &json["record"]["order_key"], &json["record"]["detail_hash"]];
+    assert_eq!(log.db.rows(stored).await.unwrap(), [sent.map(|value| value.as_str().unwrap()).join(" ")]);
 }

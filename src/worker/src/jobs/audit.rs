@@ -8,6 +8,7 @@ mod prepare;
 mod raft_head;
 mod sealer;
 mod state;
+mod stream_change;
 mod streamer;
 mod syslog;
 
@@ -17,7 +18,7 @@ use elpis_store::audit_chain::{AUDIT_JOB, AuditJobState, ChainKey};
 use futures_util::future::BoxFuture;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 /// Interval of the job's loops.
 const TICK: Duration = Duration::from_secs(1);
@@ -51,9 +52,10 @@ impl Job for Audit {
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
             let key = ChainKey::derive(run.link.map().borrow().wrapping_key.map(|key| key.0))?;
-            let state = watch::Sender::new(run.store.audit_job_state().await?.unwrap_or_default());
+            let saved = run.store.audit_job_state().await?.unwrap_or_default();
+            let (state, saved) = (watch::Sender::new(saved.clone()), Mutex::new(saved));
             let context =
-                Context { run, key, state, settled_id: AtomicU64::new(0), tip: watch::Sender::new(0) };
+                Context { run, key, state, saved, settled_id: AtomicU64::new(0), tip: watch::Sender::new(0) };
             tokio::select! {
                 reason = Box::pin(work(&context)) => Ok(format!("restarting, because {reason}")),
                 never = Box::pin(state::save_changes(&context)) => match never {},
@@ -67,6 +69,8 @@ struct Context {
     run: RunContext,
     key: ChainKey,
     state: watch::Sender<AuditJobState>,
+    /// The state as the database has it. The lock orders the writes.
+    saved: Mutex<AuditJobState>,
     /// Records with an ID up to this one are not chained any more.
     settled_id: AtomicU64,
     /// The sequence number of the last known link.
@@ -76,6 +80,7 @@ struct Context {
 /// The reason why a run ends.
 type Restart = &'static str;
 
+const ACCEPTED: Restart = "an administrator accepted a break";
 const RECOVERED: Restart = "the database was restored or failed over by force";
 
 impl Context {
@@ -96,7 +101,7 @@ async fn work(context: &Context) -> Restart {
     let start = Box::pin(prepare::wait_until_ready(context)).await;
     tokio::select! {
         reason = Box::pin(chainer::run(context, start.tip.clone())) => reason,
-        reason = Box::pin(sealer::run(context)) => reason,
+        reason = Box::pin(sealer::run(context, &start.tip)) => reason,
         never = Box::pin(streamer::run(context, start.sealed_sequence)) => match never {},
     }
 }

@@ -162,7 +162,9 @@ async fn the_hourly_verification_finds_a_modified_record_and_pauses_retention() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forced_failover_gets_a_checkpoint() {
     let world = start().await;
-    world.add_records(5, 0, "[]").await;
+    world.add_records(2, 0, "[]").await;
+    world.wait_for_seal(2).await;
+    world.add_records(3, 0, "[]").await;
     world.wait_for_seal(5).await;
     world.daemon.change(|map, _| map.jobs.clear());
     let beats = world.daemon.heartbeats.lock().unwrap().len();
@@ -179,6 +181,8 @@ async fn a_forced_failover_gets_a_checkpoint() {
     assert_eq!((verification.findings, world.seal().unwrap().recovery), (vec![], None));
     assert!(verification.checkpoints[0].1.event.to_string().starts_with("forced database failover"));
     assert_eq!(world.count_critical_events("tampered").await, 0);
+    let loss = "SELECT COUNT(*) FROM tevent WHERE event LIKE '%lost 3 of its sealed links%was signed 20%'";
+    assert_eq!(query_number(&world.db, loss).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,12 +200,16 @@ async fn waits_for_old_nodes_and_for_the_erasure_of_secrets() {
         world.audit_state().await.waiting_for.contains("update")
     })
     .await;
+    let waiting_since = world.audit_state().await.updated_at;
+    world.advance(400);
+    wait_until("a long wait", async || world.audit_state().await.updated_at >= waiting_since + 400).await;
     world.daemon.change(|_, lease| lease.level = 4);
     wait_until("the job waits for the erasure", async || {
         world.audit_state().await.chain_error.contains("erase")
     })
     .await;
     assert_eq!((query_number(&world.db, "SELECT COUNT(*) FROM taudit_chain").await, world.seal()), (0, None));
+    assert_eq!(world.count_critical_events("not being sealed").await, 0);
     world.db.execute("UPDATE taudit SET detail='[]'").await.unwrap();
     world.wait_for_seal(1).await;
 }
@@ -256,10 +264,11 @@ impl LogConnection {
         let mut message = vec![0; String::from_utf8(length).unwrap().trim().parse().unwrap()];
         self.0.read_exact(&mut message).await.unwrap();
         let message = String::from_utf8(message).unwrap();
-        let (header, text) = message.split_once('\u{feff}').unwrap();
+        let (header, text) = message.split_at(message.find('{').unwrap());
         assert!(
             message.len() <= 8192
-                && header.starts_with("<110>1 20")
+                && message.is_ascii()
+                && header.starts_with(if text.contains("\"warning\":") { "<109>1 20" } else { "<110>1 20" })
                 && header.ends_with(" n5 elpis-audit - - - "),
             "{header}"
         );
@@ -308,13 +317,13 @@ async fn streams_every_record_at_least_once() {
 
     // The next holder continues at the saved position, with a record that needs several messages.
     world.fail_over(4).await;
-    let long = "ä".repeat(9000);
+    let long = "ä😀".repeat(3000);
     world.add_records(1, 0, &format!("[\"{long}\"]")).await;
     let mut connection = server.accept().await.unwrap();
     let mut text = String::new();
-    for number in 1..=5 {
+    for number in 1..=15 {
         let part = connection.next().await;
-        assert_eq!([&part["sequence"], &part["part"], &part["parts"]], [4, number, 5]);
+        assert_eq!([&part["sequence"], &part["part"], &part["parts"]], [4, number, 15]);
         text.push_str(part["data"].as_str().unwrap());
     }
     assert_eq!(serde_json::from_str::<Value>(&text).unwrap()["record"]["detail"][0], long);
@@ -322,6 +331,45 @@ async fn streams_every_record_at_least_once() {
     set_stream(&world, &[("server", String::new())]).await;
     assert_eq!(connection.next().await["record"]["detail"][0]["changes"][0][0], "server");
     wait_until("streaming is off", async || world.audit_state().await.stream_server.is_empty()).await;
+    assert_eq!(world.count_critical_events("without an audit record").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_change_without_a_record_raises_an_event_and_warns_the_previous_server() {
+    let (world, server) = (start().await, LogServer::start().await);
+    set_stream(&world, &server.settings).await;
+    let mut connection = server.accept().await.unwrap();
+    connection.next().await;
+    world.db.execute("UPDATE tdelivery SET value='' WHERE token LIKE 'audit_stream_%'").await.unwrap();
+    world.add_records(1, 0, "[]").await;
+    let warning = server.accept().await.unwrap().next().await;
+    assert!(warning["warning"].as_str().unwrap().contains(&server.settings[0].1), "{warning}");
+    wait_until("streaming is off", async || {
+        let state = world.audit_state().await;
+        state.stream_server.is_empty() && state.stream_position == 2
+    })
+    .await;
+    assert_eq!(world.count_critical_events("without an audit record").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_acceptance_clears_the_break_after_an_external_restore() {
+    let world = start().await;
+    world.add_records(5, 0, "[]").await;
+    world.wait_for_seal(5).await;
+    world.advance_until("the IDs settle", 30, async || world.seal().unwrap().head.settled_id == 5).await;
+    world.cut_after(2).await;
+    world.db.execute("ALTER TABLE taudit AUTO_INCREMENT=1").await.unwrap();
+    world.advance_until("the break", 60, async || !world.audit_state().await.finding.is_empty()).await;
+
+    let (findings, user, reason) = (world.verify().await.findings, "robin".into(), "restored".into());
+    world.execute(&AcceptBreak { key: key(), head_sequence: 5, findings, user, reason }).await.unwrap();
+    assert_eq!(query_number(&world.db, "SELECT MAX(id_audit) FROM taudit").await, 3);
+    assert_eq!(world.verify().await.findings, []);
+    // One pass of the sealer is enough, although the next verification is not due.
+    world.advance(60);
+    wait_until("the record is sealed", async || world.sealed_sequence() == Some(7)).await;
+    assert_eq!(world.verify().await.findings, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -336,4 +384,10 @@ async fn sends_nothing_to_a_server_with_another_certificate() {
     })
     .await;
     assert_eq!(world.audit_state().await.stream_position, 0);
+
+    drop(server);
+    set_stream(&world, &[("server", String::new())]).await;
+    let warnings =
+        "SELECT COUNT(*) FROM tevent WHERE event LIKE '%turned off while it was failing%after 0.%'";
+    wait_until("the lost links are reported", async || query_number(&world.db, warnings).await == 1).await;
 }

@@ -3,7 +3,7 @@
 use super::checkpoint::{Checkpoint, CheckpointEvent};
 use super::finding::{Finding, FindingKind};
 use super::key::ChainKey;
-use super::write::{insert_links, read_tip};
+use super::write::{LAST_HEAD, insert_links, read_tip};
 use crate::batch::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use elpis_monitor::setting::parse_line;
@@ -52,9 +52,16 @@ impl Command for AcceptBreak {
             self.findings.iter().map(|finding| ("finding".to_owned(), String::new(), finding.to_string())),
         );
         let event = CheckpointEvent::Acceptance { user, reason, findings: self.findings.clone() };
-        let checkpoint =
-            Checkpoint { at: now, event, settled_id: first_unchained.map(|id| id.saturating_sub(1)) };
-        let link = checkpoint.to_link(&self.key, &read_tip(c).await?.position, self.head_sequence);
+        let tip = read_tip(c).await?;
+        let mut settled_id = first_unchained.map(|id| id.saturating_sub(1));
+        if self.findings.iter().any(|finding| finding.kind == FindingKind::Truncated) {
+            // A restored database reuses the IDs of the lost records.
+            let head: Option<(u64, u64, String)> = sqlx::query_as(LAST_HEAD).fetch_optional(&mut *c).await?;
+            let surviving_id = head.map_or(0, |(_, settled_id, _)| settled_id).min(tip.max_record_id);
+            settled_id = Some(settled_id.map_or(surviving_id, |id| id.min(surviving_id)));
+        }
+        let checkpoint = Checkpoint { at: now, event, settled_id };
+        let link = checkpoint.to_link(&self.key, &tip.position, self.head_sequence);
         let change = AuditChange::new(AuditAction::Added, "checkpoint", 0, &link.sequence.to_string());
         insert_links(c, &[link]).await?;
         Ok(Applied::single((), AuditChange { changes, ..change }))

@@ -31,6 +31,10 @@ pub enum CheckpointEvent {
         lost_head: Option<u64>,
         /// The public key of the other cluster that signed the earlier links.
         previous_key: Option<String>,
+        /// When the last head that the chain still contained was signed, if `lost_head` is set.
+        surviving_head_at: Option<i64>,
+        /// The damage that the recovery does not explain. Verification reports it until it is accepted.
+        unexplained: Option<Finding>,
     },
     /// An administrator accepted findings.
     Acceptance {
@@ -73,7 +77,7 @@ impl std::fmt::Display for CheckpointEvent {
             CheckpointEvent::Retention(expiry) => {
                 write!(f, "retention deleted the expired records up to link {}", expiry.through.sequence)
             }
-            CheckpointEvent::Recovery { description, follows, lost_head, previous_key } => {
+            CheckpointEvent::Recovery { description, follows, lost_head, previous_key, .. } => {
                 write!(f, "{description}; the chain continues after link {follows}")?;
                 if let Some(sequence) = lost_head {
                     write!(f, ", and no longer contains the head that was sealed at link {sequence}")?;

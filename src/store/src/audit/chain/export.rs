@@ -1,8 +1,9 @@
 //! Reads links with their complete records, for streaming.
 
-use super::link::{Link, link_columns};
+use super::link::{Link, RecordDigest, digest_columns, link_columns};
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::secrets::hex;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use serde_json::{Value, json};
@@ -15,8 +16,9 @@ const MAX_BATCH_BYTES: u64 = 1 << 20;
 statements! {
     SIZES = "SELECT l.seq, CAST(COALESCE(LENGTH(a.summary)+LENGTH(a.detail), 0) AS UNSIGNED) FROM taudit_chain l \
         LEFT JOIN taudit a ON a.id_audit=l.id_audit WHERE l.seq>? ORDER BY l.seq LIMIT ?";
-    COMPLETE = concat!("SELECT ", link_columns!(), ", a.utimestamp, a.id_user, a.means, a.address, a.node, a.operation, \
-        a.refused, a.objects, a.summary, a.detail FROM taudit_chain l LEFT JOIN taudit a ON a.id_audit=l.id_audit \
+    COMPLETE = concat!("SELECT ", link_columns!(), ", ", digest_columns!(), ", a.order_key, SHA2(a.detail, 256), \
+        a.id_user, a.means, a.address, a.node, a.operation, a.refused, a.objects, a.summary, a.detail \
+        FROM taudit_chain l LEFT JOIN taudit a ON a.id_audit=l.id_audit \
         WHERE l.seq>? AND l.seq<=? ORDER BY l.seq");
 }
 
@@ -43,9 +45,16 @@ fn parse_or_quote(text: &str) -> Value {
 fn read(row: &MySqlRow) -> Result<ExportedLink, sqlx::Error> {
     let mut r = Reader::new(row);
     let link = Link::read(&mut r)?;
-    let mut json =
-        json!({ "sequence": link.sequence, "hash": link.hash, "previous_hash": link.previous_hash });
-    let (mut timestamp, mut is_notable) = (r.take::<Option<i64>>()?, true);
+    let mut json = json!({
+        "sequence": link.sequence, "hash": link.hash, "previous_hash": link.previous_hash, "content_hash": link.content_hash,
+    });
+    let record = RecordDigest::read(&mut r)?;
+    let is_modified = link.hash != link.compute_hash()
+        || record.as_ref().is_some_and(|record| record.hash != link.content_hash);
+    if is_modified {
+        json["modified"] = true.into();
+    }
+    let (mut timestamp, mut is_notable) = (record.map(|record| record.timestamp), true);
     match (link.record_id, timestamp) {
         (None, _) => {
             json["checkpoint"] = parse_or_quote(&link.checkpoint);
@@ -54,14 +63,16 @@ fn read(row: &MySqlRow) -> Result<ExportedLink, sqlx::Error> {
         }
         (Some(id), None) => json["record"] = json!({ "id": id, "deleted": true }),
         (Some(id), Some(timestamp)) => {
+            let [order_key, detail_hash]: [&[u8]; 2] = [r.take()?, r.take()?];
             let [user, source, address, node, operation]: [String; 5] =
                 [r.take()?, r.take()?, r.take()?, r.take()?, r.take()?];
             let (refused, objects, summary, detail): (bool, u32, String, String) =
                 (r.flag()?, r.take()?, r.take()?, r.take()?);
-            is_notable = refused;
+            is_notable = refused || is_modified;
             json["record"] = json!({
                 "id": id, "timestamp": timestamp, "user": user, "means": source, "address": address, "node": node,
                 "operation": operation, "refused": refused, "objects": objects, "summary": summary,
+                "order_key": hex(order_key), "detail_hash": String::from_utf8_lossy(detail_hash),
             });
             json["record"]["detail"] = parse_or_quote(&detail);
         }

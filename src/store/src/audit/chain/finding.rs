@@ -20,6 +20,8 @@ pub enum FindingKind {
     Recomputed,
     /// A head or checkpoint has no trusted signature.
     Forged,
+    /// A recovery lost more of the sealed links than a lagging replica explains.
+    Unconfirmed,
 }
 
 impl FindingKind {
@@ -33,6 +35,7 @@ impl FindingKind {
             FindingKind::Inserted => "inserted",
             FindingKind::Recomputed => "recomputed",
             FindingKind::Forged => "forged",
+            FindingKind::Unconfirmed => "unconfirmed",
         }
     }
 }
@@ -100,6 +103,12 @@ impl std::fmt::Display for Finding {
             FindingKind::Inserted => write!(f, "{subject} inserted among sealed records"),
             FindingKind::Missing => write!(f, "the log has a gap {after} ({links} missing)"),
             FindingKind::Truncated => write!(f, "the log was truncated {after} ({links} missing)"),
+            FindingKind::Unconfirmed => {
+                write!(f, "a recovery lost the head, and no recent one remains ({links} lost or unconfirmed)")
+            }
+            FindingKind::Recomputed if self.record_id.is_none() => {
+                write!(f, "the chain was recomputed ({links} differ from the signed head)")
+            }
             FindingKind::Recomputed => {
                 write!(
                     f,

@@ -44,6 +44,8 @@ pub(super) struct Verifier<'a> {
     last_record_id: Option<u64>,
     /// The first link that no signature has confirmed yet, and the first record among those links.
     unconfirmed: (u64, Option<u64>),
+    /// The last stored head that matches the chain but whose signature is unchecked, and the first record after it.
+    unchecked_head: Option<(SignedHead, Option<u64>)>,
     /// Findings that later links, heads or records may extend.
     run: Option<Finding>,
     recomputed: Option<Finding>,
@@ -75,6 +77,7 @@ impl<'a> Verifier<'a> {
             has_previous_hash: is_complete,
             last_record_id: None,
             unconfirmed: (tip.sequence.saturating_add(1), None),
+            unchecked_head: None,
             run: None,
             recomputed: None,
             unchained: None,
@@ -98,6 +101,9 @@ impl<'a> Verifier<'a> {
         self.result.tip = link.position();
         self.last_record_id = link.record_id.or(self.last_record_id);
         self.unconfirmed.1 = self.unconfirmed.1.or(link.record_id);
+        if let Some((_, first_record)) = &mut self.unchecked_head {
+            *first_record = first_record.or(link.record_id);
+        }
         if link.record_id.is_some() {
             let is_sealed = link.sequence <= self.head.sequence;
             *(if is_sealed { &mut self.result.sealed } else { &mut self.result.unsealed }) += 1;
@@ -158,6 +164,13 @@ impl<'a> Verifier<'a> {
     }
 
     fn add_checkpoint(&mut self, sequence: u64, checkpoint: Checkpoint) {
+        if let CheckpointEvent::Recovery { unexplained, .. } = &checkpoint.event {
+            // No head from outside the database has confirmed what a restore brought back.
+            self.check_deferred_signature();
+            if let Some(finding) = unexplained {
+                self.report(finding.clone());
+            }
+        }
         self.confirm();
         self.track_expiry(checkpoint.at);
         self.result.settled_id = checkpoint.settled_id.unwrap_or(self.result.settled_id);
@@ -178,15 +191,35 @@ impl<'a> Verifier<'a> {
 
     /// Adds a head from the database, after the link with its sequence number if that exists.
     pub(super) fn add_stored_head(&mut self, head: &SignedHead) {
-        if self.trusted.trusts_head(head) {
+        let is_match = head.sequence == self.sequence() && head.hash == self.result.tip.hash;
+        if is_match && head.sequence < self.head.sequence && self.recomputed.is_none() {
+            // The cluster's head covers these links too. Signatures are slow, so this one is checked only to locate damage.
+            self.result.settled_id = head.settled_id;
+            self.unchecked_head = Some((head.clone(), None));
+        } else if self.check_signature(head) {
             self.check_head(head);
-        } else {
+        }
+    }
+
+    /// Returns whether a stored head has a trusted signature, and reports it otherwise.
+    fn check_signature(&mut self, head: &SignedHead) -> bool {
+        let is_trusted = self.trusted.trusts_head(head);
+        if !is_trusted {
             self.report(Finding::new(
                 FindingKind::Forged,
                 (head.sequence, head.sequence),
                 None,
                 &head.digest(),
             ));
+        }
+        is_trusted
+    }
+
+    fn check_deferred_signature(&mut self) {
+        if let Some((head, first_record)) = self.unchecked_head.take()
+            && self.check_signature(&head)
+        {
+            self.unconfirmed = (head.sequence.saturating_add(1), first_record);
         }
     }
 
@@ -205,6 +238,7 @@ impl<'a> Verifier<'a> {
         if head.hash == self.result.tip.hash {
             return self.confirm();
         }
+        self.check_deferred_signature();
         let (first, record_id) = self.unconfirmed;
         self.recomputed = Some(Finding::new(
             FindingKind::Recomputed,
@@ -216,6 +250,7 @@ impl<'a> Verifier<'a> {
 
     /// Records that a signature covers the last link.
     fn confirm(&mut self) {
+        self.unchecked_head = None;
         self.unconfirmed = (self.sequence().saturating_add(1), None);
         if let Some(finding) = self.recomputed.take() {
             self.report(finding);

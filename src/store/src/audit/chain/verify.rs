@@ -1,12 +1,12 @@
 //! Reads the chain in bounded batches for the [`Verifier`].
 
+use super::RETENTION_S;
 use super::checkpoint::TrustedCheckpoints;
 use super::key::{ChainKey, SignedHead};
 use super::link::{Link, RecordDigest, digest_columns, link_columns};
 use super::verifier::{Verification, Verifier};
 use crate::columns::Reader;
 use crate::pool::run;
-use crate::purge::AUDIT_RETENTION_DAYS;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use sqlx::mysql::MySqlRow;
@@ -65,7 +65,7 @@ impl HeadCursor {
     }
 }
 
-fn read_head(r: &mut Reader<'_>) -> Result<SignedHead, sqlx::Error> {
+pub(super) fn read_head(r: &mut Reader<'_>) -> Result<SignedHead, sqlx::Error> {
     Ok(SignedHead {
         sequence: r.take()?,
         hash: r.take()?,
@@ -115,8 +115,7 @@ impl Store {
         now: i64,
     ) -> Result<Verification, StoreError> {
         let first = if extent == Extent::All { 0 } else { head.sequence };
-        let mut verifier =
-            Verifier::new(trusted, head, first, now - i64::from(AUDIT_RETENTION_DAYS) * 86_400);
+        let mut verifier = Verifier::new(trusted, head, first, now - RETENTION_S);
         let mut heads = HeadCursor { buffer: VecDeque::new(), after: Some((verifier.sequence(), u64::MAX)) };
         let mut has_more = true;
         while has_more {

@@ -3,8 +3,10 @@
 //! A writer reads the tip and inserts the links that follow it. If another one was faster, the primary key rejects them.
 
 use super::checkpoint::{Checkpoint, CheckpointEvent, Expiry};
-use super::key::{ChainKey, SignedHead};
+use super::key::{ChainKey, SignedHead, is_valid_signature};
 use super::link::{Link, Position, RecordDigest, digest_columns, link_columns};
+use super::recovery::find_unexplained_loss;
+use super::verify::read_head;
 use crate::agent_info::is_schema_outdated;
 use crate::batch::{TxAbort, fenced};
 use crate::columns::Reader;
@@ -35,7 +37,9 @@ statements! {
     INSERT_HEAD = "INSERT IGNORE INTO taudit_head (seq, settled_id, hash, utimestamp, public_key, signature) VALUES (?,?,?,?,?,?)";
     LAST_HEAD = "SELECT seq, settled_id, public_key FROM taudit_head ORDER BY seq DESC, settled_id DESC LIMIT 1";
     LAST_CHECKPOINT_KEY = "SELECT public_key FROM taudit_chain WHERE id_audit IS NULL AND seq>? ORDER BY seq DESC LIMIT 1";
-    CONTAINS = "SELECT COUNT(*) FROM taudit_chain WHERE seq=? AND hash=?";
+    LINK_HASH = "SELECT hash FROM taudit_chain WHERE seq=?";
+    SURVIVING_HEAD = "SELECT h.seq, h.hash, h.settled_id, h.utimestamp, h.public_key, h.signature FROM taudit_head h \
+        LEFT JOIN taudit_chain l ON l.seq=h.seq WHERE h.seq=0 OR l.hash=h.hash ORDER BY h.seq DESC, h.settled_id DESC LIMIT 1";
     EXPIRE_RECORDS = "DELETE taudit FROM taudit JOIN (SELECT id_audit FROM taudit_chain WHERE seq<=? ORDER BY seq LIMIT ?) l \
         ON l.id_audit=taudit.id_audit";
     EXPIRE_LINKS = "DELETE FROM taudit_chain WHERE seq<=? ORDER BY seq LIMIT ?";
@@ -106,6 +110,13 @@ async fn last_signer(c: &mut MySqlConnection) -> Result<(Option<String>, u64), s
     Ok((key.or(head.map(|head| head.2)), settled_id))
 }
 
+/// Returns the last stored head that the chain contains, if this cluster signed it.
+async fn surviving_head(c: &mut MySqlConnection, key: &ChainKey) -> Result<Option<SignedHead>, sqlx::Error> {
+    let row = sqlx::query(SURVIVING_HEAD).fetch_optional(&mut *c).await?;
+    let head = row.map(|row| read_head(&mut Reader::new(&row))).transpose()?;
+    Ok(head.filter(|head| is_valid_signature(&key.public_key(), &head.digest(), &head.signature)))
+}
+
 impl Store {
     /// Returns the end of the chain, or `None` if the schema has no chain yet.
     pub async fn audit_chain_tip(&self) -> Result<Option<ChainTip>, StoreError> {
@@ -169,8 +180,8 @@ impl Store {
         Ok(signer.is_some_and(|signer| signer != key.public_key()))
     }
 
-    /// Appends the checkpoint for a restore or forced failover, and returns a head for it that follows `head`. Only a
-    /// restore makes another cluster's signatures valid.
+    /// Appends the checkpoint for a restore or forced failover, and returns a head for it that follows `head`, and
+    /// its event. Only a restore makes another cluster's signatures valid.
     pub async fn record_audit_recovery(
         &self,
         w: &Writer,
@@ -178,25 +189,30 @@ impl Store {
         head: &SignedHead,
         (description, is_restore): (&str, bool),
         now: i64,
-    ) -> Result<SignedHead, CommitError> {
+    ) -> Result<(SignedHead, CheckpointEvent), CommitError> {
         Ok(fenced!(self, w, "recording a recovery in the audit log", |c| {
             let tip = read_tip(c).await?.position;
             let (signer, settled_id) = last_signer(c).await?;
-            let found: i64 =
-                sqlx::query_scalar(CONTAINS).bind(head.sequence).bind(&head.hash).fetch_one(&mut *c).await?;
+            let found: Option<String> =
+                sqlx::query_scalar(LINK_HASH).bind(head.sequence).fetch_optional(&mut *c).await?;
+            let is_lost = head.sequence > 0 && found.as_ref() != Some(&head.hash);
+            let surviving = if is_lost { surviving_head(c, key).await? } else { None };
+            let unexplained = find_unexplained_loss(head, surviving.as_ref(), &tip, found.is_some());
             let event = CheckpointEvent::Recovery {
                 description: description.to_owned(),
                 follows: tip.sequence,
-                lost_head: (found == 0 && head.sequence > 0).then_some(head.sequence),
+                lost_head: is_lost.then_some(head.sequence),
+                surviving_head_at: surviving.map(|head| head.signed_at),
+                unexplained: unexplained.filter(|_| is_lost && !is_restore),
                 previous_key: signer.filter(|signer| is_restore && *signer != key.public_key()),
             };
             // The database reuses the IDs of the lost records.
-            let link =
-                Checkpoint { at: now, event, settled_id: Some(settled_id) }.to_link(key, &tip, head.sequence);
+            let checkpoint = Checkpoint { at: now, event, settled_id: Some(settled_id) };
+            let link = checkpoint.to_link(key, &tip, head.sequence);
             let next = key.sign_head(link.position(), settled_id, now);
             insert_links(c, &[link]).await?;
             insert_head(c, &next).await?;
-            Ok(next)
+            Ok((next, checkpoint.event))
         })?)
     }
 

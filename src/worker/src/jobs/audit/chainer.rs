@@ -1,6 +1,6 @@
 //! Adds committed records to the chain. While there are none, it costs one indexed query per second.
 
-use super::{Context, RECOVERED, Restart, TICK, raft_head};
+use super::{ACCEPTED, Context, RECOVERED, Restart, TICK, raft_head};
 use crate::job::JobError;
 use elpis_store::audit_chain::Position;
 use std::sync::atomic::Ordering::Relaxed;
@@ -35,7 +35,7 @@ async fn chain_new_records(context: &Context, known_tip: &mut Position) -> Resul
             store.audit_chain_tip().await?.ok_or("the table taudit_chain is missing or may not be read")?;
         let (head, None) = raft_head::read(context).await? else { return Ok(Some(RECOVERED)) };
         if tip.is_acceptance && tip.position != *known_tip {
-            return Ok(Some("an administrator accepted a break"));
+            return Ok(Some(ACCEPTED));
         }
         let last_used = known_tip.sequence.max(head.map_or(0, |head| head.sequence));
         *known_tip =

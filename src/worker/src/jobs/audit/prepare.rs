@@ -1,8 +1,10 @@
 //! What must happen before records are chained: updates, the erasure of old secrets, and the checkpoint after a recovery.
 
-use super::{Context, TICK, raft_head};
+use super::{Context, TICK, raft_head, state};
 use crate::job::JobError;
-use elpis_store::audit_chain::{Extent, Position, SignedHead};
+use elpis_monitor::Severity;
+use elpis_store::audit_chain::{CheckpointEvent, Extent, Position, SignedHead};
+use jiff::Timestamp;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::sleep;
 
@@ -54,10 +56,16 @@ async fn try_start(context: &Context, searched_id: &mut u64) -> Result<Option<St
     };
     let mut head: SignedHead = head.unwrap_or_default();
     if let Some(cause) = cause {
-        head = store.record_audit_recovery(writer, key, &head, cause, context.now()).await?;
+        let (next, event) = store.record_audit_recovery(writer, key, &head, cause, context.now()).await?;
+        if let Some(text) = describe_loss(&event) {
+            state::raise_event(context, Severity::Warning, text).await?;
+        }
+        head = next;
         raft_head::commit(context, &head, recovery.as_ref().map(|recovery| recovery.index)).await?;
         *searched_id = 0;
     }
+    // Read first, so that an acceptance that the verification misses restarts the run.
+    let tip = store.audit_chain_tip().await?.unwrap_or_default().position;
     let unsealed = store.verify_audit_chain(key, &head, Extent::Unsealed, context.now()).await?;
 
     // Erasing a secret from a chained record would look like tampering.
@@ -73,7 +81,26 @@ async fn try_start(context: &Context, searched_id: &mut u64) -> Result<Option<St
         *searched_id = search.position;
     }
     context.settled_id.store(unsealed.settled_id, Relaxed);
-    let tip = store.audit_chain_tip().await?.unwrap_or_default().position;
     context.tip.send_replace(tip.sequence);
     Ok(Some(Start { tip, sealed_sequence: head.sequence }))
+}
+
+/// Returns the text of the event for a recovery that lost sealed links.
+fn describe_loss(event: &CheckpointEvent) -> Option<String> {
+    let CheckpointEvent::Recovery { description, follows, lost_head: Some(lost), surviving_head_at, .. } =
+        event
+    else {
+        return None;
+    };
+    let loss = match lost.saturating_sub(*follows) {
+        0 => "no longer contains its sealed head".to_owned(),
+        count => format!("lost {count} of its sealed links"),
+    };
+    let surviving = match surviving_head_at.and_then(|at| Timestamp::from_second(at).ok()) {
+        Some(at) => format!("The last remaining head was signed {}", at.strftime("%Y-%m-%d %H:%M UTC")),
+        None => "No head of this cluster remains".to_owned(),
+    };
+    Some(format!(
+        "The audit log {loss} ({description}). {surviving}. Compare the log with your syslog server"
+    ))
 }

@@ -1,9 +1,9 @@
 //! Commits a new head every minute if the chain has changed, verifies the whole chain every hour, and deletes its expired
 //! part every day.
 
-use super::{Context, RECOVERED, Restart, TICK, raft_head};
+use super::{ACCEPTED, Context, RECOVERED, Restart, TICK, raft_head};
 use crate::job::JobError;
-use elpis_store::audit_chain::{AuditJobState, Extent, SignedHead, Verification};
+use elpis_store::audit_chain::{AuditJobState, Extent, Position, SignedHead, Verification};
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::sleep;
 
@@ -13,8 +13,8 @@ const RETRY_INTERVAL_S: i64 = 5;
 const REVERIFY_INTERVAL_S: i64 = 300;
 const RETENTION_INTERVAL_S: i64 = 86_400;
 
-pub(super) async fn run(context: &Context) -> Restart {
-    let mut sealer = Sealer { context, verify_at: 0, is_blocked: false, last_chained_id: 0 };
+pub(super) async fn run(context: &Context, start_tip: &Position) -> Restart {
+    let mut sealer = Sealer { context, start_tip, verify_at: 0, is_blocked: false, last_chained_id: 0 };
     loop {
         let started = context.now();
         let result = Box::pin(sealer.pass()).await;
@@ -34,6 +34,8 @@ pub(super) async fn run(context: &Context) -> Restart {
 
 struct Sealer<'a> {
     context: &'a Context,
+    /// The last link at the start of the run.
+    start_tip: &'a Position,
     /// When the next complete verification is due.
     verify_at: i64,
     /// Whether the last complete verification found damage that a new head would hide.
@@ -51,6 +53,10 @@ impl Sealer<'_> {
         let head = head.unwrap_or_default();
         let tip =
             store.audit_chain_tip().await?.ok_or("the table taudit_chain is missing or may not be read")?;
+        // The chainer does not notice an acceptance while all new records reuse settled IDs.
+        if tip.is_acceptance && tip.position != *self.start_tip {
+            return Ok(Some(ACCEPTED));
+        }
 
         // This precedes the verification, so that the verified tip includes every record of the range.
         let settled_id = context.settled_id.load(Relaxed);

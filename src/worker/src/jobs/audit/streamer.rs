@@ -2,9 +2,9 @@
 //!
 //! Every change of the settings adds a link, so they are read only then and are not polled.
 
-use super::{Context, TICK, syslog};
+use super::{Context, TICK, stream_change, syslog};
 use crate::job::JobError;
-use elpis_log_forwarder::{Client, Connection};
+use elpis_log_forwarder::Connection;
 use elpis_store::AuditStreamSettings;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -19,9 +19,9 @@ const STABLE_AFTER: Duration = Duration::from_secs(3);
 pub(super) async fn run(context: &Context, sealed_sequence: u64) -> Infallible {
     // Unsealed links may have been replaced since they were sent.
     context.update(|state| state.stream_position = state.stream_position.min(sealed_sequence));
-    let (mut tip, mut backoff) = (context.tip.subscribe(), TICK);
+    let (mut tip, mut backoff, mut last_used) = (context.tip.subscribe(), TICK, None);
     loop {
-        let Err(error) = Box::pin(follow_settings(context, &mut tip)).await else { continue };
+        let Err(error) = Box::pin(follow_settings(context, &mut tip, &mut last_used)).await else { continue };
         let had_failed = !context.state.borrow().stream_error.is_empty();
         backoff = if had_failed { MAX_BACKOFF.min(backoff * 2) } else { TICK };
         if !had_failed {
@@ -37,19 +37,23 @@ pub(super) async fn run(context: &Context, sealed_sequence: u64) -> Infallible {
 }
 
 /// Streams until the settings change or the server closes an idle connection.
-async fn follow_settings(context: &Context, tip: &mut watch::Receiver<u64>) -> Result<(), JobError> {
+async fn follow_settings(
+    context: &Context,
+    tip: &mut watch::Receiver<u64>,
+    last_used: &mut Option<AuditStreamSettings>,
+) -> Result<(), JobError> {
     let last = *tip.borrow_and_update();
-    let settings = context.run.store.audit_stream_settings().await?;
-    context.update(|state| state.stream_server.clone_from(&settings.server));
+    let settings = Box::pin(stream_change::read_settings(context, last_used.as_ref())).await?;
+    let settings = &*last_used.insert(settings);
     if settings.server.is_empty() {
         // The stream will start with the record that enables it.
         context.update(|state| (state.stream_position, state.stream_error) = (last, String::new()));
         return Ok(tip.changed().await?);
     }
-    let client = Client::new(settings.address()?, &settings.ca, &settings.cert, settings.key.expose())?;
+    let client = stream_change::create_client(settings)?;
     let position = context.state.borrow().stream_position;
     let connection = client.connect(position).await?;
-    Box::pin(Stream { context, connection, sent: position }.run(&settings, tip)).await
+    Box::pin(Stream { context, connection, sent: position }.run(settings, tip)).await
 }
 
 struct Stream<'a> {
