@@ -9,7 +9,7 @@ mod token;
 pub use config::{Config, SETTINGS};
 pub use discovery::Discovery;
 
-use crate::sso::{Cache, METADATA_MAX_AGE_S, PendingRequest, quote};
+use crate::sso::{Cache, METADATA_MAX_AGE_S, PendingRequest, bind_to_issuer, quote};
 use crate::{ExternalIdentity, IdentityError, TestStep};
 use elpis_tls::outbound::Outbound;
 use id_token::IdTokenError;
@@ -19,6 +19,7 @@ use std::sync::Arc;
 use token::TokenError;
 
 const INVALID_RESPONSE: &str = "The provider's response is not valid for this sign-in. Try again.";
+const MAX_CODE_BYTES: usize = 8_192;
 
 /// The query parameters with which the provider sends the browser back.
 #[derive(Default, Deserialize)]
@@ -100,12 +101,17 @@ impl Client<'_> {
         }?;
         let mut sources = vec![id_claims];
         if let Some(url) = &endpoints.userinfo
+            && self.config.uses_userinfo
             && claims::needs_userinfo(&self.config, &sources)
         {
             let userinfo = token::userinfo(&self.outbound, url, &tokens.access_token).await;
-            sources.push(userinfo.map_err(IdentityError::unavailable)?);
+            sources.push(userinfo.map_err(|why| {
+                IdentityError::unavailable(format!(
+                    "{why}. If the ID token has all claims, turn off use_userinfo"
+                ))
+            })?);
         }
-        claims::identity(&self.config, &sources)
+        Ok(bind_to_issuer(claims::identity(&self.config, &sources)?, &endpoints.issuer))
     }
 
     /// Tests everything that needs no user, and stops at the first failure. Bypasses the cache.
@@ -162,6 +168,12 @@ fn check_callback(callback: &Callback, endpoints: &discovery::Endpoints) -> Resu
         }
         None if endpoints.sends_issuer => "the response lacks the iss parameter".to_owned(),
         _ if callback.code.is_empty() => "the response contains no authorization code".to_owned(),
+        // The token endpoint might answer such a code with an error that looks like its own failure.
+        _ if callback.code.len() > MAX_CODE_BYTES
+            || !callback.code.bytes().all(|byte| matches!(byte, b' '..=b'~')) =>
+        {
+            "the authorization code is malformed".to_owned()
+        }
         _ => return Ok(()),
     };
     Err(IdentityError::refused(INVALID_RESPONSE, detail))

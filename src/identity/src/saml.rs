@@ -2,6 +2,7 @@
 
 mod attributes;
 mod config;
+mod limits;
 mod metadata;
 mod response;
 #[cfg(test)]
@@ -12,7 +13,7 @@ pub use config::{Config, SETTINGS};
 pub use metadata::IdpMetadata;
 pub use response::Response;
 
-use crate::sso::{Cache, METADATA_MAX_AGE_S, PendingRequest, format_time, http};
+use crate::sso::{Cache, METADATA_MAX_AGE_S, PendingRequest, bind_to_issuer, format_time, http};
 use crate::{ExternalIdentity, IdentityError, TestStep};
 use config::MetadataSource;
 use elpis_tls::outbound::Outbound;
@@ -21,6 +22,7 @@ use saml_rs::binding::{build_redirect_url, xml_escape};
 use saml_rs::constants::{Binding, ParserType, namespace};
 use saml_rs::metadata::{Endpoint, SpMetadataConfig, generate_sp_metadata};
 use std::sync::Arc;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Minimum interval between downloads of the metadata that an unknown signing key causes, in seconds.
 const MIN_REFRESH_INTERVAL_S: i64 = 10;
@@ -66,6 +68,12 @@ impl ServiceProvider {
             xml_escape(&self.entity_id),
         )
     }
+}
+
+/// A response with the permit that limits how many are verified at once.
+struct AdmittedResponse {
+    response: Response,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The client for one identity provider, for the duration of a request.
@@ -115,38 +123,42 @@ impl Client<'_> {
     }
 
     /// Verifies the response to `request`, and returns the user whom the provider has authenticated. The caller must
-    /// ensure that each request is completed only once.
+    /// ensure that each request is completed only once. `permit` is held until the verification has ended, even if
+    /// this future is dropped before that.
     pub async fn verify(
         &self,
         request: &PendingRequest,
         response: Response,
+        permit: OwnedSemaphorePermit,
     ) -> Result<ExternalIdentity, IdentityError> {
-        let response = Arc::new(response);
-        match self.verify_signed(request, &response, METADATA_MAX_AGE_S).await? {
+        let response = Arc::new(AdmittedResponse { response, _permit: permit });
+        let issuer = match self.verify_signed(request, &response, METADATA_MAX_AGE_S).await? {
             // The provider may have rotated its certificate.
             Err(ResponseError::UnknownKey) => {
                 self.verify_signed(request, &response, MIN_REFRESH_INTERVAL_S).await?
             }
             result => result,
         }?;
-        attributes::identity(&self.config, response.assertion()?)
+        Ok(bind_to_issuer(attributes::identity(&self.config, response.response.assertion()?)?, &issuer))
     }
 
-    /// Verifies the response on a blocking thread, because canonicalizing a large document takes long. The outer error
-    /// means that it could not be examined.
+    /// Verifies the response on a blocking thread, because canonicalizing a large document takes long. Returns the
+    /// issuer. The outer error means that it could not be examined.
     async fn verify_signed(
         &self,
         request: &PendingRequest,
-        response: &Arc<Response>,
+        admitted: &Arc<AdmittedResponse>,
         metadata_max_age_s: i64,
-    ) -> Result<Result<(), ResponseError>, IdentityError> {
+    ) -> Result<Result<String, ResponseError>, IdentityError> {
         let metadata = self.metadata(self.cache, metadata_max_age_s).await?;
         let expected =
             Expected { metadata, service: self.service.clone(), request_id: request.id(), now: self.now };
-        let response = response.clone();
-        tokio::task::spawn_blocking(move || response.verify(&expected))
-            .await
-            .map_err(|error| ResponseError::Invalid(format!("its verification failed: {error}")).into())
+        let admitted = admitted.clone();
+        tokio::task::spawn_blocking(move || {
+            admitted.response.verify(&expected).map(|()| expected.metadata.entity_id.clone())
+        })
+        .await
+        .map_err(|error| ResponseError::Invalid(format!("its verification failed: {error}")).into())
     }
 
     /// Tests everything that needs no user. Bypasses the cache.

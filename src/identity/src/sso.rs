@@ -7,7 +7,10 @@ mod pending;
 pub use cache::Cache;
 pub use pending::{PendingRequest, PendingRequests, REQUEST_LIFETIME_S};
 
-use crate::{IdentityError, ProviderSetting};
+use crate::{ExternalIdentity, IdentityError, ProviderSetting};
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -41,6 +44,13 @@ pub fn external_url(values: &BTreeMap<String, String>) -> Result<String, String>
         (url.scheme() == "https" && url.as_str() == format!("{origin}/")).then_some(origin)
     });
     origin.ok_or_else(|| EXTERNAL_URL.error("expected https://HOST or https://HOST:PORT, without a path"))
+}
+
+/// Replaces the subject with a digest of the issuer and the subject. A subject is unique only within its issuer, so
+/// after a change of the issuer it may name somebody else.
+pub(crate) fn bind_to_issuer(identity: ExternalIdentity, issuer: &str) -> ExternalIdentity {
+    let qualified = format!("{}:{issuer}{}", issuer.len(), identity.subject);
+    ExternalIdentity { subject: URL_SAFE_NO_PAD.encode(digest(&SHA256, qualified.as_bytes())), ..identity }
 }
 
 fn is_loopback(url: &Url) -> bool {

@@ -5,10 +5,12 @@ mod commands;
 mod health;
 mod read;
 mod revoke;
+mod summary;
 mod users;
 
 pub use commands::{DeleteProvider, NamedMapping, SaveProvider};
 pub use read::{ProviderList, ProviderRow, ProviderUser};
+pub use summary::ProviderState;
 pub use users::{ProvisionUser, UpdateProviderUser};
 
 use crate::Secret;
@@ -118,7 +120,7 @@ impl Provider {
     }
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tidentity_provider", ["", "", "", "SIUD"])];
+pub(crate) const PRIVILEGES: TablePrivileges = &[("tidentity_provider", ["", "", "S", "SIUD"])];
 
 /// Returns the name and SQL text of each statement that a database role executes.
 #[cfg(feature = "testdb")]
@@ -131,6 +133,7 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
             revoke::STATEMENTS,
             users::STATEMENTS,
         ],
+        crate::DbRole::Worker => &[summary::STATEMENTS],
         _ => &[],
     };
     lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()

@@ -29,7 +29,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct SsoState {
     oidc_cache: Cache<oidc::Discovery>,
     saml_cache: Cache<saml::IdpMetadata>,
-    saml_permits: Semaphore,
+    saml_permits: Arc<Semaphore>,
     throttle: Throttle,
 }
 
@@ -38,7 +38,7 @@ impl Default for SsoState {
         SsoState {
             oidc_cache: Cache::default(),
             saml_cache: Cache::default(),
-            saml_permits: Semaphore::new(MAX_CONCURRENT_SAML_RESPONSES),
+            saml_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_SAML_RESPONSES)),
             throttle: Throttle::new(REQUEST_INTERVAL, REQUEST_BURST),
         }
     }
@@ -59,7 +59,11 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 /// Tests a SAML or OpenID Connect provider as far as possible without a user.
 pub(crate) async fn test(app: &App, provider: &Provider) -> Vec<TestStep> {
     match Client::new(app, provider).await {
-        Ok(Client::Oidc(client)) => Box::pin(client.test()).await,
+        Ok(Client::Oidc(client)) => {
+            let mut steps = Box::pin(client.test()).await;
+            steps.extend(client.config.second_factor_warning().filter(|_| provider.trusts_second_factor));
+            steps
+        }
         Ok(Client::Saml(client)) => Box::pin(client.test()).await,
         Err(error) => vec![TestStep::failed("Settings", error.detail)],
     }

@@ -93,7 +93,7 @@ async fn a_proxy_signs_in_only_from_its_address_and_with_its_secret() {
     assert_eq!(session_user(&mut kim).await.as_deref(), Some("kim"));
     assert_eq!(roles(&world, "kim").await, ["operator in all", "viewer in all"]);
 
-    for (user, groups) in [("pat", "NOC"), ("", "noc"), ("Admin", "noc"), ("a<b", "noc")] {
+    for (user, groups) in [("pat", "NOC"), ("", "noc"), ("Admin", "noc")] {
         let (mut web, response) = through_proxy(&world, user, groups).await;
         assert_eq!((response.status, session_user(&mut web).await), (403, None), "{user}");
     }
@@ -213,4 +213,22 @@ async fn the_form_and_a_configuration_file_describe_the_same_provider() {
     assert_eq!(first_provider(&other).await, first_provider(&world).await);
     through_proxy(&other, "kim", "noc").await;
     assert_eq!(roles(&other, "kim").await, ["operator in Web"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_valid_user_name_is_derived_from_any_external_one() {
+    let world = World::start().await;
+    add_proxy(&world).await;
+    for (external, name) in [
+        ("Sean.O'Brien@example.org", "sean.o_brien@example.org"),
+        ("kim_a.org#EXT#@b.org", "kim_a.org_ext_@b.org"),
+        ("CORP\\kim", "corp_kim"),
+        ("Kim <Lee>", "kim__lee_"),
+    ] {
+        let (mut web, _) = through_proxy(&world, external, "staff").await;
+        assert_eq!(session_user(&mut web).await.as_deref(), Some(name));
+    }
+    let (mut web, response) = through_proxy(&world, "corp kim", "noc").await;
+    assert_eq!((response.status, session_user(&mut web).await), (403, None), "the name is taken");
+    assert_eq!(roles(&world, "corp_kim").await, ["viewer in all"]);
 }

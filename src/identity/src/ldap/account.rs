@@ -125,6 +125,20 @@ pub(super) fn deactivation(entry: &Entry, now: i64) -> Option<&'static str> {
     }
 }
 
+/// Fails if Active Directory withholds an attribute that [`deactivation`] needs. Every account has both.
+pub(super) fn check_state_is_readable(config: &Config, entry: &Entry) -> Result<(), String> {
+    let missing =
+        ["userAccountControl", "accountExpires"].into_iter().find(|name| entry.text(name).is_none());
+    match missing.filter(|_| config.is_active_directory) {
+        Some(name) => Err(format!(
+            "{} has no readable {name}, so a disabled or expired account looks active; let the service account read \
+             it and, if the server is a global catalog, replicate it there",
+            entry.dn
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Returns the security identifier of a user's primary group in Active Directory, which does not list its members.
 pub(super) fn primary_group_sid(entry: &Entry) -> Option<Vec<u8>> {
     let (domain, _user) = entry.values("objectSid").first()?.split_last_chunk::<4>()?;

@@ -44,6 +44,7 @@ async fn test_service_account(connection: &mut Connection, config: &Config) -> R
         )
     })?;
     account::identity(config, entry)?;
+    account::check_state_is_readable(config, entry)?;
     Ok(((), format!("users in {base} are readable")))
 }
 
@@ -81,8 +82,11 @@ async fn test_user(
         });
         record(steps, "Verify the password", verified)?;
     }
-    let state = account::deactivation(&entry, now);
-    let state = state.map_or(Ok(((), "the account is active".to_owned())), |reason| Err(reason.to_owned()));
+    let state = match account::deactivation(&entry, now) {
+        Some(reason) => Err(reason.to_owned()),
+        None => account::check_state_is_readable(config, &entry)
+            .map(|()| ((), "the account is active".to_owned())),
+    };
     record(steps, "Check the account", state)?;
     Some(ExternalIdentity { groups, ..identity })
 }

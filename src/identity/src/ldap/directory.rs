@@ -13,6 +13,9 @@ use std::time::Duration;
 
 /// How long a server has to find a user before the next one is asked too.
 const FAILOVER_DELAY: Duration = Duration::from_secs(1);
+/// After this many failed searches for groups, a client looks up only the state of accounts, so that timeouts cannot
+/// use up the time of a re-check.
+const MAX_FAILED_GROUP_SEARCHES: usize = 30;
 
 /// The result of a sign-in that the directory answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +33,8 @@ pub enum SignIn {
 pub enum Membership {
     /// The user is active, and is in these groups.
     Active(Vec<String>),
+    /// The user is active, but the search for their groups failed for this reason.
+    GroupsUnknown(String),
     /// The account exists but may not be used, for this reason.
     Inactive(&'static str),
     /// The user was removed, or no longer matches the user filter.
@@ -88,6 +93,8 @@ pub struct Directory<'a> {
     /// A connection that is bound as the service account.
     idle: Option<Connection>,
     skipped_servers: Option<String>,
+    unreadable_state: Option<String>,
+    failed_group_searches: usize,
 }
 
 impl std::fmt::Debug for Directory<'_> {
@@ -99,12 +106,24 @@ impl std::fmt::Debug for Directory<'_> {
 impl<'a> Directory<'a> {
     /// Creates a client, which connects when it is first used.
     pub fn new(config: &'a Config, trust: &'a Trust) -> Directory<'a> {
-        Directory { config, trust, idle: None, skipped_servers: None }
+        Directory {
+            config,
+            trust,
+            idle: None,
+            skipped_servers: None,
+            unreadable_state: None,
+            failed_group_searches: 0,
+        }
     }
 
     /// Describes the servers that failed although a later one answered.
     pub fn skipped_servers(&self) -> Option<&str> {
         self.skipped_servers.as_deref()
+    }
+
+    /// Describes an account that [`membership`](Self::membership) took as active although its state is unreadable.
+    pub fn unreadable_state(&self) -> Option<&str> {
+        self.unreadable_state.as_deref()
     }
 
     /// Verifies a user's password. It is sent to one server only, so that a wrong one counts once towards the
@@ -141,17 +160,38 @@ impl<'a> Directory<'a> {
     /// Looks up the user with this [subject](ExternalIdentity::subject). Consecutive calls share one connection.
     pub async fn membership(&mut self, subject: &str, now: i64) -> Result<Membership, IdentityError> {
         let config = self.config;
-        let (mut connection, entries) = self.search(&account::subject_filter(config, subject)).await?;
+        let (connection, entries) = self.search(&account::subject_filter(config, subject)).await?;
         let membership = match entries.as_slice() {
             [] => Membership::Missing,
             [entry] => match account::deactivation(entry, now) {
                 Some(reason) => Membership::Inactive(reason),
-                None => Membership::Active(groups::find(&mut connection, config, entry).await?),
+                None => return Ok(self.active_membership(connection, entry).await),
             },
             _ => Membership::Inactive("several entries have the account's ID"),
         };
         self.idle = Some(connection);
         Ok(membership)
+    }
+
+    async fn active_membership(&mut self, mut connection: Connection, entry: &Entry) -> Membership {
+        if let Err(why) = account::check_state_is_readable(self.config, entry) {
+            self.unreadable_state = Some(why);
+        }
+        if self.failed_group_searches >= MAX_FAILED_GROUP_SEARCHES {
+            self.idle = Some(connection);
+            return Membership::GroupsUnknown("too many searches for groups have failed".to_owned());
+        }
+        match groups::find(&mut connection, self.config, entry).await {
+            Ok(groups) => {
+                self.idle = Some(connection);
+                Membership::Active(groups)
+            }
+            // The connection is closed, because the response may still arrive on it.
+            Err(error) => {
+                self.failed_group_searches += usize::from(error.is_provider_fault);
+                Membership::GroupsUnknown(error.detail)
+            }
+        }
     }
 
     /// Searches for users on the idle connection, or else on the first server that answers.

@@ -3,7 +3,7 @@
 use super::discovery::DISCOVERY_PATH;
 use crate::setting::split_list;
 use crate::sso::{CA_CERTIFICATES, EXTERNAL_URL, external_url, parse_secure_url};
-use crate::{ProviderSetting, SECRET_SETTING};
+use crate::{ProviderSetting, SECRET_SETTING, TestStep};
 use std::collections::BTreeMap;
 use url::Url;
 
@@ -46,6 +46,12 @@ const GROUPS_CLAIM: ProviderSetting = ProviderSetting::new(
     "The claim with the user's groups or roles. Use dots for a nested claim, such as realm_access.roles.",
 )
 .with_default("groups");
+const USE_USERINFO: ProviderSetting = ProviderSetting::new(
+    "use_userinfo",
+    "Use the userinfo endpoint",
+    "Ask it if the ID token lacks the user name or the groups. Turn this off for AD FS.",
+)
+.with_default("yes");
 const SECOND_FACTOR_VALUES: ProviderSetting = ProviderSetting::new(
     "second_factor_values",
     "Second factor values",
@@ -64,6 +70,7 @@ pub const SETTINGS: &[ProviderSetting] = &[
     NAME_CLAIM,
     FULL_NAME_CLAIM,
     GROUPS_CLAIM,
+    USE_USERINFO,
     SECOND_FACTOR_VALUES,
     CA_CERTIFICATES,
 ];
@@ -87,6 +94,7 @@ pub struct Config {
     pub(super) name_claim: String,
     pub(super) full_name_claim: String,
     pub(super) groups_claim: String,
+    pub(super) uses_userinfo: bool,
     pub(super) second_factor_values: Vec<String>,
 }
 
@@ -126,7 +134,36 @@ impl Config {
             name_claim: NAME_CLAIM.value(values).to_owned(),
             full_name_claim: FULL_NAME_CLAIM.value(values).to_owned(),
             groups_claim: GROUPS_CLAIM.value(values).to_owned(),
+            uses_userinfo: USE_USERINFO.flag(values)?,
             second_factor_values: split_list(SECOND_FACTOR_VALUES.value(values)).map(str::to_owned).collect(),
         })
+    }
+
+    /// Returns a note for the provider's test if its ID tokens are known not to report a second factor by default.
+    pub fn second_factor_warning(&self) -> Option<TestStep> {
+        let is_entra_v2 =
+            self.issuer.host_str().is_some_and(|host| host.starts_with("login.microsoftonline."))
+                && self.issuer.path().trim_end_matches('/').ends_with("/v2.0");
+        let detail = "warning: Entra ID's v2.0 ID tokens have no amr claim by default, so trust_second_factor has no \
+                      effect without it. Use SAML to rely on Entra ID's second factor";
+        is_entra_v2.then(|| TestStep::passed("Second factor", detail))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_that_entra_id_reports_no_second_factor() {
+        for (issuer, has_warning) in
+            [("https://login.microsoftonline.com/1234/v2.0", true), ("https://login.example.com/v2.0", false)]
+        {
+            let values =
+                [("external_url", "https://elpis.example"), ("issuer", issuer), ("client_id", "elpis")];
+            let values = BTreeMap::from(values.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let warning = Config::from_settings(&values, "").unwrap().second_factor_warning();
+            assert_eq!(warning.is_some(), has_warning, "{issuer}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! signature wrapping, and afterwards checks the destination and recipient.
 
 use super::xml::{self, Node, find_all, select};
-use super::{IdpMetadata, ServiceProvider};
+use super::{IdpMetadata, ServiceProvider, limits};
 use crate::IdentityError;
 use crate::sso::{CLOCK_SKEW_S, clock_advice, quote, system_time};
 use saml_rs::SamlError;
@@ -187,7 +187,7 @@ impl Response {
         {
             return invalid(format!("its signature uses unsupported transforms; {ALGORITHM_ADVICE}"));
         }
-        Ok(())
+        limits::check(&self.xml, &self.root).map_err(ResponseError::Invalid)
     }
 
     fn check_addressee(&self, acs_url: &str) -> Result<(), ResponseError> {

@@ -9,6 +9,7 @@ use saml_rs::crypto::keys::load_private_key;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Semaphore;
 
 /// 2026-01-01T00:00:00Z, the start of the assertion's five minutes of validity.
 const NOW: i64 = 1_767_225_600;
@@ -105,7 +106,8 @@ fn client<'a>(settings: &[(&str, &str)], cache: &'a Cache<IdpMetadata>, now: i64
 }
 
 async fn submit(client: &Client<'_>, xml: &str) -> Result<ExternalIdentity, IdentityError> {
-    client.verify(&request(), Response::parse(&base64_encode(xml.as_bytes()))?).await
+    let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+    client.verify(&request(), Response::parse(&base64_encode(xml.as_bytes()))?, permit).await
 }
 
 async fn verify_with(xml: &str, name_attribute: &str, now: i64) -> Result<ExternalIdentity, IdentityError> {
@@ -118,6 +120,12 @@ async fn verify(xml: &str) -> Result<ExternalIdentity, IdentityError> {
     verify_with(xml, "", NOW).await
 }
 
+/// Returns the subject of the user whom the provider knows by this ID.
+fn subject_of(id: &str) -> String {
+    bind_to_issuer(ExternalIdentity { subject: id.to_owned(), ..ExternalIdentity::default() }, "urn:idp")
+        .subject
+}
+
 async fn assert_rejected(xml: &str, reason: &str) {
     let error = verify(xml).await.expect_err(reason);
     assert!(error.detail.contains(reason) && !error.is_provider_fault, "expected {reason:?}: {error:?}");
@@ -126,7 +134,7 @@ async fn assert_rejected(xml: &str, reason: &str) {
 #[tokio::test]
 async fn accepts_a_signature_on_the_response_the_assertion_or_both() {
     let expected = ExternalIdentity {
-        subject: "ana.lopez".to_owned(),
+        subject: subject_of("ana.lopez"),
         name: "ana.lopez".to_owned(),
         full_name: "Ana López".to_owned(),
         groups: vec!["R&D".to_owned(), "ops".to_owned()],
@@ -216,7 +224,7 @@ async fn transient_name_id_needs_a_name_attribute() {
     assert_rejected(&transient, r#"received: "uid", "displayName""#).await;
     for (xml, subject) in [(&transient, "ana"), (&sign_assertion(&unsigned()), "ana.lopez")] {
         let user = verify_with(xml, "uid", NOW).await.unwrap();
-        assert_eq!((user.subject.as_str(), user.name.as_str()), (subject, "ana"));
+        assert_eq!((user.subject, user.name.as_str()), (subject_of(subject), "ana"));
     }
     assert!(verify_with(&transient, "groups", NOW).await.unwrap_err().detail.contains("has 2 values"));
 }
@@ -263,4 +271,65 @@ async fn explains_unusable_metadata() {
     assert!(url.starts_with("https://idp.example/sso?a=1&b=2&SAMLRequest="), "{url}");
     let steps = client(&settings, &cache, NOW + 1).test().await;
     assert!(!steps[0].is_ok && steps[0].detail.contains("expired"), "{steps:?}");
+}
+
+#[tokio::test]
+async fn rejects_responses_whose_canonical_form_could_be_huge() {
+    let signed = sign_assertion(&unsigned());
+    let insert = |before: &str, text: &str| signed.replacen(before, &format!("{text}{before}"), 1);
+    let (long, quotes) = ("u".repeat(257), "\"".repeat(50));
+    for (xml, reason) in [
+        (insert("ID=\"_r\"", &format!("xmlns:a='{long}' ")), "more than 256 bytes"),
+        (insert("ID=\"_a\"", &format!("xmlns = '{long}' ")), "more than 256 bytes"),
+        (insert("ID=\"_a\"", &format!("xmlns:a='{quotes}' ")), "more than 256 bytes"),
+        (insert("</ds:Transforms>", &format!("<InclusiveNamespaces PrefixList='{long}'/>")), "prefix list"),
+        (insert("</ds:SignedInfo>", &"<ds:a/>".repeat(50)), "more than 50 elements"),
+        (insert("</saml:Assertion>", &"<a b='' c='' d=''/>".repeat(7_000)), "too many XML attributes"),
+        (insert("</saml:Assertion>", &format!("<a b='{long}'/>").repeat(21)), "too many XML attributes"),
+    ] {
+        assert_rejected(&xml, reason).await;
+    }
+    let long_index = unsigned().replace("AuthnInstant=", &format!("SessionIndex=\"{long}\" AuthnInstant="));
+    assert_eq!(verify(&sign_assertion(&long_index)).await.unwrap().name, "ana.lopez");
+}
+
+#[tokio::test]
+async fn rejects_times_at_the_end_of_the_calendar() {
+    let end = "9999-12-31T23:59:59Z";
+    for xml in [
+        unsigned().replace("2026-01-01T00:05:00Z", end),
+        unsigned().replace("AuthnInstant=", &format!("SessionNotOnOrAfter=\"{end}\" AuthnInstant=")),
+    ] {
+        assert_rejected(&sign_assertion(&xml), "not a plausible time").await;
+    }
+}
+
+#[tokio::test]
+async fn the_same_name_id_from_another_entity_is_another_subject() {
+    let metadata = metadata(&SIGNERS[..1]).replace("urn:idp", "urn:new");
+    let xml = sign_assertion(&unsigned().replace("urn:idp", "urn:new"));
+    let new = submit(&client(&[("metadata_xml", &metadata)], &Cache::default(), NOW), &xml).await.unwrap();
+    let old = verify(&sign_assertion(&unsigned())).await.unwrap();
+    assert!(new.name == old.name && new.subject != old.subject, "{new:?}");
+}
+
+#[test]
+fn an_abandoned_verification_holds_its_permit_until_it_ends() {
+    use futures_util::FutureExt;
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+    runtime.block_on(async {
+        // Occupies the only blocking thread, so that the verification cannot end yet.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let blocker = tokio::task::spawn_blocking(move || released.recv());
+        let (metadata, cache, permits) =
+            (metadata(&SIGNERS[..1]), Cache::default(), Arc::new(Semaphore::new(1)));
+        let client = client(&[("metadata_xml", &metadata)], &cache, NOW);
+        let response = Response::parse(&base64_encode(sign_assertion(&unsigned()).as_bytes())).unwrap();
+        let permit = permits.clone().try_acquire_owned().unwrap();
+        assert!(client.verify(&request(), response, permit).now_or_never().is_none());
+        assert_eq!(permits.available_permits(), 0);
+        release.send(()).unwrap();
+        blocker.await.unwrap().unwrap();
+        assert!(permits.acquire().await.is_ok());
+    });
 }

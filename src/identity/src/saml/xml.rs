@@ -25,3 +25,8 @@ pub(super) fn find_all<'a>(node: &'a Node, name: &str) -> Vec<&'a Node> {
     let own = (node.local_name == name).then_some(node);
     own.into_iter().chain(node.children.iter().flat_map(|child| find_all(child, name))).collect()
 }
+
+/// Returns `node` and all elements below it.
+pub(super) fn descendants(node: &Node) -> Vec<&Node> {
+    std::iter::once(node).chain(node.children.iter().flat_map(descendants)).collect()
+}

@@ -80,7 +80,7 @@ pub struct ProvisionUser<'a> {
     pub provider: &'a Provider,
     /// The provider's identifier for the user.
     pub subject: &'a str,
-    /// The name for a new user. It is stored in lower case.
+    /// The name for a new user. It is stored in lower case, with `_` for characters that are not allowed.
     pub name: &'a str,
     /// The display name.
     pub full_name: &'a str,
@@ -91,7 +91,7 @@ pub struct ProvisionUser<'a> {
 impl ProvisionUser<'_> {
     /// Creates the user, unless the name belongs to a local user or to another external one.
     async fn create(&self, c: &mut MySqlConnection, full_name: &str, now: i64) -> Result<String, TxAbort> {
-        let (name, provider) = (self.name.trim().to_lowercase(), &self.provider.name);
+        let (name, provider) = (crate::command::derive_user_name(self.name), &self.provider.name);
         crate::command::validate_user_name(&name)?;
         let name_conflict = || {
             StoreError::Conflict(format!(

@@ -7,6 +7,7 @@
 mod audit;
 mod encryption;
 mod gap;
+mod identity_providers;
 mod ingest;
 mod job_metrics;
 mod nodes;
@@ -112,6 +113,7 @@ impl SelfMonitoring {
         // A read error fails the report, because omitting these modules would resolve their alerts.
         sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
         audit::measure(&mut report, run.store.audit_job_state().await?.as_ref());
+        identity_providers::measure(&mut report, &run.store.provider_states().await?);
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;
 

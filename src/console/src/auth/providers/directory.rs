@@ -1,5 +1,6 @@
 //! Verifies the passwords of directory users.
 
+use super::recheck::RECHECK_FAILED;
 use super::{
     Provider, ProviderType, enabled, outbound, provision, record_refusal, record_state, report_failure,
 };
@@ -30,7 +31,8 @@ async fn sign_in(app: &App, row: &ProviderRow, name: &str, password: &str) -> Re
     let result = directory.sign_in(name, password, app.now()).await?;
     // An unknown name may have been rejected without asking a server, and a refusal ends before the search for groups.
     let has_recovered = matches!(result, SignIn::Accepted(_)) && !row.last_error.is_empty();
-    if directory.skipped_servers().is_some() || has_recovered {
+    if (directory.skipped_servers().is_some() || has_recovered) && !row.last_error.starts_with(RECHECK_FAILED)
+    {
         record_state(app, &row.provider, directory.skipped_servers()).await;
     }
     Ok(result)

@@ -17,6 +17,8 @@ const RECHECK_INTERVAL_S: i64 = 300;
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// If a directory finds none of at least this many users, its settings or permissions are assumed to be wrong.
 const SUSPICIOUS_LOSS: usize = 5;
+/// Begins the stored error of a failed re-check, which a successful sign-in does not clear.
+pub(super) const RECHECK_FAILED: &str = "users could not be re-checked";
 
 /// Re-checks each directory when it is due, until shutdown. One node claims each re-check.
 pub(crate) async fn recheck_directories(app: &App) {
@@ -51,31 +53,30 @@ async fn recheck_if_due(app: &App, row: &ProviderRow) {
             return tracing::warn!(provider = provider.name, why = error.message, "cannot start a re-check");
         }
     }
-    let result = tokio::time::timeout(RECHECK_TIMEOUT, Box::pin(recheck(app, provider))).await;
+    let result = tokio::time::timeout(RECHECK_TIMEOUT, Box::pin(recheck(app, row))).await;
     let result = result.unwrap_or_else(|_| Err("the directory is too slow".to_owned()));
     // After a change, the result says nothing about the provider, and another re-check is due.
     if matches!(super::find(app, &provider.name).await, Ok(current) if current.as_ref() != Some(provider)) {
         return;
     }
     if let Err(why) = result {
-        record_state(
-            app,
-            provider,
-            Some(&format!("users could not be re-checked, and keep their access: {why}")),
-        )
-        .await;
+        record_state(app, provider, Some(&format!("{RECHECK_FAILED}, and keep their access: {why}"))).await;
     }
 }
 
-async fn recheck(app: &App, provider: &Provider) -> Result<(), String> {
+async fn recheck(app: &App, row: &ProviderRow) -> Result<(), String> {
+    let provider = &row.provider;
     let store = app.db.store().map_err(|error| error.message)?;
     let users = store.provider_users(&provider.name).await.map_err(|error| error.to_string())?;
     if users.is_empty() {
+        if row.last_error.starts_with(RECHECK_FAILED) {
+            record_state(app, provider, None).await;
+        }
         return Ok(());
     }
     let (config, outbound) = directory::prepare(app, provider).await.map_err(|error| error.detail)?;
     let mut directory = Directory::new(&config, outbound.trust());
-    let (mut missing, mut has_found_any, mut user_error) = (Vec::new(), false, None);
+    let (mut missing, mut has_found_any, mut first_error) = (Vec::new(), false, None);
     for user in &users {
         let mappings = match directory.membership(&user.subject, app.now()).await {
             Ok(Membership::Active(groups)) => Ok(mappings::matching(provider, &groups)),
@@ -84,10 +85,16 @@ async fn recheck(app: &App, provider: &Provider) -> Result<(), String> {
                 missing.extend((!user.grants.is_empty()).then_some(user));
                 continue;
             }
-            Err(error) if error.is_provider_fault => return Err(error.detail),
-            Err(error) => {
-                user_error = Some(format!("{}: {}", user.name, error.detail));
+            Ok(Membership::GroupsUnknown(why)) => {
+                first_error.get_or_insert_with(|| format!("{}: {why}", user.name));
+                has_found_any = true;
                 continue;
+            }
+            // The users found missing so far count only if the settings are known to find somebody.
+            Err(error) if !has_found_any => return Err(error.detail),
+            Err(error) => {
+                first_error = Some(error.detail);
+                break;
             }
         };
         has_found_any = true;
@@ -103,7 +110,7 @@ async fn recheck(app: &App, provider: &Provider) -> Result<(), String> {
     for user in missing {
         update(app, provider, user, Err("the account was removed")).await.map_err(|error| error.message)?;
     }
-    user_error.map_or(Ok(()), Err)?;
+    first_error.or_else(|| directory.unreadable_state().map(str::to_owned)).map_or(Ok(()), Err)?;
     record_state(app, provider, directory.skipped_servers()).await;
     Ok(())
 }

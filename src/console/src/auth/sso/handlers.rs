@@ -258,8 +258,8 @@ fn unreadable_form(rejection: &FormRejection) -> IdentityError {
 }
 
 async fn accept_saml_response(request: &SsoRequest, form: &SamlForm) -> Result<Response, Failure> {
-    let Ok(Ok(permit)) = tokio::time::timeout(QUEUE_TIMEOUT, request.app.sso.saml_permits.acquire()).await
-    else {
+    let permit = request.app.sso.saml_permits.clone().acquire_owned();
+    let Ok(Ok(permit)) = tokio::time::timeout(QUEUE_TIMEOUT, permit).await else {
         return Err(
             ApiError::too_many_requests("this node is handling too many sign-ins", QUEUE_TIMEOUT).into()
         );
@@ -269,8 +269,8 @@ async fn accept_saml_response(request: &SsoRequest, form: &SamlForm) -> Result<R
         return Ok(restart(request, form.relay_state.as_deref())?);
     };
     let pending = request.pending_request(id)?;
-    let identity = saml_client(&request.app, &request.provider).await?.verify(&pending, response).await?;
-    drop(permit);
+    let identity =
+        saml_client(&request.app, &request.provider).await?.verify(&pending, response, permit).await?;
     request.complete(&pending, &identity).await
 }
 

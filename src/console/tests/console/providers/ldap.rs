@@ -189,3 +189,39 @@ async fn a_filter_that_hides_everybody_revokes_nothing() {
     wait_until("the loss is reported", is_reported).await;
     assert_eq!(roles(&world, "guest").await, ["viewer in all"]);
 }
+
+async fn wait_for_error(world: &World, text: &str) {
+    wait_until(text, async || first_provider(world).await["last_error"].to_string().contains(text)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_group_search_does_not_stop_the_recheck() {
+    let (world, slapd) = start().await;
+    for name in ["kim", "pat"] {
+        assert_eq!(signed_in_as(&world, name, PASSWORD).await.as_deref(), Some(name));
+    }
+    change(&world, json!({ "group_base_dn": "ou=gone,dc=elpis,dc=test" })).await;
+    wait_for_error(&world, "kim: the search for groups").await;
+    slapd.modify("dn: cn=pat,ou=people,dc=elpis,dc=test\nchangetype: delete\n");
+    make_recheck_due(&world);
+    wait_until("the removed user has no role", async || roles(&world, "pat").await.is_empty()).await;
+    assert_eq!(roles(&world, "kim").await, ["operator in Web", "viewer in all"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreadable_account_state_is_reported() {
+    let (world, slapd) = start().await;
+    slapd.modify(&format!("dn: {KIM}\nchangetype: modify\nadd: objectClass\nobjectClass: user\n"));
+    let settings = json!({
+        "active_directory": true, "user_attribute": "uid", "id_attribute": "entryUUID", "mappings": "* => viewer",
+    });
+    change(&world, settings).await;
+    let reason = "no readable userAccountControl";
+    let tested = ok(&world, "POST", "identity-providers/corp/test", json!({})).await;
+    assert!(tested["ok"] == false && tested.to_string().contains(reason), "{tested}");
+    assert_eq!(signed_in_as(&world, "kim", PASSWORD).await.as_deref(), Some("kim"));
+    make_recheck_due(&world);
+    wait_for_error(&world, reason).await;
+    assert_eq!(signed_in_as(&world, "kim", PASSWORD).await.as_deref(), Some("kim"));
+    assert_eq!(first_provider(&world).await["state"], "failing", "a sign-in does not clear the error");
+}

@@ -26,6 +26,7 @@ pub(super) struct MockState {
     /// The PKCE challenge and the ID token of each authorization code.
     pub(super) codes: HashMap<String, (String, String)>,
     pub(super) key_downloads: u32,
+    pub(super) refuses_userinfo: bool,
 }
 
 type Shared = Arc<Mutex<MockState>>;
@@ -57,7 +58,7 @@ impl MockProvider {
             .route("/huge/.well-known/openid-configuration", get(async || " ".repeat(2 << 20)))
             .route("/keys", get(keys))
             .route("/token", post(token))
-            .route("/userinfo", get(async || Json(json!({"sub": "id-1", "groups": ["ops"]}))))
+            .route("/userinfo", get(userinfo))
             .with_state(state.clone());
         let server = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         MockProvider { issuer, state, server }
@@ -85,6 +86,13 @@ async fn keys(State(state): State<Shared>) -> Json<Value> {
     let public_key = URL_SAFE_NO_PAD.encode(key_pair(state.key).public_key());
     let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": state.key.to_string(), "x": public_key});
     Json(json!({"keys": [{"kty": "unknown"}, key]}))
+}
+
+async fn userinfo(State(state): State<Shared>) -> Result<Json<Value>, StatusCode> {
+    if state.lock().unwrap().refuses_userinfo {
+        return Err(StatusCode::UNAUTHORIZED);
+    }
+    Ok(Json(json!({"sub": "id-1", "groups": ["ops"]})))
 }
 
 async fn token(

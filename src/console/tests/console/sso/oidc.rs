@@ -2,6 +2,10 @@
 
 use super::mock_provider::{CLIENT_SECRET, MockProvider, encode_token, signed_token};
 use super::{EXTERNAL_URL, assert_refused, save_provider, start, test_provider};
+use crate::downtimes::ok;
+use crate::second_factor::add_app;
+use crate::sign_in::api;
+use crate::support::console_process::wait_until;
 use crate::support::node::World;
 use crate::support::web::WebClient;
 use aws_lc_rs::hmac;
@@ -136,6 +140,32 @@ async fn invalid_id_tokens_open_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_skipped_provider_factor_cannot_be_replaced_by_adding_one() {
+    let setup = Setup::start().await;
+    let world = &setup.world;
+    let sign_in = async |method: &str| {
+        let mut web = WebClient::open(world).await;
+        let callback = setup.authorize(&mut web, "/", with(json!({"amr": [method]}))).await;
+        let response = web.get(&callback).await;
+        (web, response)
+    };
+    api(world, "PATCH", "/identity-providers/corp", json!({"trust_second_factor": true})).await;
+    let (mut earlier, _) = sign_in("pwd").await;
+    assert_eq!(earlier.get("/agents").await.status, 200);
+    api(world, "PATCH", "/roles/viewer", json!({"requires_second_factor": true})).await;
+    wait_until("the earlier session has ended", async || {
+        earlier.get("/account/factors/totp").await.header("location").starts_with("/sign-in")
+    })
+    .await;
+    assert_refused(world, &sign_in("pwd").await.1, "ana requires a second factor").await;
+
+    let (mut verified, _) = sign_in("mfa").await;
+    assert_eq!(verified.get("/agents").await.status, 200);
+    add_app(world, &mut verified).await;
+    assert!(sign_in("pwd").await.1.header("location").starts_with("/sign-in/verify"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_are_cached_until_the_provider_rotates_them() {
     let setup = Setup::start().await;
     setup.sign_in(valid).await;
@@ -166,4 +196,56 @@ async fn test_names_the_step_that_fails() {
     let response = WebClient::open(&setup.world).await.get("/sso/corp/start").await;
     assert_refused(&setup.world, &response, "larger than").await;
     assert!(response.text.contains("is unavailable") && !response.text.contains(&setup.provider.issuer));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_same_subject_from_another_issuer_does_not_get_the_account() {
+    let mut setup = Setup::start().await;
+    setup.sign_in(valid).await;
+    let _previous = std::mem::replace(&mut setup.provider, MockProvider::start().await);
+    let world = &setup.world;
+    let settings = json!({"issuer": setup.provider.issuer, "secret": CLIENT_SECRET});
+    ok(world, "PATCH", "identity-providers/corp", settings).await;
+    let mut web = WebClient::open(world).await;
+    let callback = setup.authorize(&mut web, "/", valid).await;
+    assert_refused(world, &web.get(&callback).await, "belongs to another account").await;
+    let callback = setup.authorize(&mut web, "/", with(json!({"preferred_username": "bo"}))).await;
+    assert_eq!(web.get(&callback).await.status, 303);
+    assert!(web.get("/api/v1/session").await.text.contains("\"bo\""));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn userinfo_can_be_skipped_and_claims_may_be_strings() {
+    let setup = Setup::start().await;
+    let world = &setup.world;
+    setup.sign_in(with(json!({"updated_at": "2026-01-01T00:00:00.000Z", "email_verified": "true"}))).await;
+    setup.provider.state.lock().unwrap().refuses_userinfo = true;
+    let mut web = WebClient::open(world).await;
+    let callback = setup.authorize(&mut web, "/", valid).await;
+    assert_refused(world, &web.get(&callback).await, "turn off use_userinfo").await;
+    ok(world, "PATCH", "identity-providers/corp", json!({"use_userinfo": false, "mappings": "* => viewer"}))
+        .await;
+    setup.sign_in(valid).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_fault_of_the_provider_marks_it_as_failing() {
+    let setup = Setup::start().await;
+    let world = &setup.world;
+    let store = world.db.store().await.unwrap();
+    let is_failing = async || store.provider_states().await.unwrap()[0].is_failing;
+    let mut web = WebClient::open(world).await;
+    let callback = setup.authorize(&mut web, "/", valid).await;
+    for (code, cause) in [("junk", "invalid_grant"), ("%00", "code is malformed")] {
+        assert_refused(world, &web.get(&callback.replace("code-0", code)).await, cause).await;
+    }
+    assert!(!is_failing().await);
+    setup.provider.state.lock().unwrap().requires_post = true;
+    assert_refused(world, &web.get(&callback).await, "invalid_client").await;
+    assert!(is_failing().await);
+    setup.provider.state.lock().unwrap().requires_post = false;
+    setup.sign_in(valid).await;
+    assert!(!is_failing().await);
+    ok(world, "PATCH", "identity-providers/corp", json!({"enabled": false})).await;
+    assert_eq!(store.provider_states().await.unwrap(), []);
 }
