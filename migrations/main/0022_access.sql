@@ -14,6 +14,7 @@ CREATE TABLE IF NOT EXISTS tuser_profile (
   role VARCHAR(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
   id_group INT UNSIGNED NOT NULL,
   from_provider TINYINT UNSIGNED NOT NULL DEFAULT 0,
+  registered BIGINT NOT NULL DEFAULT 0,
   PRIMARY KEY (id_user, role, id_group, from_provider),
   KEY id_group (id_group)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;

@@ -8,6 +8,7 @@ CREATE TABLE IF NOT EXISTS tapi_token (
   role_name VARCHAR(255) NOT NULL DEFAULT '',
   permissions TEXT NULL,
   group_ids TEXT NULL,
+  creator_grants MEDIUMTEXT NULL,
   created_by VARCHAR(150) NOT NULL DEFAULT '',
   created BIGINT NOT NULL,
   expires BIGINT NULL,

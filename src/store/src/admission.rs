@@ -37,7 +37,7 @@ pub(crate) const PRIVILEGES: TablePrivileges = &[
     ("tagent_log", ["I", "", "SD", "S"]),
     ("tagent_pending", ["SIUD", "", "SD", "SUD"]),
     ("tgroup_password_required", ["S", "", "", "SID"]),
-    ("treport_held", ["SID", "", "SD", "SD"]),
+    ("treport_held", ["SID", "", "SD", "SUD"]),
 ];
 
 /// A report that is stored until its agent is approved.

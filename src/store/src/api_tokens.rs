@@ -10,7 +10,7 @@ pub use commands::{CreateApiToken, RevokeApiToken};
 pub use usage::{ApiTokenUse, USE_INTERVAL_S};
 
 use crate::db_accounts::TablePrivileges;
-use elpis_access::{Access, Grant, GroupId, Permission};
+use elpis_access::{Access, Grant, GroupId, Permission, Scope};
 
 /// An API token, without its secret. Times are Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +51,25 @@ pub struct TokenLimit {
     pub permissions: Option<Vec<Permission>>,
     /// The groups, which include their subgroups; `None` = all groups.
     pub groups: Option<Vec<GroupId>>,
+    /// What its creator could grant: each permission with a group, or `None` for all groups. `None` = the creator is
+    /// the owner or an administrator.
+    pub creator_grants: Option<Vec<(Permission, Option<GroupId>)>>,
+}
+
+/// Returns each permission that `creator` can grant, with the topmost groups in which they can.
+fn grantable_by(creator: &Access, tree: &[(GroupId, GroupId)]) -> Vec<(Permission, Option<GroupId>)> {
+    let (managed, mut grants) = (creator.scope(Permission::ManageUsers), Vec::new());
+    for permission in Permission::GRANTABLE {
+        match creator.scope(permission).intersection(&managed) {
+            Scope::All => grants.push((permission, None)),
+            Scope::Groups(groups) => {
+                let topmost =
+                    tree.iter().filter(|(id, parent)| groups.contains(id) && !groups.contains(parent));
+                grants.extend(topmost.map(|(id, _)| (permission, Some(*id))));
+            }
+        }
+    }
+    grants
 }
 
 impl TokenLimit {
@@ -62,7 +81,12 @@ impl TokenLimit {
             None => vec![grant(None)],
             Some(groups) => groups.iter().copied().map(Some).map(grant).collect(),
         };
-        let access = owner.intersection(&Access::from_grants(&grants, tree));
+        let mut access = owner.intersection(&Access::from_grants(&grants, tree));
+        if let Some(grants) = &self.creator_grants {
+            let grants =
+                grants.iter().map(|&(permission, group)| Grant { permissions: vec![permission], group });
+            access = access.intersection(&Access::from_grants(&Vec::from_iter(grants), tree));
+        }
         access.without(|permission| permission == Permission::ChangeOwn)
     }
 }
@@ -91,7 +115,7 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_access::{Preset, Scope};
+    use elpis_access::Preset;
 
     const TREE: &[(GroupId, GroupId)] = &[(1, 0), (2, 1), (3, 0)];
 

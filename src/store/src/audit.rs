@@ -1,9 +1,12 @@
 //! The audit log. Its table was added in schema 4. During a rolling update, a newer version may run against a
 //! database without the table; changes are then recorded only in the process log.
 
+pub mod chain;
 pub(crate) mod erase;
+pub(crate) mod values;
 
 use crate::agent_info::is_schema_outdated;
+use crate::batch::TxAbort;
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::command::{AuditAction, AuditChange};
@@ -15,16 +18,18 @@ use elpis_monitor::setting::compat::current_name;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection};
 use sqlx::query::Query;
 
-/// Maximum size of an entry's detail, in bytes. A larger detail is omitted.
+/// Maximum size of an entry's detail, in bytes.
 const MAX_DETAIL_BYTES: usize = 4 << 20;
 /// Maximum number of rows that one query returns.
 const MAX_ROWS: u32 = 10_000;
 
-/// The conditions of an [`AuditFilter`]. Entries from the cluster's log have the user as `NAME (INTERFACE from ADDRESS)`.
+/// The conditions of an [`AuditFilter`]. Entries from the cluster's log have the user as `NAME (INTERFACE from ADDRESS)`,
+/// and those of an API token as `NAME (token TOKEN)`.
 macro_rules! matching {
     () => {
-        "FROM taudit WHERE id_audit<? AND (?='' OR id_user=? OR (means='cluster' AND SUBSTRING_INDEX(id_user, ' (', 1)=?)) \
-         AND (?='' OR operation=?) AND (?='' OR summary LIKE ? OR operation LIKE ?)"
+        "FROM taudit WHERE id_audit<? AND (?='' OR id_user=? OR (means IN ('cluster', 'api-token') AND SUBSTRING_INDEX(id_user, ' (', 1)=?)) \
+         AND (?='' OR operation=?) AND (?='' OR summary LIKE ? OR operation LIKE ?) \
+         AND utimestamp BETWEEN ? AND ? AND (?='' OR detail LIKE ? OR detail LIKE ?)"
     };
 }
 
@@ -94,6 +99,12 @@ pub struct AuditFilter {
     pub offset: u32,
     /// A substring of the operation or the summary; empty = any.
     pub search: String,
+    /// Only entries that affected the object with this name, or an object of the agent with this name; empty = any.
+    pub object: String,
+    /// Only entries at or after this time, in Unix seconds.
+    pub from: Option<i64>,
+    /// Only entries at or before this time, in Unix seconds.
+    pub to: Option<i64>,
 }
 
 impl AuditFilter {
@@ -102,7 +113,18 @@ impl AuditFilter {
         let like = contains_pattern(&self.search);
         let query = sqlx::query(sql).bind(self.before.unwrap_or(u64::MAX));
         let query = query.bind(&self.user).bind(&self.user).bind(&self.user);
-        query.bind(&self.operation).bind(&self.operation).bind(&self.search).bind(like.clone()).bind(like)
+        let query = query
+            .bind(&self.operation)
+            .bind(&self.operation)
+            .bind(&self.search)
+            .bind(like.clone())
+            .bind(like);
+        let query = query.bind(self.from.unwrap_or(i64::MIN)).bind(self.to.unwrap_or(i64::MAX));
+        // Quotes within a JSON string are escaped, so no value can imitate these members.
+        let member = |key: &str| {
+            contains_pattern(&format!("\"{key}\":{}", serde_json::Value::from(self.object.as_str())))
+        };
+        query.bind(&self.object).bind(member("name")).bind(member("of"))
     }
 }
 
@@ -155,9 +177,27 @@ pub(crate) async fn record(
     context: &AuditContext,
     affected: &[AuditChange],
     now: i64,
-) -> Result<Option<u64>, sqlx::Error> {
-    let detail = serde_json::to_string(affected).ok().filter(|detail| detail.len() <= MAX_DETAIL_BYTES);
-    write(c, w, context, (affected.len(), &summary(affected), &detail.unwrap_or_default()), false, now).await
+) -> Result<Option<u64>, TxAbort> {
+    let mut affected = affected.to_vec();
+    values::add_to_created(c, &mut affected).await?;
+    let (count, summary) = (affected.len(), summary(&affected));
+    let (detail, omission) = encode_detail(affected);
+    Ok(write(c, w, context, (count, &(summary + omission), &detail), false, now).await?)
+}
+
+/// Encodes the affected objects within the size limit. Also returns a remark for the summary if something is omitted.
+fn encode_detail(mut affected: Vec<AuditChange>) -> (String, &'static str) {
+    let encode = |affected: &[AuditChange]| {
+        serde_json::to_string(affected).ok().filter(|detail| detail.len() <= MAX_DETAIL_BYTES)
+    };
+    if let Some(detail) = encode(&affected) {
+        return (detail, "");
+    }
+    affected.iter_mut().for_each(|change| change.values.clear());
+    match encode(&affected) {
+        Some(detail) => (detail, " (too many to record the settings of each)"),
+        None => (String::new(), " (too many to record individually)"),
+    }
 }
 
 /// Returns whether a command with this idempotency key is already committed.
@@ -282,6 +322,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn oversized_detail_loses_the_settings_first_and_says_so() {
+        let large = "x".repeat(MAX_DETAIL_BYTES);
+        let added = |name: &str| AuditChange::new(AuditAction::Added, "module", 1, name);
+        let (detail, remark) =
+            encode_detail(vec![added("cpu").with_values(vec![("description".into(), large.clone())])]);
+        assert!(detail.contains("cpu") && remark.contains("settings"), "{remark}");
+        assert_eq!(encode_detail(vec![added(&large)]), (String::new(), " (too many to record individually)"));
+    }
+
+    #[test]
     fn summary_names_single_object_and_counts_multiple() {
         let change = |name: &str, before: &str, after: &str| (name.into(), before.into(), after.into());
         let one = AuditChange {
@@ -292,6 +342,7 @@ mod tests {
             action: AuditAction::Changed,
             changes: vec![change("critical", "none", "90.."), change("community", "", "")],
             overrides: Vec::new(),
+            values: Vec::new(),
             summary: String::new(),
         };
         assert_eq!(

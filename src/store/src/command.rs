@@ -50,6 +50,7 @@ mod agents;
 mod audit_stream;
 mod channels;
 mod checks;
+mod compound_scope;
 mod compounds;
 mod config;
 mod create_only;
@@ -110,8 +111,8 @@ pub(crate) use scope::{CommandScope, denied, name_unavailable};
 pub use settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral, split_node_names};
 pub use sync::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote, find_sync_remote};
 pub use undo::Undo;
-pub(crate) use users::validate_user_name;
 pub use users::{AddUser, DeleteUser, SetPassword, SetUserTimeZone};
+pub(crate) use users::{derive_user_name, validate_user_name};
 
 use crate::audit::{self, AuditContext};
 use crate::batch::{TxAbort, fenced};

@@ -205,6 +205,12 @@ mod tests {
         (19, "4e6a35645aee6ed486619f3d"),
         (20, "aadc394dd67e9999a27e3ad1"),
         (21, "5ecc63f767819fc5fba8382b"),
+        (22, "bef5db01efb0e38be6978e14"),
+        (23, "91d90dd94bdcc268a6b2168a"),
+        (24, "2e60c68c12d14e33a6943798"),
+        (25, "818c8958e6b81613237d1693"),
+        (26, "ff0780c54c4a7c90f7450ddb"),
+        (27, "a52b1622087be572fbdecbb0"),
     ];
 
     /// Like `RELEASED`, for the history database.

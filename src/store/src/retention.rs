@@ -97,6 +97,7 @@ impl Command for SetRetention {
             action: AuditAction::Changed,
             changes: changes.collect(),
             overrides: Vec::new(),
+            values: Vec::new(),
             summary: String::new(),
         };
         Ok(Applied { output: (), affected: vec![touched] })

@@ -4,14 +4,17 @@
 pub(crate) mod monitoring;
 pub(crate) mod sql;
 
+use crate::command::CommandScope;
 use crate::{
     Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, Command, CommandResult,
     CommitError, CompactionSettings, DatabaseDiagnostics, DeliverySettings, GeneralSettings, HistoryProgress,
     HistorySettings, JobRow, LinkedProblem, ModuleRow, PurgeCount, PurgeSelection, RestorePause, Retention,
     RunHistoryReport, SampleSizes, Secret, ServerRow, Store, StoreError, User, Writer,
 };
+use elpis_access::{Access, Permission};
 use jiff::tz::TimeZone;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 type Result<T, E = StoreError> = std::result::Result<T, E>;
 
@@ -26,6 +29,10 @@ pub struct ScopedStore {
     pub(crate) scope: Scope,
     /// The groups in which the caller holds the permission of the current operation.
     pub(crate) write_scope: Scope,
+    /// All of the caller's permissions; `None` = the caller is no user.
+    access: Option<Arc<Access>>,
+    /// The user whose API token the caller presented.
+    token_owner: Option<String>,
 }
 
 /// Declares reads that need access to all groups. They delegate to the method of the same name on `$target`, and fail
@@ -59,7 +66,19 @@ pub(crate) use ungrouped_reads;
 impl ScopedStore {
     /// Limits the reads of `store` to `scope`, and its commands to `write_scope`.
     pub fn new(store: Store, scope: Scope, write_scope: Scope) -> ScopedStore {
-        ScopedStore { store, scope, write_scope }
+        ScopedStore { store, scope, write_scope, access: None, token_owner: None }
+    }
+
+    /// Limits `store` to a user who has `access` and performs an operation that needs `permission`. `token_owner` is
+    /// the user's name if `access` is that of an API token.
+    pub fn for_user(
+        store: Store,
+        access: Arc<Access>,
+        permission: Permission,
+        token_owner: Option<String>,
+    ) -> ScopedStore {
+        let (scope, write_scope) = (access.scope(Permission::View), access.scope(permission));
+        ScopedStore { store, scope, write_scope, access: Some(access), token_owner }
     }
 
     ungrouped_reads! {
@@ -78,7 +97,7 @@ impl ScopedStore {
         command: &C,
         now: i64,
     ) -> Result<CommandResult<C::Output>, CommitError> {
-        self.command_scope(command)?.enter(self.store.execute(writer, context, command, now)).await
+        self.command_scope(command).await?.enter(self.store.execute(writer, context, command, now)).await
     }
 
     /// Returns what a command would change within the scope, without changing it.
@@ -91,13 +110,21 @@ impl ScopedStore {
         command: &C,
         now: i64,
     ) -> Result<Applied<C::Output>, CommitError> {
-        self.command_scope(command)?.enter(self.store.dry_run(writer, command, now)).await
+        self.command_scope(command).await?.enter(self.store.dry_run(writer, command, now)).await
     }
 
     /// Returns the scope in which a command runs, or fails if it needs all groups.
-    fn command_scope(&self, command: &impl Command) -> Result<crate::command::CommandScope, CommitError> {
-        let scope =
-            crate::command::CommandScope { view: self.scope.clone(), write: self.write_scope.clone() };
+    async fn command_scope(&self, command: &impl Command) -> Result<CommandScope, CommitError> {
+        // A token's limit must not conceal what its owner would gain by a move.
+        let user_access = match &self.token_owner {
+            Some(owner) => {
+                let owner =
+                    Box::pin(self.store.user_access(owner)).await.map_err(CommitError::NotCommitted)?;
+                Some(Arc::new(owner.access))
+            }
+            None => self.access.clone(),
+        };
+        let scope = CommandScope { view: self.scope.clone(), write: self.write_scope.clone(), user_access };
         scope.admit(&command.group_targets()).map_err(CommitError::NotCommitted)?;
         Ok(scope)
     }

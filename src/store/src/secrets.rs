@@ -91,7 +91,7 @@ pub(crate) async fn all_clear_texts(store: &crate::Store) -> Result<Vec<String>,
     Ok(texts)
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }

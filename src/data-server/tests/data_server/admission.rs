@@ -147,6 +147,24 @@ async fn held_reports_are_processed_once_and_in_order_after_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_held_report_with_a_group_password_is_encrypted() {
+    let mut fixture = Fixture::new().await;
+    fixture.set_policy("hold").await;
+    let (server, stop) = fixture.start();
+    fixture.send_with("new", "group_password='planted'", &value(7));
+    fixture.wait_until_drained().await;
+    assert_eq!(
+        fixture.column("SELECT CAST(LOCATE('planted', content) AS CHAR) FROM treport_held").await,
+        ["0"]
+    );
+    fixture.sql("UPDATE tagent_pending SET state=1").await;
+    fixture.wait_until_nothing_is_pending().await;
+    assert_eq!(fixture.column(VALUES).await, ["7"]);
+    stop.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rejection_outlasts_the_hold_policy() {
     let mut fixture = Fixture::new().await;
     fixture.set_policy("hold").await;

@@ -67,8 +67,9 @@ pub(crate) async fn manageable_users(
     candidates: &std::collections::HashSet<&str>,
 ) -> Result<std::collections::HashSet<String>, sqlx::Error> {
     let load::Directory { catalog, accounts } = load::Directory::read(c, load::ROLES).await?;
-    let is_manageable =
-        |account: &Account| candidates.contains(account.name.as_str()) && catalog.is_manageable(account, actor);
+    let is_manageable = |account: &Account| {
+        candidates.contains(account.name.as_str()) && catalog.is_manageable(account, actor)
+    };
     Ok(accounts.into_iter().filter(is_manageable).map(|account| account.name).collect())
 }
 

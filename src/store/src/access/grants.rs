@@ -192,9 +192,17 @@ pub(crate) async fn delete_for_user(
     Ok(catalog.describe(&account))
 }
 
-/// Removes the grants in a group that is being deleted. A user who has no other grant stays at `disabled=2`, and so has
-/// no access.
-pub(crate) async fn delete_for_group(c: &mut MySqlConnection, group: GroupId) -> Result<(), TxAbort> {
+/// Removes the grants in a group that is being deleted, and returns each as `USER: ROLE`. A user who has no other grant
+/// stays at `disabled=2`, and so has no access.
+pub(crate) async fn delete_for_group(
+    c: &mut MySqlConnection,
+    group: GroupId,
+) -> Result<Vec<String>, TxAbort> {
+    let mut revoked = Vec::new();
+    for account in load::accounts(c, None).await? {
+        let grants = account.grants.iter().filter(|grant| grant.group == Some(group));
+        revoked.extend(grants.map(|grant| format!("{}: {}", account.name, grant.role)));
+    }
     or_default_before_migration(sqlx::query(DELETE_GROUP_GRANTS).bind(group).execute(&mut *c).await)?;
-    Ok(())
+    Ok(revoked)
 }

@@ -9,12 +9,13 @@ use elpis_access::{Access, GroupId, Permission, Preset};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
 
+// An earlier version can delete a user and add one of the same name without deleting the grants.
 macro_rules! accounts {
     ($condition:literal) => {
         concat!(
             "SELECT u.id_user, u.fullname, u.is_admin, u.disabled, u.last_connect, u.provider, u.timezone, p.role, \
              p.id_group, p.from_provider FROM tuser u LEFT JOIN tuser_profile p ON p.id_user=u.id_user \
-             WHERE u.disabled<>1 ",
+             AND p.registered=u.registered WHERE u.disabled<>1 ",
             $condition
         )
     };

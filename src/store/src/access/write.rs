@@ -19,10 +19,12 @@ statements! {
     DELETE_GRANTS = "DELETE p FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (name VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
         STRAIGHT_JOIN tuser_profile p ON p.id_user=v.name";
-    INSERT_GRANTS = "INSERT INTO tuser_profile (id_user, role, id_group, from_provider) \
-        SELECT v.name, v.role, v.id_group, v.from_provider FROM JSON_TABLE(?, '$[*]' COLUMNS \
-        (name VARCHAR(150) CHARACTER SET utf8mb4 PATH '$[0]', role VARCHAR(64) CHARACTER SET utf8mb4 PATH '$[1]', \
-        id_group INT UNSIGNED PATH '$[2]', from_provider TINYINT UNSIGNED PATH '$[3]')) v";
+    INSERT_GRANTS = "INSERT INTO tuser_profile (id_user, role, id_group, from_provider, registered) \
+        SELECT v.name, v.role, v.id_group, v.from_provider, u.registered FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (name VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[0]', \
+        role VARCHAR(64) CHARACTER SET utf8mb4 PATH '$[1]', \
+        id_group INT UNSIGNED PATH '$[2]', from_provider TINYINT UNSIGNED PATH '$[3]')) v \
+        STRAIGHT_JOIN tuser u ON u.id_user=v.name";
     SET_LEGACY_FLAGS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS \
         (name VARCHAR(150) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[0]', \
         is_admin TINYINT UNSIGNED PATH '$[1]', disabled TINYINT UNSIGNED PATH '$[2]')) v \

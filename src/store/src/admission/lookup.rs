@@ -5,7 +5,7 @@ use crate::agent_info::is_schema_outdated;
 use crate::load::{KEYS_PER_QUERY, in_list_sql};
 use crate::pool::run;
 use crate::secrets::Codec;
-use crate::secrets::columns::GROUP_PASSWORD;
+use crate::secrets::columns::{GROUP_PASSWORD, HELD_REPORT, upload_row};
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
 use elpis_monitor::{GroupId, NewAgentPolicy};
@@ -261,7 +261,11 @@ async fn read_released(
     let rows: Vec<Row> =
         sqlx::query_as(HELD).bind(serde_json::json!(ids).to_string()).fetch_all(&mut *c).await?;
     let mut reports = Vec::with_capacity(rows.len());
-    for (id, agent, key, file_name, received_ms, content) in rows {
+    let mut codec = Codec::default();
+    for (id, agent, key, file_name, received_ms, stored) in rows {
+        // A report that cannot be decrypted is passed on as it is, and is then quarantined with an event.
+        let content =
+            codec.decrypt_bytes(c, &HELD_REPORT, upload_row(&agent), stored.clone()).await?.unwrap_or(stored);
         let key = key.as_slice().try_into().map_err(|error| sqlx::Error::Decode(Box::new(error)))?;
         reports.push((id, HeldReport { agent, key, file_name, received_ms, content }));
     }

@@ -1,11 +1,15 @@
 //! The part of a batch that holds and releases reports, and stores address changes, logs and inventory.
 
 use super::{HeldReport, MAX_ADDRESS_CHANGES, MAX_INVENTORY_SECTIONS};
+use crate::StoreError;
 use crate::agent_info::is_schema_outdated;
 use crate::bulk::{Binder, Bulk, truncate};
+use crate::secrets::Codec;
+use crate::secrets::columns::{HELD_REPORT, upload_row};
 use crate::statements::statements;
 use elpis_monitor::{AgentId, Shard};
 use sqlx::mysql::MySqlConnection;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum length of a log source and of the name of an inventory section, in characters.
@@ -188,15 +192,19 @@ impl AdmissionChanges {
             q.add(truncate(&details.agent_version, 255));
         };
         UPSERT_PENDING.run(c, &pending, |_| 6_000, bind_pending).await?;
-        let bind_held = |q: &mut Binder, report: &HeldReport| {
+        let (mut codec, mut held) = (Codec::default(), Vec::with_capacity(self.held.len()));
+        for report in &self.held {
+            held.push((report, stored_content(c, &mut codec, report).await?));
+        }
+        let bind_held = |q: &mut Binder, (report, content): &(&HeldReport, Cow<'_, [u8]>)| {
             q.add(report.agent.as_str());
             q.add(report.key.as_slice());
             q.add(truncate(&report.file_name, 255));
             q.add(report.received_ms);
             q.add(report.content.len() as u64);
-            q.add(report.content.as_slice());
+            q.add(&content[..]);
         };
-        INSERT_HELD.run(c, &self.held, |report| report.content.len() + 2_100, bind_held).await?;
+        INSERT_HELD.run(c, &held, |(_, content)| content.len() + 2_100, bind_held).await?;
         DELETE_HELD.run(c, &self.released, |_| 8, |q, id| q.add(*id)).await?;
         let admitted: Vec<_> = self.admitted.iter().collect();
         DELETE_PENDING.run(c, &admitted, |name| name.len(), |q, name| q.add(name.as_str())).await
@@ -229,6 +237,27 @@ impl AdmissionChanges {
         UPSERT_INVENTORY.run(c, &self.inventory, size, bind_section).await?;
         let agents = self.inventory.iter().map(|section| section.agent.0).collect();
         trim(c, TRIM_INVENTORY, agents, MAX_INVENTORY_SECTIONS).await
+    }
+}
+
+/// Returns a held report as it is stored: encrypted if it contains a group password. If the data key is unusable, it is
+/// stored in clear text and counted by `elpis secret status`, because failing the batch would stop other agents' data.
+async fn stored_content<'a>(
+    c: &mut MySqlConnection,
+    codec: &mut Codec,
+    report: &'a HeldReport,
+) -> Result<Cow<'a, [u8]>, sqlx::Error> {
+    const ATTRIBUTE: &[u8] = b"group_password";
+    if !report.content.windows(ATTRIBUTE.len()).any(|part| part == ATTRIBUTE) {
+        return Ok(Cow::Borrowed(&report.content));
+    }
+    match codec.encrypt_bytes(c, &HELD_REPORT, upload_row(&report.agent), &report.content).await {
+        Ok(stored) => Ok(Cow::Owned(stored)),
+        Err(StoreError::Sql(error)) => Err(error),
+        Err(error) => {
+            tracing::warn!(agent = report.agent, %error, "a held report is stored without encryption");
+            Ok(Cow::Borrowed(&report.content))
+        }
     }
 }
 

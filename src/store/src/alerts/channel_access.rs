@@ -46,6 +46,26 @@ impl NotificationChannel {
         successors.extend(all.iter().find(|one| one.id == self.fallback));
         successors
     }
+
+    /// Returns whether this channel, or one to which its notifications may pass, runs a command and has no owner in
+    /// `scope`.
+    pub(crate) fn reaches_command_outside(
+        &self,
+        scope: &Scope,
+        all: &[NotificationChannel],
+        now: i64,
+    ) -> bool {
+        let (mut pending, mut visited) = (vec![self], BTreeSet::new());
+        while let Some(channel) = pending.pop() {
+            if !scope.contains(channel.owner.id) && channel.runs_command() {
+                return true;
+            }
+            if visited.insert(channel.id) {
+                pending.extend(channel.successors(all, now));
+            }
+        }
+        false
+    }
 }
 
 /// Returns the IDs of the channels that somebody who edits alerts in `scope` may change. That excludes every channel that

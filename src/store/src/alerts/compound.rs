@@ -35,6 +35,8 @@ pub struct CompoundAlert {
     pub agent: String,
     /// ID of the agent that the alert belongs to.
     pub agent_id: AgentId,
+    /// The group of that agent.
+    pub agent_group: u32,
     /// The condition, in input syntax.
     pub when: String,
     /// The modules that the condition refers to. A deleted module appears as `deleted ID` in `when`.
@@ -54,7 +56,7 @@ pub(crate) async fn read_all(c: &mut MySqlConnection) -> Result<Vec<CompoundAler
     type Row = (String, u32, u32, String, String, u32, String, Option<u32>, String, u32, Option<u32>);
     let rows: Vec<Row> = sqlx::query_as(ALL_COMPOUNDS).fetch_all(&mut *c).await?;
     let compound = |rows: &[Row]| {
-        let (name, module, agent_id, agent, ..) = rows.first()?;
+        let (name, module, agent_id, agent, .., agent_group, _) = rows.first()?;
         let to_element = |(.., operation, id, module, element_agent_id, element_agent, _, _): &Row| {
             let module = if module.is_empty() { format!("deleted {id}") } else { module.clone() };
             let element_agent =
@@ -67,6 +69,7 @@ pub(crate) async fn read_all(c: &mut MySqlConnection) -> Result<Vec<CompoundAler
             module: ModuleId(*module),
             agent: agent.clone(),
             agent_id: AgentId(*agent_id),
+            agent_group: *agent_group,
             when: format_elements(&elements),
             elements: rows.iter().map(|row| ModuleId(row.5)).collect(),
             groups: rows.iter().flat_map(|row| [Some(row.9), row.10]).flatten().collect(),

@@ -1,6 +1,6 @@
 //! Commands that create and revoke API tokens.
 
-use super::{TokenActor, TokenLimit, read};
+use super::{TokenActor, TokenLimit, grantable_by, read};
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::bulk::truncate;
@@ -22,8 +22,8 @@ statements! {
     DELETE_ORPHANED_TOKENS = "DELETE FROM tapi_token WHERE id_user=? AND created<?";
     TOKEN_ID = "SELECT id FROM tapi_token WHERE token_hash=?";
     COUNT_TOKENS = "SELECT COUNT(*) FROM tapi_token WHERE id_user=?";
-    INSERT_TOKEN = "INSERT INTO tapi_token (token_hash, id_user, name, role_name, permissions, group_ids, created_by, \
-        created, expires) VALUES (?,?,?,?,?,?,?,?,?)";
+    INSERT_TOKEN = "INSERT INTO tapi_token (token_hash, id_user, name, role_name, permissions, group_ids, \
+        creator_grants, created_by, created, expires) VALUES (?,?,?,?,?,?,?,?,?,?)";
     DELETE_TOKEN = "DELETE FROM tapi_token WHERE id=?";
     DELETE_USER_TOKENS = "DELETE FROM tapi_token WHERE id_user=?";
 }
@@ -91,6 +91,10 @@ impl CreateApiToken {
         if !self.groups.is_empty() {
             limit.groups = Some(self.find_groups(c).await?);
         }
+        // The creator knows the secret, and must not profit from roles that the owner receives later.
+        if self.actor.user.as_ref() != Some(&self.user) && !self.actor.access.is_administrator() {
+            limit.creator_grants = Some(grantable_by(&self.actor.access, &read::group_tree(c).await?));
+        }
         Ok(limit)
     }
 
@@ -112,10 +116,13 @@ impl CreateApiToken {
             .map(|list| Vec::from_iter(list.iter().map(|one| one.name())).join(","));
         let groups =
             limit.groups.as_ref().map(|ids| Vec::from_iter(ids.iter().map(u32::to_string)).join(","));
+        let creator_grants = limit.creator_grants.as_ref().map(|grants| {
+            let texts = grants.iter().map(|(one, group)| format!("{}:{}", one.name(), group.unwrap_or(0)));
+            Vec::from_iter(texts).join(",")
+        });
         let query = sqlx::query(INSERT_TOKEN).bind(self.hash.as_slice()).bind(&self.user).bind(&self.name);
-        let query =
-            query.bind(&limit.role).bind(permissions).bind(groups).bind(truncate(&self.created_by, 150));
-        match query.bind(created).bind(self.expires).execute(c).await {
+        let query = query.bind(&limit.role).bind(permissions).bind(groups).bind(creator_grants);
+        match query.bind(truncate(&self.created_by, 150)).bind(created).bind(self.expires).execute(c).await {
             Err(error) if number(&error) == Some(DUPLICATE) => {
                 let text = format!("name: {} already has an API token named {}", self.user, self.name);
                 Err(StoreError::Conflict(text).into())

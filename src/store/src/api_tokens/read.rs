@@ -13,8 +13,9 @@ use std::collections::HashMap;
 macro_rules! select_tokens {
     ($condition:literal) => {
         concat!(
-            "SELECT t.id, t.id_user, t.name, t.role_name, t.permissions, t.group_ids, t.created_by, t.created, \
-             t.expires, t.last_used, t.last_address FROM tapi_token t JOIN tuser u ON u.id_user=t.id_user ",
+            "SELECT t.id, t.id_user, t.name, t.role_name, t.permissions, t.group_ids, t.creator_grants, \
+             t.created_by, t.created, t.expires, t.last_used, t.last_address FROM tapi_token t \
+             JOIN tuser u ON u.id_user=t.id_user ",
             // An earlier version can delete a user and add one of the same name without deleting the tokens.
             "WHERE u.disabled<>1 AND u.registered<=t.created ",
             $condition
@@ -34,10 +35,16 @@ pub(super) fn token(row: &MySqlRow) -> Result<ApiToken, sqlx::Error> {
     let mut r = Reader::new(row);
     let (id, user, name, role) = (r.take()?, r.take()?, r.take()?, r.take()?);
     let (permissions, groups): (Option<String>, Option<String>) = (r.take()?, r.take()?);
+    let creator_grants: Option<String> = r.take()?;
+    let parse_grant = |text: &str| {
+        let (permission, group) = text.split_once(':')?;
+        Some((Permission::from_name(permission)?, Some(group.parse::<GroupId>().ok()?).filter(|id| *id != 0)))
+    };
     let limit = TokenLimit {
         role,
         permissions: permissions.map(|list| list.split(',').filter_map(Permission::from_name).collect()),
         groups: groups.map(|list| list.split(',').filter_map(|id| id.parse().ok()).collect()),
+        creator_grants: creator_grants.map(|list| list.split(',').filter_map(parse_grant).collect()),
     };
     Ok(ApiToken {
         id,
@@ -57,15 +64,18 @@ pub(super) async fn groups(c: &mut MySqlConnection) -> Result<Vec<(GroupId, Grou
     sqlx::query_as(TOKEN_GROUPS).fetch_all(c).await
 }
 
+/// Returns the ID and the parent of every group.
+pub(super) async fn group_tree(c: &mut MySqlConnection) -> Result<Vec<(GroupId, GroupId)>, sqlx::Error> {
+    Ok(groups(c).await?.into_iter().map(|(id, parent, _)| (id, parent)).collect())
+}
+
 async fn find(c: &mut MySqlConnection, hash: &[u8; 32]) -> Result<Option<(ApiToken, Access)>, StoreError> {
     let row = sqlx::query(TOKEN_BY_HASH).bind(hash.as_slice()).fetch_optional(&mut *c).await;
     let Some(row) = or_default_before_migration(row)? else { return Ok(None) };
     let token = token(&row)?;
     let owner = crate::access::user_access(c, &token.user).await?.access;
-    let tree: Vec<_> = match token.limit.groups {
-        Some(_) => groups(c).await?.into_iter().map(|(id, parent, _)| (id, parent)).collect(),
-        None => Vec::new(),
-    };
+    let refers_to_groups = token.limit.groups.is_some() || token.limit.creator_grants.is_some();
+    let tree = if refers_to_groups { group_tree(c).await? } else { Vec::new() };
     let access = token.limit.apply(&owner, &tree);
     Ok(Some((token, access)))
 }

@@ -4,7 +4,7 @@ use super::checks::default_agent;
 use super::lookup::{self, ensure_no_cycle};
 use super::modules::AGENTS;
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, record_change};
-use super::{CommandScope, GroupTargets, agent_scope, denied};
+use super::{CommandScope, GroupTargets, agent_scope, compound_scope, denied};
 use crate::batch::{TxAbort, write};
 use crate::columns::{self, Reader};
 use crate::create::{LOCK, insert_agent};
@@ -22,7 +22,6 @@ const ADDRESS: &str = "address";
 const MAX_AGENTS: usize = 10_000;
 
 statements! {
-    GROUPS = "SELECT id_group, name FROM tgroup";
     PARENTS = "SELECT a.id_agent, a.name, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
     UPDATE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', al TEXT PATH '$.al', gr INT UNSIGNED PATH \
@@ -142,15 +141,15 @@ pub(super) async fn update_agents(
             StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into()
         );
     }
-    let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
-    let groups: HashMap<u32, String> = groups.into_iter().collect();
+    let all_groups = lookup::groups(c).await?;
+    let groups: HashMap<u32, String> = all_groups.iter().cloned().collect();
     let parents: Vec<(u32, String, u32)> = sqlx::query_as(PARENTS)
         .bind(json_ids(current.iter().map(|agent| agent.parent.0)))
         .fetch_all(&mut *c)
         .await?;
     let parents: HashMap<u32, (String, u32)> =
         parents.into_iter().map(|(id, name, group)| (id, (name, group))).collect();
-    let mut readdressed = Vec::new();
+    let (mut readdressed, mut moved) = (Vec::new(), Vec::new());
     let mut overrides = agent_overrides::load_by_ids(c, &ids).await?;
     let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
@@ -207,7 +206,10 @@ pub(super) async fn update_agents(
             continue;
         }
         if after.group != before.group {
-            after.agent.group = lookup::writable_group(c, &after.group).await?;
+            after.agent.group = lookup::find_group(&all_groups, &after.group)?;
+            scope.require_write(after.agent.group.0)?;
+            scope.require_no_gain(before.agent.group.0, after.agent.group.0)?;
+            moved.push(after.agent.id);
         }
         if after.agent.address != before.agent.address {
             readdressed.push(after.agent.id.0);
@@ -250,7 +252,12 @@ pub(super) async fn update_agents(
         let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
         // Must run before the update, because it reads the old values.
         sqlx::query(write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
+        let exposed = if moved.is_empty() { None } else { compound_scope::exposed_groups(c).await? };
         sqlx::query(UPDATE).bind(&json).execute(&mut *c).await?;
+        if !moved.is_empty() {
+            compound_scope::require_no_new_exposure(c, exposed).await?;
+            agent_scope::copy_groups_to_identities(c, &moved).await?;
+        }
         agent_overrides::write(c, &changed_overrides).await?;
         record_change(c, agents.iter()).await?;
     }

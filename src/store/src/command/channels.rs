@@ -205,10 +205,20 @@ pub(super) fn visible(all: &[NotificationChannel]) -> Vec<NotificationChannel> {
 }
 
 /// Fails unless the caller may send notifications through a channel.
-pub(super) fn require_usable(channel: &NotificationChannel) -> Result<(), StoreError> {
-    match channel.owner.id {
-        0 => Ok(()),
-        group => CommandScope::current().require_write(group),
+pub(super) fn require_usable(
+    channel: &NotificationChannel,
+    all: &[NotificationChannel],
+    now: i64,
+) -> Result<(), StoreError> {
+    let scope = CommandScope::current();
+    if channel.owner.id != 0 {
+        scope.require_write(channel.owner.id)?;
+    }
+    match channel.reaches_command_outside(&scope.write, all, now) {
+        true => {
+            Err(denied(&format!("channel {} can run a command that your groups do not own", channel.name)))
+        }
+        false => Ok(()),
     }
 }
 
@@ -363,7 +373,9 @@ impl Command for PutChannel {
                 return Err(StoreError::Invalid(text).into());
             }
         }
-        after.channel.successors(&channels, now).into_iter().try_for_each(require_usable)?;
+        for successor in after.channel.successors(&channels, now) {
+            require_usable(successor, &all_channels, now)?;
+        }
         if existing.is_some() && changed.is_empty() {
             return Ok(Applied { output: after.channel.id, affected: Vec::new() });
         }

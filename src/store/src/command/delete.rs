@@ -2,7 +2,7 @@
 //! expire with the retention period.
 
 use super::{Applied, AuditAction, AuditChange, Command, record_change};
-use super::{CommandScope, GroupTargets, agent_scope};
+use super::{CommandScope, GroupTargets, agent_scope, compound_scope};
 use crate::StoreError;
 use crate::audit::values;
 use crate::batch::{TxAbort, write};
@@ -78,6 +78,7 @@ impl Command for DeleteModule {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let module = self.0;
         let ExistingModule { agent, disabled, kind, name } = existing_module(c, module).await?;
+        compound_scope::require_modules(c, &[module]).await?;
         let status: Option<u8> =
             sqlx::query_scalar(MODULE_STATE).bind(module.0).fetch_optional(&mut *c).await?;
         if let Some(status) = status.and_then(Status::from_number) {
@@ -138,6 +139,7 @@ impl Command for DeleteAgent {
         forget_checks(c, &checks).await?;
         let schedule_ends: Vec<_> = checks.into_iter().map(|id| (ModuleId(id), now, 0)).collect();
         sqlx::query(MARK_MODULES_DELETED).bind(agent.0).execute(&mut *c).await?;
+        agent_scope::copy_groups_to_identities(c, &[agent]).await?;
         sqlx::query(DELETE_AGENT).bind(agent.0).execute(&mut *c).await?;
         schedule(c, &schedule_ends).await?;
         // The identity remains, so that the name stays protected. The purge job deletes logs and inventory.

@@ -225,7 +225,9 @@ impl Command for SetGroup {
         let old_parent = lock_group(c, id).await?.group.parent;
         let affected = update_group(c, id, &self.values).await?;
         if affected.iter().flat_map(|one| &one.changes).any(|(name, ..)| name == "parent") {
-            CommandScope::current().require_write(old_parent.0)?;
+            let scope = CommandScope::current();
+            scope.require_write(old_parent.0)?;
+            scope.require_no_gain(id.0, lock_group(c, id).await?.group.parent.0)?;
         }
         Ok(Applied { output: (), affected: affected.into_iter().collect() })
     }
@@ -299,7 +301,7 @@ impl Command for DeleteGroup {
         }
         let stored = lock_group(c, id).await?;
         CommandScope::current().require_write(stored.group.parent.0)?;
-        let values = crate::audit::values::of(GROUP_SETTINGS, &stored);
+        let mut values = crate::audit::values::of(GROUP_SETTINGS, &stored);
         let (agents, groups): (i64, i64) =
             sqlx::query_as(COUNT_MEMBERS).bind(id.0).bind(id.0).fetch_one(&mut *c).await?;
         if agents + groups > 0 {
@@ -318,7 +320,10 @@ impl Command for DeleteGroup {
             return Err(not_deleted(format!("it is used by {}", references.join(", "))));
         }
         or_default_before_migration(sqlx::query(WAIVE_PASSWORD).bind(id.0).execute(&mut *c).await)?;
-        crate::access::delete_for_group(c, id.0).await?;
+        let revoked = crate::access::delete_for_group(c, id.0).await?;
+        if !revoked.is_empty() {
+            values.push(("revoked_grants".to_owned(), revoked.join(", ")));
+        }
         sqlx::query(DELETE_GROUP).bind(id.0).execute(&mut *c).await?;
         Ok(Applied::single(
             (),

@@ -69,19 +69,24 @@ pub(super) async fn groups(c: &mut MySqlConnection) -> Result<Vec<(u32, String)>
 
 /// Resolves a group by name, ignoring case as agents' reports do.
 pub(crate) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId, TxAbort> {
-    let (mut groups, view) = (groups(c).await?, CommandScope::current().view);
-    groups.retain(|(id, _)| view.contains(*id));
-    let exact = groups.iter().find(|(_, one)| one == name);
-    let found = exact.or_else(|| groups.iter().find(|(_, one)| normalize_name(one) == normalize_name(name)));
+    Ok(find_group(&groups(c).await?, name)?)
+}
+
+/// Like [`group`], for the result of [`groups`].
+pub(super) fn find_group(groups: &[(u32, String)], name: &str) -> Result<GroupId, StoreError> {
+    let (view, normalized) = (CommandScope::current().view, normalize_name(name));
+    let visible = || groups.iter().filter(|(id, _)| view.contains(*id));
+    let exact = visible().find(|(_, one)| one == name);
+    let found = exact.or_else(|| visible().find(|(_, one)| normalize_name(one) == normalized));
     if let Some((id, _)) = found {
         return Ok(GroupId(*id));
     }
-    let names: Vec<&str> = groups.iter().take(50).map(|(_, name)| name.as_str()).collect();
+    let names: Vec<&str> = visible().take(50).map(|(_, name)| name.as_str()).collect();
     let text = format!(
         "group {name:?}; the existing groups are {}. Create a group with `elpis group add`",
         names.join(", ")
     );
-    Err(StoreError::NotFound(text).into())
+    Err(StoreError::NotFound(text))
 }
 
 /// Like [`group`], but the caller must be allowed to change the group's objects.

@@ -1,7 +1,7 @@
 //! The command that changes the settings of one module or of thousands at once.
 
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, lookup, record_change};
-use super::{CommandScope, GroupTargets};
+use super::{CommandScope, GroupTargets, compound_scope};
 use crate::batch::{TxAbort, write};
 use crate::bulk::Bulk;
 use crate::columns::{
@@ -133,6 +133,8 @@ impl LockedRows {
         let group = |module: &Module| agents.get(&module.agent).map_or(0, |agent| agent.group.0);
         modules.retain(|module| scope.view.contains(group(module)));
         modules.iter().try_for_each(|module| scope.require_write(group(module)))?;
+        let visible: Vec<ModuleId> = modules.iter().map(|module| module.id).collect();
+        compound_scope::require_modules(c, &visible).await?;
         decrypt_modules(c, modules.iter_mut().collect()).await?;
         let overrides = agent_overrides::load_by_ids(c, &agents_json).await?;
         Ok(LockedRows { agents, modules, states, overrides })

@@ -173,7 +173,7 @@ impl Command for AddOverride {
         let visible_channels = visible(&channels);
         require_editable(c, &channels, find_rotation(&visible_channels, &self.rotation)?.id, now).await?;
         let (rotation, channel) = self.validate(&visible_channels, now)?;
-        require_usable(channel)?;
+        require_usable(channel, &channels, now)?;
         match sqlx::query(DELETE_ENDED_OVERRIDES).bind(now).execute(&mut *c).await {
             Err(error) if is_schema_outdated(&error) => {
                 let text =

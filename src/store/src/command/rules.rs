@@ -2,7 +2,7 @@
 
 use super::lookup;
 use super::{Applied, AuditAction, AuditChange, Command, PutChannel, channels, delivery, json_ids};
-use super::{CommandScope, GroupTargets, name_unavailable};
+use super::{CommandScope, GroupTargets, denied, name_unavailable};
 use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
 use crate::limiting_group;
@@ -312,6 +312,25 @@ pub(super) async fn find_rule(
     })
 }
 
+/// Returns whether a command can receive the value of a rule's setting through a macro.
+fn is_command_input(setting: &str) -> bool {
+    setting.contains("field") || matches!(setting, "text" | "recovery_text" | "description")
+}
+
+/// Fails if the recipients can run a command that the caller's groups do not own.
+fn require_own_commands(
+    recipients: &[RuleChannel],
+    all: &[NotificationChannel],
+    now: i64,
+) -> Result<(), StoreError> {
+    let scope = CommandScope::current().write;
+    let mut notified = all.iter().filter(|channel| recipients.iter().any(|one| one.channel == channel.id));
+    match notified.any(|channel| channel.reaches_command_outside(&scope, all, now)) {
+        true => Err(denied("this rule passes its fields and texts to a command that your groups do not own")),
+        false => Ok(()),
+    }
+}
+
 async fn put_fields(c: &mut MySqlConnection, id: u32, rule: &Rule) -> Result<(), sqlx::Error> {
     sqlx::query(DELETE_FIELDS).bind(id).execute(&mut *c).await?;
     let mut query = sqlx::query(PUT_FIELDS).bind(id).bind(&rule.description);
@@ -343,7 +362,7 @@ impl Command for PutRule {
         }
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<u32>, TxAbort> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let name = self.name.trim();
         let (all_channels, caller) = (channels::lock_channels(c).await?, CommandScope::current());
         let channels = channels::visible(&all_channels);
@@ -371,7 +390,7 @@ impl Command for PutRule {
         for (channel, recipient) in &after.recipients {
             let channel = channels::find_channel(&channels, channel)?;
             if stored.iter().all(|one| one.channel != channel.id) {
-                channels::require_usable(channel)?;
+                channels::require_usable(channel, &all_channels, now)?;
             }
             recipients.push(RuleChannel { channel: channel.id, ..*recipient });
         }
@@ -379,6 +398,9 @@ impl Command for PutRule {
         let is_hidden =
             |id: u32| all_channels.iter().any(|one| one.id == id && !one.is_available_in(&caller.view));
         recipients.extend(stored.iter().filter(|one| is_hidden(one.channel)).copied());
+        if changed.iter().any(|one| is_command_input(one.name)) {
+            require_own_commands(&recipients, &all_channels, now)?;
+        }
         if existing.is_some() && changed.is_empty() {
             return Ok(Applied { output: after.rule.id, affected: Vec::new() });
         }

@@ -5,6 +5,8 @@
 //! the transaction reads anyway.
 
 use crate::{Scope, StoreError};
+use elpis_access::{Access, Permission};
+use std::sync::Arc;
 
 /// What a caller whose permission is limited to some groups needs in order to execute a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,12 +28,15 @@ tokio::task_local! {
 pub(crate) struct CommandScope {
     pub(crate) view: Scope,
     pub(crate) write: Scope,
+    /// All permissions of the user for whom the command runs; `None` = it runs for no user.
+    pub(crate) user_access: Option<Arc<Access>>,
 }
 
 impl CommandScope {
     /// Returns the scope of the running command. The commands of services are not limited.
     pub(crate) fn current() -> CommandScope {
-        CURRENT.try_with(Clone::clone).unwrap_or(CommandScope { view: Scope::All, write: Scope::All })
+        let unlimited = CommandScope { view: Scope::All, write: Scope::All, user_access: None };
+        CURRENT.try_with(Clone::clone).unwrap_or(unlimited)
     }
 
     /// Makes this the current scope while `work` runs.
@@ -50,6 +55,24 @@ impl CommandScope {
     /// Returns whether the caller may change only some groups.
     pub(crate) fn is_limited(&self) -> bool {
         !self.write.is_all()
+    }
+
+    /// Returns whether no group and no permission limits the caller.
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        !self.is_limited() && self.user_access.as_ref().is_none_or(|access| access.is_administrator())
+    }
+
+    /// Fails if moving an object between these groups would give the user a further permission over it.
+    pub(crate) fn require_no_gain(&self, from: u32, to: u32) -> Result<(), StoreError> {
+        let Some(access) = &self.user_access else { return Ok(()) };
+        let is_gained = |one: &Permission| access.has_in(*one, to) && !access.has_in(*one, from);
+        match Permission::GRANTABLE.into_iter().find(is_gained) {
+            None => Ok(()),
+            Some(gained) => Err(denied(&format!(
+                "this move would give you the permission {}, which you lack in the current group",
+                gained.name()
+            ))),
+        }
     }
 
     /// Fails unless the caller may change the objects of a group.

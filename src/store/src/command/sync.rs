@@ -113,7 +113,7 @@ pub static SYNC_SETTINGS: &[Setting<SyncRemote>] = &[
 ];
 
 /// Parses `HOST`, `HOST:PORT`, an IPv6 address or `[IPv6]:PORT`.
-fn parse_address(input: &str) -> Result<(String, Option<u16>), String> {
+pub(super) fn parse_address(input: &str) -> Result<(String, Option<u16>), String> {
     let text = parse_line(input, 255)?.to_ascii_lowercase();
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !text.ends_with(']') && text.parse::<IpAddr>().is_err() => (host, Some(port)),
@@ -130,7 +130,7 @@ fn parse_address(input: &str) -> Result<(String, Option<u16>), String> {
     }
 }
 
-fn normalize_pem(input: &str) -> Result<String, String> {
+pub(super) fn normalize_pem(input: &str) -> Result<String, String> {
     check_length(input.replace("\r\n", "\n").trim_start_matches('\u{feff}').trim(), 32_000)
 }
 
@@ -288,7 +288,8 @@ impl Command for DeleteSyncRemote {
         let rows = lock(c).await?;
         let remote = &find_sync_remote(&rows, &self.0)?.remote;
         sqlx::query(DELETE_REMOTE).bind(remote.id).execute(&mut *c).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, remote.id, &remote.name)))
+        let change = AuditChange::new(AuditAction::Deleted, KIND, remote.id, &remote.name);
+        Ok(Applied::single((), change.with_values(crate::audit::values::of(SYNC_SETTINGS, remote))))
     }
 }
 

@@ -22,12 +22,24 @@ statements! {
     END_SESSIONS = "DELETE FROM tsession WHERE id_user=? AND token<>?";
 }
 
+const MAX_NAME_CHARS: usize = 150;
+
+fn is_name_character(c: char) -> bool {
+    c.is_alphanumeric() || "._-@+".contains(c)
+}
+
+/// Converts a name from an identity provider to a user name: in lower case, with `_` for each character that is not
+/// allowed.
+pub(crate) fn derive_user_name(external: &str) -> String {
+    let replace = |c: char| if is_name_character(c) { c } else { '_' };
+    external.trim().to_lowercase().chars().map(replace).take(MAX_NAME_CHARS).collect()
+}
+
 /// Fails unless a new user may have this name.
 pub(crate) fn validate_user_name(name: &str) -> Result<(), StoreError> {
-    let is_allowed = |c: char| c.is_alphanumeric() || "._-@+".contains(c);
-    if name.is_empty() || name.chars().count() > 150 || !name.chars().all(is_allowed) {
+    if name.is_empty() || name.chars().count() > MAX_NAME_CHARS || !name.chars().all(is_name_character) {
         return Err(StoreError::Invalid(format!(
-            "{name:?} is not a valid user name: use 1 to 150 letters, digits and . _ - @ +"
+            "{name:?} is not a valid user name: use 1 to {MAX_NAME_CHARS} letters, digits and . _ - @ +"
         )));
     }
     Ok(())

@@ -10,12 +10,18 @@ pub(crate) type TablePrivileges = &'static [(&'static str, [&'static str; 4])];
 /// The privileges of all tables. Entities with their own module declare theirs beside their statements.
 const ALL_PRIVILEGES: &[TablePrivileges] = &[
     TABLE_PRIVILEGES,
+    crate::access::PRIVILEGES,
     crate::admission::PRIVILEGES,
     crate::agent_config::PRIVILEGES,
     crate::agent_files::PRIVILEGES,
+    crate::api_tokens::PRIVILEGES,
+    crate::audit::chain::PRIVILEGES,
     crate::credentials::PRIVILEGES,
     crate::enrollment::PRIVILEGES,
+    crate::identity_providers::PRIVILEGES,
     crate::secrets::PRIVILEGES,
+    crate::sign_in::PRIVILEGES,
+    crate::sso_requests::PRIVILEGES,
 ];
 
 const TABLE_PRIVILEGES: TablePrivileges = &[

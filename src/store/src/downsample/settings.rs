@@ -157,6 +157,7 @@ impl Command for SetCompaction {
             action: AuditAction::Changed,
             changes,
             overrides: Vec::new(),
+            values: Vec::new(),
             summary: String::new(),
         };
         Ok(Applied { output: (), affected: vec![touched] })

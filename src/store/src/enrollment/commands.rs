@@ -7,6 +7,7 @@ use crate::agent_config::identity_changed;
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::truncate;
 use crate::command::{CommandScope, GroupTargets, agent_scope};
+use crate::error::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer};
 use elpis_agent_protocol::messages::AgentInfo;
@@ -19,6 +20,9 @@ const KIND: &str = "agent identity";
 
 statements! {
     AGENT_GROUP = "SELECT id_group FROM tagent WHERE name=?";
+    /// Finds a pending name that a group-limited token may not take, because it was not approved for the token's group.
+    RESERVED_NAME = "SELECT 1 FROM tagent_pending p JOIN tenrollment_token t ON t.group_limited=1 \
+        WHERE p.name=? AND t.id=? AND NOT (p.state=1 AND p.id_group=t.id_group)";
     REMOVE = "DELETE FROM tagent_identity WHERE agent_name=?";
     INSERT = "INSERT INTO tagent_identity (agent_name, public_key, encryption_key, id_group, id_token, enrolled_at, \
         certificate_expires, version, platform, last_check_in) VALUES (?,?,?,?,?,?,?,?,?,?)";
@@ -49,6 +53,8 @@ struct Existing {
     with_name: Option<Identity>,
     with_key: Option<Identity>,
     agent_group: Option<GroupId>,
+    /// Whether the name belongs to a pending agent that the token may not take.
+    is_reserved: bool,
 }
 
 /// Returns why a token may not enroll this name, if it may not.
@@ -70,6 +76,12 @@ fn conflict(token: &Token, name: &str, existing: &Existing) -> Option<String> {
         return Some(
             "this key has been revoked or belongs to another agent name; enroll with a new key".to_owned(),
         );
+    }
+    if existing.is_reserved && existing.agent_group.is_none() {
+        return Some(format!(
+            "the name {name:?} is not available to this token; set another name with --name, or ask an administrator \
+             to approve the agent for this token's group"
+        ));
     }
     let group = existing.agent_group.or(existing.with_name.as_ref().map(|identity| identity.group));
     group.is_some_and(|group| group != token.group).then(|| {
@@ -116,7 +128,10 @@ impl Command for EnrollAgent {
         let group: Option<u32> =
             sqlx::query_scalar(AGENT_GROUP).bind(&self.name).fetch_optional(&mut *c).await?;
         let with_name = read_identity(c, &self.name).await?;
-        let existing = Existing { with_name, with_key, agent_group: group.map(GroupId) };
+        let reserved =
+            sqlx::query(RESERVED_NAME).bind(&self.name).bind(token.id).fetch_optional(&mut *c).await;
+        let is_reserved = or_default_before_migration(reserved)?.is_some();
+        let existing = Existing { with_name, with_key, agent_group: group.map(GroupId), is_reserved };
         if let Some(text) = conflict(&token, &self.name, &existing) {
             return Err(StoreError::Conflict(text).into());
         }

@@ -36,6 +36,7 @@ statements! {
     GROUPS = "SELECT id_group, name FROM tgroup ORDER BY name";
     INSERT = "INSERT INTO tenrollment_token (token_hash, description, id_group, name_pattern, max_uses, created_by, \
         created_at, expires_at) VALUES (?,?,?,?,?,?,?,?)";
+    MARK_GROUP_LIMITED = "UPDATE tenrollment_token SET group_limited=1 WHERE id=?";
     COUNT_USE = "UPDATE tenrollment_token SET uses=uses+1 WHERE id=?";
     REVOKE = "UPDATE tenrollment_token SET revoked=1 WHERE id=?";
     PURGE = "DELETE FROM tenrollment_token WHERE expires_at<? OR id=?";
@@ -236,6 +237,9 @@ impl Command for CreateToken {
         let query = query.bind(&token.name_pattern).bind(token.max_uses).bind(&token.created_by);
         let inserted = query.bind(now).bind(token.expires_at).execute(&mut *c).await?;
         token.id = u32::try_from(inserted.last_insert_id()).unwrap_or(0);
+        if CommandScope::current().is_limited() {
+            sqlx::query(MARK_GROUP_LIMITED).bind(token.id).execute(&mut *c).await?;
+        }
         let names = if token.name_pattern.is_empty() { "*" } else { &token.name_pattern };
         let scope = format!(
             "group {group_name}, names {names}, uses {}, valid for {} s",

@@ -322,6 +322,7 @@ impl Command for RequestPurge {
             action: AuditAction::Deleted,
             changes: kinds.collect(),
             overrides: Vec::new(),
+            values: Vec::new(),
             summary: String::new(),
         };
         Ok(Applied { output: (), affected: vec![touched] })

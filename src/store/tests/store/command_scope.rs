@@ -1,12 +1,18 @@
 //! Tests of commands and alerting reads for a caller who may change the group Own, view Seen, and not see Secret.
 
+use elpis_access::{Access, Grant, Permission, Preset};
+use elpis_agent_protocol::{EncryptionKey, PublicKey, SigningKey};
 use elpis_monitor::*;
+use elpis_store::access::{ChangeGrants, GrantChange, NamedGrant};
 use elpis_store::agent_config::{EnableAgentConfig, SaveAgentConfig};
+use elpis_store::api_tokens::{CreateApiToken, TokenActor};
 use elpis_store::credentials::{DeleteCredential, SaveCredential, SaveMode};
+use elpis_store::enrollment::{Authority, CreateToken, EnrollAgent};
 use elpis_store::enrollment::{DeleteIdentity, IdentityFilter, RevokeIdentity, RevokeToken};
 use elpis_store::testdb::TestDb;
 use elpis_store::*;
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const NOW: i64 = 1_795_000_000;
@@ -69,6 +75,36 @@ fn set_agent(agent: AgentId, list: &[(&str, &str)]) -> SetAgents {
 
 fn set_module(module: ModuleId, list: &[(&str, &str)]) -> SetModules {
     SetModules(vec![SettingsUpdate::new(module, values(list))])
+}
+
+/// Returns the command that creates the enrollment token `secret`.
+fn enrollment_token(secret: &str, group: &str) -> CreateToken {
+    CreateToken {
+        secret: Secret::new(secret.to_owned()),
+        description: String::new(),
+        group: group.into(),
+        name_pattern: String::new(),
+        max_uses: 9,
+        lifetime_s: 600,
+        created_by: "kim".into(),
+        new_authority: Authority {
+            endpoint_bundle: Secret::new("bundle".to_owned()),
+            pin: "pin".into(),
+            signing_key: Arc::new(SigningKey::generate().unwrap()),
+            ca_certificate: "certificate".into(),
+        },
+    }
+}
+
+fn enrollment(token: &str, name: &str, key: u8) -> EnrollAgent {
+    EnrollAgent {
+        token: Secret::new(token.to_owned()),
+        name: name.into(),
+        public_key: PublicKey([key; 32]),
+        encryption_key: EncryptionKey([key; 32]),
+        info: elpis_agent_protocol::messages::AgentInfo::default(),
+        certificate_expires: NOW,
+    }
 }
 
 fn context() -> AuditContext {
@@ -151,6 +187,39 @@ impl Fixture {
         assert_no_secret(&error(ABSENT).await);
         assert!(error(self.seen).await.starts_with("Forbidden"), "{}", C::DESCRIPTION);
         self.run(&command(self.own)).await.unwrap_or_else(|error| panic!("{}: {error}", C::DESCRIPTION));
+    }
+
+    /// Makes the caller a user with `access`, or a token of `token_owner`, who edits checks.
+    fn act_as(&mut self, access: Access, token_owner: Option<&str>) {
+        let (store, owner) = (self.store.clone(), token_owner.map(str::to_owned));
+        self.scoped = ScopedStore::for_user(store, Arc::new(access), Permission::EditChecks, owner);
+    }
+
+    /// Returns the access of somebody who has these permissions in these groups.
+    fn access(&self, grants: &[(&[Permission], Option<Tenant>)]) -> Access {
+        let grants = grants.iter().map(|(permissions, tenant)| Grant {
+            permissions: permissions.to_vec(),
+            group: tenant.map(|tenant| tenant.group),
+        });
+        Access::from_grants(
+            &Vec::from_iter(grants),
+            &[self.own, self.seen, self.secret].map(|t| (t.group, 0)),
+        )
+    }
+
+    async fn add_user(&self, name: &str, grants: &[(&str, Option<&str>)]) {
+        let grant = |(role, group): &(&str, Option<&str>)| NamedGrant {
+            role: (*role).to_owned(),
+            group: group.map(str::to_owned),
+        };
+        self.admin(&AddUser {
+            actor: Access::of_preset(Preset::Administrator),
+            name: name.into(),
+            full_name: String::new(),
+            password: Secret::new("hash".to_owned()),
+            grants: grants.iter().map(grant).collect(),
+        })
+        .await;
     }
 
     async fn value(&self, sql: &str) -> String {
@@ -533,4 +602,217 @@ async fn enrollment_and_remote_configurations_follow_their_group() {
     f.assert_scoped(|t| RevokeToken(id(t))).await;
     f.assert_scoped(|t| RevokeIdentity(t.name.into())).await;
     f.assert_scoped(|t| DeleteIdentity(t.name.into())).await;
+}
+
+#[tokio::test]
+async fn a_move_gains_no_permission() {
+    let mut f = Fixture::new().await;
+    let (editor, administrator) = (&[Permission::EditChecks][..], Preset::Administrator.permissions());
+    let move_to = |agent, group: &str| set_agent(agent, &[("group", group)]);
+    f.admin(&enrollment_token("first", "seen")).await;
+    f.admin(&enrollment("first", "enrolled", 1)).await.unwrap();
+    let sub = f.admin(&AddGroup { name: "sub".into(), values: values(&[("parent", "seen")]) }).await.0;
+    for source in [Some(f.seen), None] {
+        f.act_as(f.access(&[(editor, source), (administrator, Some(f.own))]), None);
+        assert_forbidden(f.run(&move_to(f.seen.agent, "own")).await);
+        let add = |name: &str| AddAgent { name: name.into(), values: values(&[("group", "own")]) };
+        assert_forbidden(f.run(&add("enrolled")).await);
+        f.run(&DeleteAgent(f.run(&add("new")).await.unwrap().0)).await.unwrap();
+    }
+    let reparent = |parent: &str| SetGroup { group: "sub".into(), values: values(&[("parent", parent)]) };
+    assert_forbidden(f.run(&reparent("own")).await);
+    f.run(&reparent("secret")).await.unwrap();
+    let parent = f.value(&format!("SELECT parent FROM tgroup WHERE id_group={sub}")).await;
+    assert_eq!(parent, f.secret.group.to_string());
+    let moved = f.scoped.execute(&f.writer, &context(), &move_to(f.own.agent, "seen"), NOW).await.unwrap();
+    assert_forbidden(f.run(&Undo(moved.audit_id.unwrap())).await);
+
+    // A token that can only edit checks, whose owner has more in Own than in Seen.
+    f.add_user("kim", &[("viewer", Some("seen")), ("administrator", Some("own"))]).await;
+    f.act_as(f.access(&[(editor, None)]), Some("kim"));
+    assert_forbidden(f.run(&move_to(f.seen.agent, "own")).await);
+    f.act_as(f.access(&[(editor, None)]), None);
+    f.run(&move_to(f.seen.agent, "own")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_bulk_move_reads_the_groups_once() {
+    let f = Fixture::new().await;
+    let insert = "INSERT INTO tagent (name, alias, id_group) SELECT CONCAT('bulk-', seq), 'bulk', 10 FROM seq_1_to_200";
+    f.db.execute(insert).await.unwrap();
+    let ids = f.db.rows("SELECT id_agent FROM tagent WHERE alias='bulk'").await.unwrap();
+    let update = |id: &String| SettingsUpdate::new(AgentId(id.parse().unwrap()), values(&[("group", "OWN")]));
+    let selects = async || -> u32 {
+        let sql =
+            "SELECT variable_value FROM information_schema.global_status WHERE variable_name='COM_SELECT'";
+        f.value(sql).await.parse().unwrap()
+    };
+    let before = selects().await;
+    f.admin(&SetAgents(ids.iter().map(update).collect())).await;
+    let count = selects().await - before;
+    assert!(count < 50, "{count} queries");
+    assert_eq!(f.value(&format!("SELECT COUNT(*) FROM tagent WHERE id_group={}", f.own.group)).await, "201");
+}
+
+#[tokio::test]
+async fn an_identity_follows_its_agent_to_another_group() {
+    let f = Fixture::new().await;
+    f.admin(&enrollment_token("first", "own")).await;
+    f.admin(&enrollment("first", "own", 1)).await.unwrap();
+    let group = async || f.store.identity("own").await.unwrap().unwrap().group.0;
+    f.admin(&set_agent(f.own.agent, &[("group", "seen")])).await;
+    assert_eq!(group().await, f.seen.group);
+    // An earlier version moves only the agent.
+    f.db.execute(&format!("UPDATE tagent SET id_group={} WHERE name='own'", f.secret.group)).await.unwrap();
+    f.admin(&DeleteAgent(f.own.agent)).await;
+    assert_eq!(group().await, f.secret.group);
+}
+
+#[tokio::test]
+async fn a_groups_enrollment_token_cannot_take_a_pending_name() {
+    let f = Fixture::new().await;
+    f.assert_scoped(|t| enrollment_token("limited", t.name)).await;
+    assert_eq!(f.run(&enrollment_token("implicit", "")).await.unwrap().0.group.0, f.own.group);
+    f.admin(&enrollment_token("unlimited", "own")).await;
+    let pending = format!(
+        "INSERT INTO tagent_pending (name, state, id_group, shard, first_seen, last_seen) VALUES ('waiting', 0, 0, 0, 1, 1), \
+         ('rejected', 2, 0, 0, 1, 1), ('theirs', 1, {}, 0, 1, 1), ('ours', 1, {}, 0, 1, 1)",
+        f.secret.group, f.own.group
+    );
+    f.db.execute(&pending).await.unwrap();
+    for name in ["waiting", "rejected", "theirs"] {
+        let refused = f.store.run_command(&f.writer, &enrollment("limited", name, 1), NOW).await.unwrap_err();
+        assert!(refused.to_string().contains("not available"), "{name}: {refused}");
+    }
+    for (token, name, key) in [("limited", "ours", 1), ("limited", "new", 2), ("unlimited", "waiting", 3)] {
+        assert_eq!(f.admin(&enrollment(token, name, key)).await.unwrap().name, name);
+    }
+}
+
+#[tokio::test]
+async fn a_downtime_is_extended_only_in_the_scope() {
+    let f = Fixture::new().await;
+    for tenant in [f.own, f.seen, f.secret] {
+        f.admin(&AddDowntime { reason: tenant.name.into(), ..downtime(tenant.name) }).await;
+    }
+    let id = f.ids("SELECT id FROM tplanned_downtime WHERE name='NAME'").await;
+    f.assert_scoped(|t| ExtendDowntime { id: id(t), end: NOW + 600, by_s: 60 }).await;
+    let extended = format!("SELECT name FROM tplanned_downtime WHERE date_to={}", NOW + 660);
+    assert_eq!(f.value(&extended).await, "own");
+}
+
+#[tokio::test]
+async fn a_groups_rule_runs_only_the_commands_that_the_group_owns() {
+    let f = Fixture::new().await;
+    f.admin(&channel("restart", &[("to", "command: restart")])).await;
+    f.admin(&channel("relay", &[("to", "a@site.example"), ("otherwise", "restart")])).await;
+    f.admin(&channel("duty", &[("to", "daily: relay")])).await;
+    for name in ["restart", "relay", "duty"] {
+        assert_forbidden(f.run(&rule("own", &[("tell", name)])).await);
+        assert_forbidden(f.run(&channel("own", &[("otherwise", name)])).await);
+    }
+    assert_forbidden(f.run(&channel("team", &[("to", "daily: restart")])).await);
+    f.run(&channel("team", &[("to", "daily: own")])).await.unwrap();
+    let (rotation, substitute) = ("team".to_owned(), "restart".to_owned());
+    let cover =
+        AddOverride { rotation, channel: substitute, start: NOW, end: NOW + 60, ..AddOverride::default() };
+    assert_forbidden(f.run(&cover).await);
+
+    f.admin(&channel("hidden", &[("to", "command: restart"), ("group", "secret")])).await;
+    for recipients in ["own, duty", "own, hidden"] {
+        f.admin(&rule("own", &[("tell", recipients), ("when", "critical")])).await;
+        for setting in ["field1", "recovery_field3", "text", "description"] {
+            assert_forbidden(f.run(&rule("own", &[(setting, "db-1")])).await);
+        }
+        f.run(&rule("own", &[("when", "warning")])).await.unwrap();
+    }
+    f.admin(&channel("restart", &[("group", "own")])).await;
+    f.run(&rule("new", &[("tell", "restart"), ("field1", "web-1")])).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_compound_alerts_module_and_agents_stay_in_its_scope() {
+    let mut f = Fixture::new().await;
+    let compound = |name: &str, other: &str| PutCompound {
+        name: name.into(),
+        values: values(&[("agent", "own"), ("when", &format!("port or port on {other}"))]),
+    };
+    for (name, other) in [("a", "seen"), ("b", "secret")] {
+        let module = f.admin(&compound(name, other)).await;
+        assert_forbidden(f.run(&set_module(module, &[("disabled", "yes")])).await);
+        assert_forbidden(f.run(&DeleteModule(module)).await);
+        assert_no_secret(&(f.scoped.module(module).await.unwrap(), f.scoped.compounds().await.unwrap()));
+        f.admin(&DeleteModule(module)).await;
+    }
+    let second = f.run(&AddChecks(&[check("second", "port", "")])).await.unwrap()[0].0.agent;
+    let module = f.run(&compound("c", "second")).await.unwrap();
+    f.run(&set_module(module, &[("description", "new")])).await.unwrap();
+
+    let sub = f.run(&AddGroup { name: "sub".into(), values: values(&[]) }).await.unwrap().0;
+    f.limit(&[f.own.group, f.seen.group, sub]);
+    let move_to = |agents: &[AgentId], group: &str| {
+        SetAgents(agents.iter().map(|id| SettingsUpdate::new(*id, values(&[("group", group)]))).collect())
+    };
+    assert_forbidden(f.run(&move_to(&[second], "seen")).await);
+    assert_forbidden(f.run(&move_to(&[f.own.agent], "seen")).await);
+    f.run(&move_to(&[second], "sub")).await.unwrap();
+    f.run(&move_to(&[f.own.agent, second], "seen")).await.unwrap();
+    f.run(&DeleteModule(module)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_token_for_another_user_stays_within_what_its_creator_could_grant() {
+    let f = Fixture::new().await;
+    let administrator = Access::of_preset(Preset::Administrator);
+    let lead = [Permission::ManageUsers, Permission::Acknowledge];
+    let lead = f.access(&[(&lead[..], Some(f.own)), (Preset::Operator.permissions(), None)]);
+    f.add_user("sasha", &[("viewer", Some("own"))]).await;
+    let own_access = f.store.user_access("sasha").await.unwrap().access;
+    for (key, user, access) in
+        [(1, "lead", lead), (2, "admin", administrator.clone()), (3, "sasha", own_access)]
+    {
+        f.admin(&CreateApiToken {
+            actor: TokenActor { user: Some(user.into()), access },
+            created_by: user.into(),
+            hash: [key; 32],
+            user: "sasha".into(),
+            name: user.into(),
+            role: String::new(),
+            groups: Vec::new(),
+            expires: None,
+        })
+        .await;
+    }
+    let change = GrantChange::Grant(NamedGrant::global(Preset::Administrator));
+    f.admin(&ChangeGrants { actor: administrator, user: "sasha".into(), change }).await;
+    let sub = f.admin(&AddGroup { name: "sub".into(), values: values(&[("parent", "own")]) }).await.0;
+    let access = async |key: u8| f.store.api_token(&[key; 32]).await.unwrap().unwrap().1;
+    let limited = access(1).await;
+    for permission in [Permission::View, Permission::Acknowledge] {
+        assert_eq!(limited.scope(permission), Scope::of([f.own.group, sub]));
+    }
+    assert!(!limited.has(Permission::EditChecks) && !limited.has(Permission::ViewSystem));
+    assert!(access(2).await.is_administrator() && access(3).await.is_administrator());
+}
+
+#[tokio::test]
+async fn grants_end_when_an_earlier_version_replaces_the_user() {
+    let f = Fixture::new().await;
+    f.add_user("kim", &[("viewer", None), ("administrator", Some("own"))]).await;
+    assert!(f.store.user_access("kim").await.unwrap().access.has_in(Permission::EditChecks, f.own.group));
+    // An earlier version deletes kim and adds a reader of that name.
+    f.db.execute("UPDATE tuser SET registered=registered+60, is_admin=0 WHERE id_user='kim'").await.unwrap();
+    assert_eq!(f.store.user_access("kim").await.unwrap().access, Access::of_preset(Preset::Viewer));
+}
+
+#[tokio::test]
+async fn deleting_a_group_records_the_grants_that_it_revokes() {
+    let f = Fixture::new().await;
+    f.admin(&AddGroup { name: "empty".into(), values: values(&[]) }).await;
+    f.add_user("kim", &[("operator", Some("empty")), ("viewer", Some("own"))]).await;
+    f.add_user("sasha", &[("viewer", Some("empty"))]).await;
+    let deleted = f.store.execute(&f.writer, &context(), &DeleteGroup("empty".into()), NOW).await.unwrap();
+    let record = f.store.audit_detail(deleted.audit_id.unwrap()).await.unwrap();
+    let expected = ("revoked_grants".to_owned(), "kim: operator, sasha: viewer".to_owned());
+    assert!(record[0].values.contains(&expected), "{record:?}");
 }

@@ -206,7 +206,8 @@ async fn each_role_can_do_its_work_under_its_account() {
         sessions.0.is_some() && sessions.1.is_none(),
         "all sessions but one should have ended: {sessions:?}"
     );
-    let old = s.open_session(&w, &NewSession { token: [9; 32], ..other.clone() }, Some(&Secret::new("p"))).await;
+    let old =
+        s.open_session(&w, &NewSession { token: [9; 32], ..other.clone() }, Some(&Secret::new("p"))).await;
     assert!(matches!(old, Err(CommitError::NotCommitted(StoreError::NotFound(_)))), "{old:?}");
     let unknown_user = s.run_command(&w, &password("nobody", None), NOW).await;
     assert!(
