@@ -1,6 +1,7 @@
 //! The audit log.
 
 use crate::common::Changes;
+use crate::time::TimeInput;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,14 @@ pub struct AuditQuery {
     pub offset: Option<u32>,
     /// Only entries whose operation or summary contains this text.
     pub search: Option<String>,
+    /// Only entries that affected the object with this name, or an object of the agent with this name.
+    pub object: Option<String>,
+    /// Start time, as Unix seconds or a time such as 2026-12-26 22:00 or 2h ago.
+    #[serde(default, skip_serializing_if = "TimeInput::is_empty")]
+    pub from: TimeInput,
+    /// End time, in the same format as the start time.
+    #[serde(default, skip_serializing_if = "TimeInput::is_empty")]
+    pub to: TimeInput,
 }
 
 /// An entry of the audit log.

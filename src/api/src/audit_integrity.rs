@@ -44,7 +44,7 @@ pub struct ChainHead {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ChainFinding {
-    /// `modified`, `deleted`, `inserted`, `missing`, `truncated`, `recomputed` or `forged`.
+    /// `modified`, `deleted`, `inserted`, `missing`, `truncated`, `recomputed`, `forged` or `unconfirmed`.
     pub kind: String,
     /// The ID of the first affected record. For `missing` and `truncated`, that of the last record before the gap.
     pub record: Option<u64>,

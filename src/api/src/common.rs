@@ -78,6 +78,9 @@ pub struct ChangedObject {
     /// How the object's times and schedules were interpreted.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub summary: String,
+    /// The settings of a created or deleted object, each as name and value. Only in the audit log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<(String, String)>,
 }
 
 /// The result of deleting an object that has a name.

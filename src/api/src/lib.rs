@@ -10,12 +10,15 @@
 
 #![warn(missing_docs)]
 
+pub mod access;
 pub mod admission;
 pub mod agent_config;
 pub mod agent_inventory;
 pub mod agents;
 pub mod alerts;
+pub mod api_tokens;
 pub mod audit;
+pub mod audit_integrity;
 pub mod certificates;
 pub mod checks;
 pub mod cluster;
@@ -31,6 +34,7 @@ pub mod enrollment;
 pub mod events;
 pub mod groups;
 pub mod history;
+pub mod identity_providers;
 pub mod jobs;
 pub mod modules;
 pub mod node_documents;
@@ -41,6 +45,7 @@ pub mod schema;
 mod secret;
 pub mod secrets;
 pub mod settings;
+pub mod sign_in;
 pub mod sync;
 pub mod time;
 mod url;

@@ -1,12 +1,20 @@
 //! The state shared by all request handlers.
 
 use crate::ConsoleConfig;
+use crate::auth::api_tokens::ApiTokens;
 use crate::auth::rate_limit::RateLimiter;
+use crate::auth::read_only::ReadOnlyState;
 use crate::auth::recent_commands::RecentCommands;
 use crate::auth::sessions::SessionCache;
+use crate::auth::sign_in::SignInLog;
+use crate::auth::sso::SsoState;
 use crate::auth::{Db, Faults, LevelTracker, RevokedAgents};
 use crate::feature::Feature;
 use crate::health::Health;
+use crate::http::access_log::AccessLogLimit;
+use crate::http::api_rate_limit;
+use crate::http::request_body::MAX_LARGE_BODIES;
+use crate::http::throttle::Throttle;
 use crate::metrics::Metrics;
 use crate::node_status::StatusClient;
 use elpis_node_api::NodeClient;
@@ -18,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum number of concurrent password hash computations; each needs 19 MiB of memory.
 const MAX_CONCURRENT_HASHES: usize = 2;
+/// Maximum number of concurrent attempts to sign in or to confirm a password.
+const MAX_CONCURRENT_ATTEMPTS: usize = 128;
 /// Maximum number of concurrent live page streams.
 pub(crate) const MAX_LIVE_STREAMS: usize = 64;
 /// Maximum number of concurrent test runs of checks.
@@ -32,8 +42,20 @@ pub(crate) struct App {
     pub(crate) health: Health,
     pub(crate) faults: Faults,
     pub(crate) sessions: SessionCache,
+    pub(crate) read_only: ReadOnlyState,
+    /// Counts failed sign-ins while the database has not been migrated to count them.
     pub(crate) limiter: RateLimiter,
-    pub(crate) hash_permits: Semaphore,
+    pub(crate) sign_in_log: SignInLog,
+    pub(crate) api_tokens: ApiTokens,
+    pub(crate) sso: SsoState,
+    /// Limits the API requests of each user and token; `None` = unlimited.
+    pub(crate) api_throttle: Option<Throttle>,
+    pub(crate) has_access_log: bool,
+    pub(crate) access_log_limit: AccessLogLimit,
+    pub(crate) large_body_permits: Semaphore,
+    pub(crate) hash_permits: Arc<Semaphore>,
+    /// Limits the attempts to prove an identity that are in progress.
+    pub(crate) attempt_permits: Arc<Semaphore>,
     pub(crate) check_test_permits: Semaphore,
     pub(crate) stream_permits: Arc<Semaphore>,
     pub(crate) metrics: Metrics,
@@ -80,8 +102,17 @@ impl App {
             health: Health::default(),
             faults: Faults::new(link.progress()),
             sessions: SessionCache::default(),
+            read_only: ReadOnlyState::default(),
             limiter: RateLimiter::default(),
-            hash_permits: Semaphore::new(MAX_CONCURRENT_HASHES),
+            sign_in_log: SignInLog::default(),
+            api_tokens: ApiTokens::default(),
+            sso: SsoState::default(),
+            api_throttle: api_rate_limit::throttle(config.api_rate_limit),
+            has_access_log: config.has_access_log,
+            access_log_limit: AccessLogLimit::default(),
+            large_body_permits: Semaphore::new(MAX_LARGE_BODIES),
+            hash_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
+            attempt_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_ATTEMPTS)),
             check_test_permits: Semaphore::new(MAX_CHECK_TESTS),
             stream_permits: Arc::new(Semaphore::new(MAX_LIVE_STREAMS)),
             metrics: Metrics::default(),

@@ -114,7 +114,8 @@ impl Caller {
     ) -> Caller {
         let address = address.map_or_else(String::new, |ip| ip.to_string());
         let access = Arc::new(Access::in_all_groups(&[operation.permission]));
-        let principal = Principal { name: name.to_owned(), auth_method: "link", address, access, token: None };
+        let principal =
+            Principal { name: name.to_owned(), auth_method: "link", address, access, token: None };
         Caller { principal, operation }
     }
 
@@ -150,12 +151,6 @@ impl Caller {
         &self.principal.name
     }
 
-    /// Returns whether the caller has write permission, and therefore whether pages show controls that make
-    /// changes.
-    pub(crate) fn can_change(&self) -> bool {
-        self.access().is_administrator()
-    }
-
     /// Returns the caller's permissions, and the groups in which they apply.
     pub(crate) fn access(&self) -> &Access {
         &self.principal.access
@@ -163,7 +158,9 @@ impl Caller {
 
     /// Returns whether the caller may perform `operation` in at least one group.
     pub(crate) fn may(&self, operation: &Operation) -> bool {
-        self.access().has(operation.permission) && (self.principal.token.is_none() || operation.accepts_tokens())
+        self.access().has(operation.permission)
+            && (self.principal.token.is_none() || operation.accepts_tokens())
+            && (!operation.types.needs_administrator || self.access().is_administrator())
     }
 
     /// Returns the name of the signed-in console user; `None` for an API token, and for a system user on a local
@@ -192,8 +189,9 @@ impl Caller {
 
     /// Limits the store to the groups that this caller may access.
     fn scoped(&self, store: Store) -> ScopedStore {
-        let access = self.access();
-        ScopedStore::new(store, access.scope(Permission::View), access.scope(self.operation.permission))
+        let Principal { name, access, token, .. } = &self.principal;
+        let token_owner = token.is_some().then(|| name.clone());
+        ScopedStore::for_user(store, access.clone(), self.operation.permission, token_owner)
     }
 
     /// Returns the visible notification channels. Those that the caller may not change are marked as read-only, and

@@ -10,7 +10,9 @@ pub(crate) mod agent_config;
 pub(crate) mod agent_inventory;
 pub(crate) mod agents;
 pub(crate) mod alerts;
+pub(crate) mod api_tokens;
 pub(crate) mod audit;
+pub(crate) mod audit_integrity;
 pub(crate) mod backups;
 pub(crate) mod certificate;
 pub(crate) mod checklist;
@@ -28,6 +30,7 @@ pub(crate) mod events;
 pub(crate) mod graphs;
 pub(crate) mod groups;
 pub(crate) mod history;
+pub(crate) mod identity_providers;
 pub(crate) mod jobs;
 pub(crate) mod join;
 pub(crate) mod manual;
@@ -36,14 +39,18 @@ pub(crate) mod modules;
 pub(crate) mod notifications;
 pub(crate) mod on_call;
 pub(crate) mod openapi;
+pub(crate) mod password_policy;
 pub(crate) mod problems;
 pub(crate) mod restore;
 pub(crate) mod retention;
+pub(crate) mod roles;
 pub(crate) mod run_history;
 pub(crate) mod search;
 pub(crate) mod secrets;
 pub(crate) mod servers;
+pub(crate) mod sessions;
 pub(crate) mod settings;
+pub(crate) mod sign_in;
 pub(crate) mod storage;
 pub(crate) mod suggestions;
 pub(crate) mod sync;
@@ -65,6 +72,7 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &graphs::FEATURE,
     &checks::FEATURE,
     &credentials::FEATURE,
+    &identity_providers::FEATURE,
     &groups::FEATURE,
     &problems::FEATURE,
     &downtimes::FEATURE,
@@ -77,8 +85,14 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &settings::FEATURE,
     &config::FEATURE,
     &users::FEATURE,
+    &sessions::FEATURE,
+    &sign_in::FEATURE,
+    &roles::FEATURE,
+    &password_policy::FEATURE,
+    &api_tokens::FEATURE,
     &account::FEATURE,
     &audit::FEATURE,
+    &audit_integrity::FEATURE,
     &run_history::FEATURE,
     &time::FEATURE,
     &storage::FEATURE,

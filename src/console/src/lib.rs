@@ -53,6 +53,22 @@ pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
     FEATURES.iter().flat_map(|feature| feature.forms).map(|form| (form.path, form.operation.name))
 }
 
+/// Returns the method, the path, the submitted action and the operation of each page, each form, and each action that
+/// selects another operation of its form. The action is empty for the default operation.
+pub fn routes() -> Vec<(&'static str, &'static str, &'static str, &'static operations::Operation)> {
+    let mut routes = Vec::new();
+    for feature in FEATURES {
+        routes.extend(feature.pages.iter().map(|page| ("GET", page.path, "", page.operation)));
+        for form in feature.forms {
+            routes.push(("POST", form.path, "", form.operation));
+            routes.extend(
+                form.actions.iter().map(|(action, operation)| ("POST", form.path, *action, *operation)),
+            );
+        }
+    }
+    routes
+}
+
 use app::App;
 use auth::{secrets, sign_in};
 use elpis_access::Preset;
@@ -64,7 +80,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Configuration of the console process.
@@ -77,6 +93,12 @@ pub struct ConsoleConfig {
     pub data: PathBuf,
     /// The TLS listen address for browsers and API clients.
     pub listen: SocketAddr,
+    /// The listen address for plain HTTP, which is redirected to TLS; `None` disables it.
+    pub redirect_listen: Option<SocketAddr>,
+    /// The API requests per second that each user and each token may send over TLS; 0 = unlimited.
+    pub api_rate_limit: u32,
+    /// Whether each request over TLS is logged.
+    pub has_access_log: bool,
     /// File with the initial administrator password. It is read, or generated if missing, while no user
     /// exists.
     pub admin_password: PathBuf,
@@ -104,11 +126,17 @@ pub struct ConsoleConfig {
 }
 
 impl ConsoleConfig {
+    /// The default of [`ConsoleConfig::api_rate_limit`].
+    pub const DEFAULT_API_RATE_LIMIT: u32 = 100;
+
     /// Returns the default configuration for a node with the given socket and data directory.
     pub fn new(socket: PathBuf, data: PathBuf) -> ConsoleConfig {
         ConsoleConfig {
             socket,
             listen: SocketAddr::from(([0, 0, 0, 0], 443)),
+            redirect_listen: None,
+            api_rate_limit: ConsoleConfig::DEFAULT_API_RATE_LIMIT,
+            has_access_log: true,
             admin_password: data.join("admin.password"),
             admin_password_is_chosen: false,
             certificate: None,
@@ -187,8 +215,8 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
     let cert_resolver =
         CertResolver::open(&certificate, &key, Some(config.custom_cert_dir.join(custom_cert::FILE_NAME)))
             .map_err(tls_error)?;
-    let acceptor =
-        TlsAcceptor::from(Arc::new(cert_resolver.server_config(None, &[b"http/1.1"]).map_err(tls_error)?));
+    let (tls_sender, tls_config) =
+        watch::channel(Arc::new(cert_resolver.server_config(None, &[b"http/1.1"]).map_err(tls_error)?));
     let token = config.data.join("metrics.token");
     let (token, _) = secrets::read_or_create(&token, secrets::random_hex).map_err(file_error(&token))?;
     let app =
@@ -220,10 +248,16 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             sign_in::bootstrap_admin(app.clone(), config.admin_password.clone(), origin),
             serve::local(Some(local), Preset::Administrator, router::local(app.clone()), shutdown.clone()),
             serve::local(viewer_socket, Preset::Viewer, router::local(app.clone()), shutdown.clone()),
+            http::redirect::serve(&app, config.redirect_listen, config.listen.port()),
+            http::access_log::report_omitted(&app),
             health::monitor(&app),
+            auth::api_tokens::track_usage(&app),
             auth::sync_cluster_audit(&app),
             auth::erase_audit_secrets(&app),
             auth::count_drill_runs(&app),
+            auth::providers::recheck_directories(&app),
+            auth::providers::request_client_certificates(&app, tls_sender),
+            auth::read_only::follow_read_only_setting(&app),
             auth::maintain_encryption(&app),
             auth::enrollment::copy_endpoint_certificate(&app, features::enrollment::generate_authority),
             auth::copy_agent_credentials(&app, &config.custom_cert_dir),
@@ -232,7 +266,7 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             serve::tls_by_role(
                 &link,
                 (port, config.listen),
-                acceptor,
+                tls_config,
                 router::web(app.clone()),
                 shutdown.clone()
             ),

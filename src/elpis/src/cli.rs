@@ -3,7 +3,9 @@
 pub(crate) mod admission;
 pub(crate) mod agent_config;
 mod alerts;
+mod api_tokens;
 mod appliance;
+mod audit_integrity;
 mod backup;
 mod cluster;
 mod compat;
@@ -17,23 +19,29 @@ pub(crate) mod enrollment;
 mod help;
 mod history;
 mod housekeeping;
+mod identity_providers;
 mod monitor;
 mod on_call;
 mod paging;
 #[cfg(test)]
 mod reference_tests;
+mod remote;
 mod settings;
+mod sign_in;
 mod sync;
+mod users;
 
 pub(crate) use alerts::{
     Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, NotificationFilter, Problem,
     SaveOptions,
 };
+pub(crate) use api_tokens::TokenCommand;
 pub(crate) use appliance::Appliance;
+pub(crate) use audit_integrity::{AuditIntegrityCommand, AuditStreamCommand};
 pub(crate) use backup::{Backup, RemoteCredentials};
 pub(crate) use cluster::{
     AddressAction, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, LogLevel, NodeAction,
-    NodeCommand, Purge, Recover, Retention, Update, User,
+    NodeCommand, Purge, Recover, Retention, Update,
 };
 pub(crate) use credentials::CredentialCommand;
 pub(crate) use daemons::{
@@ -44,13 +52,17 @@ pub(crate) use dev::{Demo, Dev, Feed, Up};
 pub(crate) use encryption::SecretCommand;
 pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
+pub(crate) use identity_providers::ProviderCommand;
 pub(crate) use monitor::{
     Agent, Audit, Check, CheckAdd, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
 };
 pub(crate) use on_call::{OnCall, OnCallOverride};
 pub(crate) use paging::PageOptions;
+pub(crate) use remote::RemoteOptions;
 pub(crate) use settings::Settings;
+pub(crate) use sign_in::{SessionCommand, SignInCommand, UserSignInCommand};
 pub(crate) use sync::SyncCommand;
+pub(crate) use users::{GrantOptions, RoleCommand, RoleOptions, User};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
@@ -62,7 +74,8 @@ const EXIT_CODES: &str = "\
 Exit codes: 0 success; 1 failure, with the reason on standard error; 2 usage error;
 3 (daemons only) another instance took over.
 
-Commands connect to the development cluster in --dir or ELPIS_DEV_DIR if one is given, otherwise to
+Commands connect to the cluster at --url or ELPIS_URL, with the API token in ELPIS_TOKEN or --token-file,
+or to the development cluster in --dir or ELPIS_DEV_DIR. Without either, they connect to
 this machine's node (/run/elpis), otherwise to the development cluster in ./.elpis-dev.";
 
 /// High-availability monitoring, wire-compatible with Pandora FMS.
@@ -90,6 +103,8 @@ pub(crate) struct GlobalOptions {
     /// Connect as a viewer, so that every change is rejected
     #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) read_only: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteOptions,
 }
 
 #[derive(Debug, Subcommand)]
@@ -148,7 +163,7 @@ pub(crate) enum Command {
     /// Export or apply the configuration as YAML
     #[command(subcommand)]
     Config(Config),
-    /// Show the audit log and undo changes
+    /// Show, verify and stream the audit log, and undo changes
     #[command(subcommand)]
     Audit(Audit),
     /// List and acknowledge current problems
@@ -181,9 +196,23 @@ pub(crate) enum Command {
     /// Delete expired data and downsample old samples now, instead of at the next hourly run
     #[command(subcommand)]
     Housekeeping(Housekeeping),
-    /// Manage console users
+    /// Manage console users, their roles and the password policy
     #[command(subcommand)]
     User(User),
+    /// Manage roles: sets of permissions that are granted to users
+    #[command(subcommand)]
+    Role(RoleCommand),
+    /// Create, list and revoke API tokens
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// List and end the sessions of console users
+    #[command(subcommand)]
+    Session(SessionCommand),
+    /// Show or change session timeouts, lockout thresholds and the sign-in notice
+    SignIn {
+        #[command(subcommand)]
+        subcommand: Option<SignInCommand>,
+    },
     /// Manage the database: size, retention, primary and schema
     #[command(subcommand)]
     Database(Database),
@@ -203,6 +232,9 @@ pub(crate) enum Command {
         #[command(subcommand)]
         subcommand: Option<Certificate>,
     },
+    /// Manage sign-in with LDAP, Active Directory, SAML, OpenID Connect, a proxy or client certificates
+    #[command(subcommand)]
+    IdentityProvider(ProviderCommand),
     /// Manage the encryption of stored credentials
     #[command(subcommand)]
     Secret(SecretCommand),
@@ -276,7 +308,7 @@ pub(crate) struct TentacleTarget {
 
 /// Returns the complete command-line definition, with the grouped help and the names of earlier releases.
 fn command() -> clap::Command {
-    help::group_commands(compat::add_aliases(Cli::command()))
+    help::group_commands(remote::resolve_clashes(compat::add_aliases(Cli::command())))
 }
 
 /// Parses a command line whose first word is the program's name.
@@ -297,6 +329,16 @@ pub(crate) fn completion(shell: Shell) -> ExitCode {
 }
 
 impl Command {
+    /// Whether the command reads or changes this machine's files or processes, and so cannot apply to a remote cluster.
+    pub(crate) fn needs_this_machine(&self) -> bool {
+        match self {
+            Command::Backup(subcommand) => !matches!(subcommand, Backup::Resume { .. }),
+            Command::Cluster(subcommand) => matches!(subcommand, Cluster::Init(_) | Cluster::Recover(_)),
+            Command::Database(Database::Adopt(_)) | Command::SupportBundle(_) => true,
+            other => other.changes_this_machine(),
+        }
+    }
+
     /// Whether the command acts locally, where the console's permission check cannot reject it for a viewer.
     pub(crate) fn changes_this_machine(&self) -> bool {
         match self {

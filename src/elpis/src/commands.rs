@@ -4,6 +4,8 @@ mod admission;
 mod agent_config;
 mod alerts;
 pub(crate) mod api;
+mod api_tokens;
+mod audit_integrity;
 pub(crate) mod backup;
 mod certificate;
 mod check_test;
@@ -17,13 +19,16 @@ mod encryption;
 mod enrollment;
 mod history;
 mod housekeeping;
+mod identity_providers;
 pub(crate) mod monitor;
 mod on_call;
 mod overview;
 mod paging;
 mod problem_table;
 pub(crate) mod recover;
+mod roles;
 pub(crate) mod secret;
+mod sign_in;
 pub(crate) mod status;
 mod sync;
 mod table;
@@ -54,6 +59,7 @@ pub(crate) enum AdminCommand {
     Downtime(cli::Downtime),
     OnCall(cli::OnCall),
     Credential(cli::CredentialCommand),
+    IdentityProvider(cli::ProviderCommand),
     Sync(cli::SyncCommand),
     History(cli::History),
     Group(cli::Group),
@@ -63,6 +69,10 @@ pub(crate) enum AdminCommand {
     Job(cli::Job),
     Housekeeping(cli::HousekeepingOptions),
     User(cli::User),
+    Role(cli::RoleCommand),
+    Token(cli::TokenCommand),
+    Session(cli::SessionCommand),
+    SignIn(Option<cli::SignInCommand>),
     Update(Option<cli::Update>),
     Certificate(Option<cli::Certificate>),
     Secret(cli::SecretCommand),
@@ -130,7 +140,17 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Housekeeping(command) => {
             housekeeping::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
+        AdminCommand::Role(command) => roles::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::User(command) => users::user(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Session(command) => {
+            sign_in::session(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::SignIn(command) => {
+            sign_in::settings(&ClusterClient::locate(scope)?, scope, command).await?
+        }
+        AdminCommand::Token(command) => {
+            api_tokens::run(&ClusterClient::locate(scope)?, scope, command).await?
+        }
         AdminCommand::Problem(command) => {
             alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?;
         }
@@ -139,6 +159,9 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
             alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::OnCall(command) => on_call::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::IdentityProvider(command) => {
+            identity_providers::run(&ClusterClient::locate(scope)?, scope, command).await?;
+        }
         AdminCommand::Credential(command) => {
             credentials::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }

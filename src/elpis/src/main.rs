@@ -110,8 +110,12 @@ fn main() -> ExitCode {
             commands::main(&cli.globals, commands::AdminCommand::Housekeeping(subcommand))
         }
         Command::Role(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Role(subcommand)),
-        Command::Session(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Session(subcommand)),
-        Command::SignIn { subcommand } => commands::main(&cli.globals, commands::AdminCommand::SignIn(subcommand)),
+        Command::Session(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Session(subcommand))
+        }
+        Command::SignIn { subcommand } => {
+            commands::main(&cli.globals, commands::AdminCommand::SignIn(subcommand))
+        }
         Command::User(subcommand) => commands::main(&cli.globals, commands::AdminCommand::User(subcommand)),
         Command::Token(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Token(subcommand)),
         Command::Certificate { subcommand } => {

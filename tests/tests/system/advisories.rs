@@ -18,7 +18,8 @@ fn check(files: &[(&str, String)]) -> (i32, String) {
         std::fs::write(database.join(name), text).unwrap();
     }
     let mut command = std::process::Command::new("/usr/bin/python3");
-    let output = command.arg("-B").arg(root().join("iso/advisories.py")).args([sbom, database]).output().unwrap();
+    let output =
+        command.arg("-B").arg(root().join("iso/advisories.py")).args([sbom, database]).output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
@@ -43,7 +44,9 @@ fn fails_only_for_an_affected_version_that_has_a_fix() {
         assert_eq!((status, text.contains("TEST-1")), (code, is_listed), "{events}: {text}");
         assert!(text.contains("NOT CHECKED"), "the other ecosystem has no advisories: {text}");
     }
-    for (patched, code) in [(r#""^0.4.2", ">= 0.6""#, 0), (r#""^0.3.2", ">= 0.4.11""#, 1), (r#"">= 0.4.1, < 0.4.5""#, 1)] {
+    for (patched, code) in
+        [(r#""^0.4.2", ">= 0.6""#, 0), (r#""^0.3.2", ">= 0.4.11""#, 1), (r#"">= 0.4.1, < 0.4.5""#, 1)]
+    {
         let text = format!(
             "```toml\n[advisory]\nid = \"RUSTSEC-0000-0001\"\npackage = \"parser\"\n[versions]\npatched = [{patched}]\n```\n# Overflow\n"
         );

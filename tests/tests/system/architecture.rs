@@ -33,6 +33,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-worker",
         &[
+            "elpis-log-forwarder",
             "elpis-node-api",
             "elpis-monitor",
             "elpis-store",
@@ -59,6 +60,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-console",
         &[
+            "elpis-log-forwarder",
             "elpis-access",
             "elpis-identity",
             "elpis-age",

@@ -203,7 +203,9 @@ fn parser_follows_github_rules() {
 
 #[test]
 fn tests_that_the_asvs_assessment_cites_exist() {
-    let sources = read_files(&root().join("src"), "rs").into_values().chain(read_files(&root().join("tests"), "rs").into_values());
+    let sources = read_files(&root().join("src"), "rs")
+        .into_values()
+        .chain(read_files(&root().join("tests"), "rs").into_values());
     let sources: String = sources.collect();
     let assessment = std::fs::read_to_string(root().join("docs/reference/asvs.md")).unwrap();
     let evidence = assessment.lines().filter_map(|row| row.rsplit('|').nth(1));

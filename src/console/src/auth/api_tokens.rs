@@ -6,6 +6,7 @@
 use super::Principal;
 use super::security_log::{self, SecurityEvent};
 use super::sessions::hex;
+use super::sign_in::{SESSION_COOKIE, cookie};
 use crate::app::App;
 use crate::http::error::ApiError;
 use crate::http::serve::Peer;
@@ -34,6 +35,8 @@ const MAX_PENDING_USES: usize = 10_000;
 /// An address may fail this often at once, and then once per [`FAILURE_INTERVAL`].
 const FAILURE_BURST: u32 = 10;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum time between two audit records for the failures of one token or address.
+const FAILURE_AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Interval between searches for expiring tokens while no token is used.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// Minimum time between two writes of recorded uses.
@@ -53,6 +56,7 @@ struct KnownToken {
 pub(crate) struct ApiTokens {
     cache: Mutex<HashMap<TokenHash, KnownToken>>,
     failures: Throttle,
+    audited_failures: Throttle,
     /// Addresses with too many failures look up unknown tokens one at a time. That bounds their load on the database,
     /// but does not lock out a valid token at the same address.
     slow_lane: tokio::sync::Mutex<()>,
@@ -65,6 +69,7 @@ impl Default for ApiTokens {
         ApiTokens {
             cache: Mutex::default(),
             failures: Throttle::new(FAILURE_INTERVAL, FAILURE_BURST),
+            audited_failures: Throttle::new(FAILURE_AUDIT_INTERVAL, 1),
             slow_lane: tokio::sync::Mutex::default(),
             pending_uses: Mutex::default(),
             has_pending_uses: Notify::new(),
@@ -145,6 +150,10 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
         return Ok(None);
     };
     let hash = presented.starts_with(TOKEN_PREFIX).then(|| hash(presented));
+    // A proxy in front of the console may pass on a token of its own.
+    if hash.is_none() && cookie(request.headers(), SESSION_COOKIE).is_some() {
+        return Ok(None);
+    }
     let peer = request.extensions().get::<Peer>().and_then(|peer| peer.0);
     let (address, key) = (peer.map_or_else(String::new, |ip| ip.to_string()), failure_key(peer));
     let is_read = request.method().is_safe();
@@ -154,13 +163,13 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
     };
     let Some(KnownToken { token, access, .. }) = found else {
         let reason = "the API token is not valid; it may be mistyped, revoked or from another cluster";
-        return Err(reject(app, &key, &address, "(unknown)", reason).await);
+        return Err(reject(app, &key, &address, None, reason).await);
     };
     let (name, token_name) = (token.user.clone(), Some(token.name.clone()));
     let principal = Principal { name, auth_method: AUTH_METHOD, address, access, token: token_name };
     if token.is_expired(app.now()) {
         let reason = format!("the API token {} has expired; create a new one", token.name);
-        return Err(reject(app, &key, &principal.address, &principal.label(), &reason).await);
+        return Err(reject(app, &key, &principal.address, Some(&principal.label()), &reason).await);
     }
     app.api_tokens.note_use(&token, &principal.address, app.now());
     Ok(Some(principal))
@@ -189,26 +198,30 @@ async fn find(
     Ok(found)
 }
 
-/// Counts and audits a failure, and returns its error. Failures beyond the limit are not audited, so that they cannot
-/// flood the audit log.
-async fn reject(app: &App, failure_key: &str, address: &str, user: &str, reason: &str) -> ApiError {
+/// Counts and audits a failure, and returns its error. `user` names the owner and the token, if that is known. Repeated
+/// failures share one record, so that a forgotten script cannot flood the audit log.
+async fn reject(app: &App, failure_key: &str, address: &str, user: Option<&str>, reason: &str) -> ApiError {
     app.metrics.sign_in_failed();
-    if let Err(delay) = app.api_tokens.failures.acquire(failure_key, Instant::now()) {
-        return ApiError::too_many_requests(
+    let (tokens, now) = (&app.api_tokens, Instant::now());
+    let limit = tokens.failures.acquire(failure_key, now);
+    if tokens.audited_failures.acquire(user.unwrap_or(failure_key), now).is_ok() {
+        let event = SecurityEvent {
+            user: user.unwrap_or("(unknown)"),
+            source: AUTH_METHOD,
+            address,
+            operation: "token use",
+            is_refused: true,
+            summary: &format!("{reason} (repetitions within an hour are not recorded)"),
+        };
+        security_log::record(app, event).await;
+    }
+    match limit {
+        Ok(()) => ApiError::new(StatusCode::UNAUTHORIZED, reason),
+        Err(delay) => ApiError::too_many_requests(
             &format!("too many failed attempts from this address: {reason}"),
             delay,
-        );
+        ),
     }
-    let event = SecurityEvent {
-        user,
-        source: AUTH_METHOD,
-        address,
-        operation: "token use",
-        is_refused: true,
-        summary: reason,
-    };
-    security_log::record(app, event).await;
-    ApiError::new(StatusCode::UNAUTHORIZED, reason)
 }
 
 /// Stores when tokens were last used, and warns of those that expire soon, until shutdown. Requests do not wait for it.

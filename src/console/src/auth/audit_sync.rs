@@ -6,6 +6,7 @@ use crate::app::App;
 use aws_lc_rs::digest;
 use elpis_node_api::Method;
 use elpis_store::AuditContext;
+use elpis_store::audit_chain::RETENTION_S;
 use serde::Deserialize;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -33,11 +34,14 @@ impl ClusterAuditEntry {
 }
 
 /// Returns the entries that have not been copied yet, and forgets those that the cluster's log no longer has. Times cannot
-/// tell which entries are new: several may share a millisecond, and they may be committed out of order.
+/// tell which entries are new: several may share a millisecond, and they may be committed out of order. Expired
+/// entries are skipped, because retention has deleted their copies.
 fn pending(
-    entries: Vec<ClusterAuditEntry>,
+    mut entries: Vec<ClusterAuditEntry>,
     copied: &mut HashSet<ClusterAuditEntry>,
+    now: i64,
 ) -> Vec<ClusterAuditEntry> {
+    entries.retain(|entry| entry.at_ms / 1000 >= now - RETENTION_S);
     let (known, new): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| copied.contains(entry));
     *copied = known.into_iter().collect();
     new
@@ -62,7 +66,7 @@ pub(crate) async fn sync_cluster_audit(app: &App) {
                     continue;
                 }
             };
-            for entry in &pending(entries, &mut copied) {
+            for entry in &pending(entries, &mut copied, app.now()) {
                 let (audit, at) = (&entry.audit_context(), entry.at_ms / 1000);
                 let write = app.db.write(|store, writer| async move {
                     store.record_operation(&writer, audit, &entry.what, at).await
@@ -83,11 +87,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn expired_entries_are_not_copied_again() {
+        let log =
+            [999, 1000].map(|at_ms| ClusterAuditEntry { at_ms, who: "kim".into(), what: "drain n1".into() });
+        assert_eq!(pending(log.to_vec(), &mut HashSet::new(), RETENTION_S + 1), log[1..]);
+    }
+
+    #[test]
     fn entries_with_the_same_or_an_earlier_time_are_not_skipped() {
         let entry = |at_ms, what: &str| ClusterAuditEntry { at_ms, who: "kim".into(), what: what.into() };
         let mut copied = HashSet::from([entry(1, "expired"), entry(5, "drain n1")]);
         let log = vec![entry(5, "drain n1"), entry(5, "drain n2"), entry(4, "drain n3")];
-        assert_eq!(pending(log.clone(), &mut copied), log[1..]);
+        assert_eq!(pending(log.clone(), &mut copied, 0), log[1..]);
         assert_eq!(copied, HashSet::from([entry(5, "drain n1")]));
     }
 }

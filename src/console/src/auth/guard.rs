@@ -110,6 +110,12 @@ pub(super) fn denial(caller: &Caller) -> ApiError {
         );
         return ApiError::new(StatusCode::FORBIDDEN, text);
     }
+    if caller.operation.types.needs_administrator && caller.access().has(permission) {
+        let text = format!(
+            "Permission denied for {operation}: it needs every permission in all groups. Ask an administrator"
+        );
+        return ApiError::new(StatusCode::FORBIDDEN, text);
+    }
     let held = || Permission::GRANTABLE.into_iter().filter(|one| caller.access().has(*one));
     let state = match held().count() {
         0 => "has no role",

@@ -1,6 +1,7 @@
 //! User sessions. A session token is 32 random bytes in a cookie. The database stores its SHA-256 hash, so
 //! every node can validate it.
 
+use super::providers;
 use super::sign_in::{PasswordOrigin, origin};
 use crate::app::App;
 use crate::http::error::ApiError;
@@ -193,6 +194,11 @@ impl SessionCache {
     }
 }
 
+/// Returns whether a provider's second factor replaces the console's.
+pub(super) async fn is_provider_factor_trusted(app: &App, provider: &str) -> Result<bool, ApiError> {
+    Ok(Box::pin(providers::find(app, provider)).await?.is_some_and(|provider| provider.trusts_second_factor))
+}
+
 /// Looks a session up in the database, and updates the cache.
 pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
     let (store, read_at) = (app.db.store()?, Instant::now());
@@ -211,6 +217,14 @@ pub(crate) async fn find_uncached(app: &App, token: SessionToken) -> Result<Opti
     } else {
         (roles.requires_second_factor && !session.has_second_factor).then_some(RequiredStep::AddSecondFactor)
     };
+    // A sign-in would be refused now, so this session must not add a factor either.
+    if required_step == Some(RequiredStep::AddSecondFactor)
+        && is_external
+        && is_provider_factor_trusted(app, &session.method).await?
+    {
+        app.sessions.evict(&token.hash());
+        return Ok(None);
+    }
     let user = SessionUser {
         required_step,
         method: session.method,

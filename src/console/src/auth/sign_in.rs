@@ -20,7 +20,7 @@ pub(crate) use audit::SignInLog;
 pub(crate) use client::network;
 pub(crate) use completion::{Authenticated, complete};
 pub(crate) use confirmation::{check_recent_sign_in, confirm_identity};
-pub(crate) use cookies::cookie;
+pub(crate) use cookies::{SESSION_COOKIE, cookie};
 pub(crate) use csrf::{CsrfForm, EmptyForm, check_csrf};
 pub(crate) use current_session::session;
 pub(crate) use hashing::{PasswordOrigin, hash, hash_password, origin, password_matches, verify_password};

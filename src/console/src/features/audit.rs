@@ -1,6 +1,7 @@
 //! The audit log.
 
 pub(crate) mod api;
+mod entry_page;
 pub(crate) mod page;
 
 use crate::feature::{Feature, page};
@@ -13,11 +14,14 @@ use elpis_api::common::ChangedObject;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
-    pages: &[page!("/settings/audit", &LIST, get(page::show))],
+    pages: &[
+        page!("/settings/audit", &LIST, get(page::show)),
+        page!("/settings/audit/{id}", &SHOW, get(entry_page::show)),
+    ],
     forms: &[page!("/undo", &UNDO, post(page::undo))],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 20, "/settings/audit", "Audit log")
         .with_summary("who changed what")],
-    manual: "how-to/settings#audit-and-undo-changes",
+    manual: "how-to/audit",
     ..Feature::EMPTY
 };
 

@@ -27,7 +27,10 @@ struct Step {
 /// Renders the checklist. It is empty except for administrators of all groups, once it is dismissed, and when all steps are done.
 pub(crate) async fn render(view: &View, app: &App, store: &ScopedStore) -> Result<Markup, ApiError> {
     // Without the cluster's status, neither the first step nor the dismissal can be checked.
-    let Some(cluster) = view.cluster.as_deref().filter(|_| view.caller.access().is_administrator() && !view.is_dismissed(NOTICE))
+    let Some(cluster) = view
+        .cluster
+        .as_deref()
+        .filter(|_| view.caller.access().is_administrator() && !view.is_dismissed(NOTICE))
     else {
         return Ok(html! {});
     };

@@ -15,7 +15,7 @@ use elpis_api::emergency::EmergencyLogin;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
-    pages: &[page!("/cluster/emergency", &CREATE, get(page::show))],
+    pages: &[page!("/cluster/emergency", &REVOKE, get(page::show))],
     forms: &[page!("/cluster/emergency", &CREATE, post(page::submit), actions: [("take-back", &REVOKE)])],
     menu: &[MenuEntry::new(Menu::Settings(Topic::System), 40, "/cluster/emergency", "Emergency login")
         .with_loader(summary)],
@@ -28,7 +28,7 @@ operations! {
         "Show whether an emergency login code exists for this machine's screen")
         .response::<EmergencyLogin>();
     CREATE = op!("emergency-login make", POST "/api/v1/emergency-login", ManageSecurity, api::create, NO_PARAMS, "Create a single-use emergency login code")
-        .response::<EmergencyLogin>();
+        .response::<EmergencyLogin>().administrators_only().without_tokens();
     REVOKE = op!("emergency-login remove", DELETE "/api/v1/emergency-login", ManageSecurity, api::revoke, NO_PARAMS,
         "Revoke the emergency login code")
         .response::<EmergencyLogin>();

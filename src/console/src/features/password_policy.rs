@@ -18,8 +18,13 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/settings/password-policy", &SHOW, get(page::show))],
     forms: &[page!("/settings/password-policy", &SET, post(page::submit))],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 12, "/settings/password-policy", "Password policy")
-        .with_summary("length, expiry, history, common passwords")],
+    menu: &[MenuEntry::new(
+        Menu::Settings(Topic::Access),
+        12,
+        "/settings/password-policy",
+        "Password policy",
+    )
+    .with_summary("length, expiry, history, common passwords")],
     manual: "how-to/users#password-policy",
     ..Feature::EMPTY
 };

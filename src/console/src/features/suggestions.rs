@@ -108,7 +108,8 @@ async fn candidates(
             .map(|channel| Suggestion::new(channel.name, String::new()))
             .collect(),
         Picker::User => {
-            store.users().await?.into_iter().map(|user| Suggestion::new(user.name, user.full_name)).collect()
+            let users = store.directory(caller.name(), caller.access()).await?.accounts;
+            users.into_iter().map(|user| Suggestion::new(user.name, user.full_name)).collect()
         }
     };
     all.retain(|one| {

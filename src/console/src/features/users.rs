@@ -81,7 +81,8 @@ operations! {
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
     Box::pin(async move {
         let directory = report::directory(caller, app).await?;
-        let admins = directory.accounts.iter().filter(|user| directory.catalog.is_administrator(user)).count();
+        let admins =
+            directory.accounts.iter().filter(|user| directory.catalog.is_administrator(user)).count();
         Ok(Some(format!("administrators: {admins}, others: {}", directory.accounts.len() - admins)))
     })
 }

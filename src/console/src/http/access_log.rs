@@ -1,6 +1,7 @@
-//! The access log: one line in the process log for each request on the TLS port.
+//! The access log: one line in the process log for each request on the TLS port, up to a maximum rate.
 
 use super::serve::Peer;
+use super::throttle::Throttle;
 use crate::app::App;
 use crate::auth::Principal;
 use crate::auth::api_tokens::TOKEN_PREFIX;
@@ -10,8 +11,9 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use http_body_util::BodyExt;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const MAX_METHOD_CHARS: usize = 16;
 const MAX_PATH_CHARS: usize = 300;
@@ -22,12 +24,60 @@ const CLIENT_DISCONNECTED: u16 = 499;
 /// level, because they would displace everything else from the journal.
 const ROUTINE_PREFIXES: [&str; 4] = ["/agent/", "/healthz", "/metrics", "/static/"];
 
+/// An address may log this many lines at once, and then one per [`ADDRESS_INTERVAL`].
+const ADDRESS_BURST: u32 = 300;
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// The same for all addresses together.
+const TOTAL_BURST: u32 = 1_000;
+const TOTAL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval of the line that counts the omitted ones.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Limits the rate of lines, so that they do not displace everything else from the journal.
+pub(crate) struct AccessLogLimit {
+    per_address: Throttle,
+    total: Throttle,
+    omitted: AtomicU64,
+}
+
+impl Default for AccessLogLimit {
+    fn default() -> AccessLogLimit {
+        AccessLogLimit {
+            per_address: Throttle::new(ADDRESS_INTERVAL, ADDRESS_BURST),
+            total: Throttle::new(TOTAL_INTERVAL, TOTAL_BURST),
+            omitted: AtomicU64::new(0),
+        }
+    }
+}
+
+impl AccessLogLimit {
+    /// Returns whether a line may be written, and counts it as omitted otherwise.
+    fn admit(&self, address: &str, now: Instant) -> bool {
+        let is_admitted =
+            self.per_address.acquire(address, now).is_ok() && self.total.acquire("", now).is_ok();
+        self.omitted.fetch_add(u64::from(!is_admitted), Relaxed);
+        is_admitted
+    }
+}
+
+/// Logs how many lines were omitted, until shutdown.
+pub(crate) async fn report_omitted(app: &App) {
+    while !app.stop.is_cancelled() {
+        app.stop.run_until_cancelled(tokio::time::sleep(REPORT_INTERVAL)).await;
+        let omitted = app.access_log_limit.omitted.swap(0, Relaxed);
+        if omitted > 0 {
+            tracing::info!(target: "access", omitted, "too many requests to log each one");
+        }
+    }
+}
+
 /// A request extension in which [`note_user`] leaves the user's name.
 #[derive(Clone, Default)]
 struct UserSlot(Arc<OnceLock<String>>);
 
 /// A line of the log. It is written when it is dropped, so that interrupted requests are logged too.
 struct Entry {
+    app: Arc<App>,
     user: UserSlot,
     address: String,
     method: String,
@@ -50,7 +100,7 @@ impl Drop for Entry {
         let ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         if *status < 400 && ROUTINE_PREFIXES.iter().any(|prefix| path.starts_with(prefix)) {
             tracing::debug!(target: "access", user, %address, %method, ?path, status, bytes, ms, "request");
-        } else {
+        } else if self.app.access_log_limit.admit(address, Instant::now()) {
             tracing::info!(target: "access", user, %address, %method, ?path, status, bytes, ms, "request");
         }
     }
@@ -73,6 +123,7 @@ pub(crate) async fn record(State(app): State<Arc<App>>, mut request: Request, ne
     }
     let address = request.extensions().get::<Peer>().and_then(|peer| peer.0);
     let mut entry = Entry {
+        app,
         user: UserSlot::default(),
         address: address.map_or_else(String::new, |ip| ip.to_string()),
         method: ellipsize(request.method().as_str(), MAX_METHOD_CHARS),
@@ -109,6 +160,15 @@ pub(crate) async fn note_user(request: Request, next: Next) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lines_are_limited_per_address_and_in_total() {
+        let (limit, now) = (AccessLogLimit::default(), Instant::now());
+        let admitted = |address: &str| (0..400).filter(|_| limit.admit(address, now)).count();
+        assert_eq!(["a", "b", "c", "d", "e"].map(admitted), [300, 300, 300, 100, 0]);
+        assert_eq!(limit.omitted.load(Relaxed), 1_000);
+        assert!(limit.admit("a", now + ADDRESS_INTERVAL));
+    }
 
     #[test]
     fn paths_lose_their_secrets() {

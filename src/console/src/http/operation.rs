@@ -72,6 +72,8 @@ pub(crate) struct Types {
     pub(crate) has_config_sections: bool,
     /// Whether the body is a file instead of JSON.
     pub(crate) has_binary_body: bool,
+    /// Whether the caller needs every permission in all groups.
+    pub(crate) needs_administrator: bool,
     /// Whether API tokens are rejected, whatever their permissions.
     rejects_tokens: bool,
 }
@@ -84,6 +86,7 @@ impl Types {
         response_settings: NO_PARAMS,
         has_config_sections: false,
         has_binary_body: false,
+        needs_administrator: false,
         rejects_tokens: false,
     };
 }
@@ -127,9 +130,15 @@ impl Operation {
         self
     }
 
-    /// Declares that no API token may perform the operation, because it changes how a user signs in.
+    /// Declares that no API token may perform the operation, because it changes how somebody signs in.
     pub(crate) const fn without_tokens(mut self) -> Operation {
         self.types.rejects_tokens = true;
+        self
+    }
+
+    /// Declares that the operation needs every permission in all groups, because it gives that much access.
+    pub(crate) const fn administrators_only(mut self) -> Operation {
+        self.types.needs_administrator = true;
         self
     }
 

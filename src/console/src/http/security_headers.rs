@@ -13,8 +13,9 @@ use std::sync::Arc;
 /// No external resources, no inline scripts or styles, no framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
-/// One year. Subdomains are excluded, because they may belong to other systems.
-const HSTS_POLICY: &str = "max-age=31536000";
+/// Five minutes, which an operator can wait out: certificates are per node, and a failover may move the host name to a
+/// node with a self-signed or expired one. Subdomains are excluded, because they may belong to other systems.
+const HSTS_POLICY: &str = "max-age=300";
 
 /// Middleware that adds the headers.
 pub(crate) async fn add(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {

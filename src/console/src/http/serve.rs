@@ -1,6 +1,8 @@
 //! Listeners and connections, with limits on the number of connections, the TLS handshake time and the time
-//! to read request headers.
+//! to read requests.
 
+use super::body_deadline::DeadlineBody;
+use super::connection_limit::ConnectionLimit;
 use crate::auth::Principal;
 use crate::auth::providers::ClientCertificates;
 use axum::body::Body;
@@ -140,6 +142,7 @@ pub(crate) async fn tls(
     stop: CancellationToken,
 ) {
     let (permits, tracker) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
+    let limit = ConnectionLimit::new(MAX_CONNECTIONS);
     while let Some(permit) = acquire_permit(&permits, &stop).await {
         let Some(accepted) = stop.run_until_cancelled(listener.accept()).await else { break };
         let (stream, from) = match accepted {
@@ -149,6 +152,7 @@ pub(crate) async fn tls(
                 continue;
             }
         };
+        let Some(slot) = limit.admit(from.ip()) else { continue };
         let _ = stream.set_nodelay(true);
         let acceptor = TlsAcceptor::from(config.borrow().clone());
         let (mut routes, stop) = (routes.clone(), stop.clone());
@@ -164,6 +168,7 @@ pub(crate) async fn tls(
                 Ok(Err(error)) => tracing::debug!(%error, %from, "TLS handshake failed"),
                 Err(_) => tracing::debug!(%from, "TLS handshake timed out"),
             }
+            drop(slot);
         });
     }
     drain_connections(tracker).await;
@@ -190,9 +195,14 @@ async fn serve_connection(
     permit: OwnedSemaphorePermit,
     stop: CancellationToken,
 ) {
+    let body_expired = CancellationToken::new();
+    let expiry_signal = body_expired.clone();
     let service = routes.map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
         request.extensions_mut().insert(peer);
-        request.map(Body::new)
+        request.map(Body::new).map(|body| match peer.0 {
+            Some(_) => Body::new(DeadlineBody::new(body, expiry_signal.clone())),
+            None => body,
+        })
     });
     let service = service.map_future(Budget::per_poll);
     let served = http1::Builder::new()
@@ -203,6 +213,11 @@ async fn serve_connection(
     let mut served = std::pin::pin!(served);
     let ended = tokio::select! {
         ended = served.as_mut() => ended,
+        () = body_expired.cancelled() => {
+            let address = peer.0.map(tracing::field::display);
+            tracing::info!(address, "closed a connection because its request body arrived too slowly");
+            return;
+        }
         () = stop.cancelled() => {
             served.as_mut().graceful_shutdown();
             // A live page's event stream would otherwise keep the connection open forever.

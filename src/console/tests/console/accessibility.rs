@@ -46,6 +46,15 @@ const PAGES: &[&str] = &[
     "/downtimes/new",
     "/downtimes/1/edit",
     "/downtimes/1/end",
+    "/settings/tokens",
+    "/settings/tokens/new",
+    "/settings/tokens/ci/revoke",
+    "/settings/identity-providers",
+    "/settings/identity-providers/new",
+    "/settings/identity-providers/new?type=ldap",
+    "/settings/identity-providers/portal/edit",
+    "/settings/identity-providers/portal/test",
+    "/settings/identity-providers/portal/delete",
     "/credentials",
     "/credentials/new",
     "/credentials/lab/edit",
@@ -78,11 +87,26 @@ const PAGES: &[&str] = &[
     "/settings/groups/4/delete",
     "/settings/users",
     "/settings/users/delete?name=admin",
+    "/settings/users/access?name=admin",
+    "/settings/roles",
+    "/settings/roles/operator",
+    "/settings/password-policy",
+    "/account/access",
+    "/agents/id:1/access",
     "/settings/audit",
+    "/settings/audit-integrity",
+    "/settings/audit-stream",
     "/settings/retention",
     "/settings/history",
     "/settings/encryption",
+    "/settings/sign-in",
+    "/settings/sessions",
+    "/settings/sessions?user=admin",
+    "/settings/sessions/reset-factors?user=admin",
     "/account",
+    "/account/factors/totp",
+    "/account/factors/passkey",
+    "/account/factors/recovery-codes",
     "/cluster",
     "/cluster/jobs",
     "/cluster/storage",
@@ -117,6 +141,8 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     fixtures::add_alerts(&world).await;
     crate::sync::add_remotes(&world).await;
     crate::credentials::add_used_credential(&world).await;
+    crate::providers::add_proxy(&world).await;
+    crate::api_tokens::create_token(&world, serde_json::json!({ "name": "ci", "user": "admin" })).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
     crate::agent_config::add_configuration(&world).await;

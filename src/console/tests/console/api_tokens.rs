@@ -203,7 +203,7 @@ async fn failed_attempts_are_limited_without_affecting_valid_tokens() {
             401
         );
     }
-    let limited = with_token(&mut web, "mistyped", "GET", AGENTS, "").await;
+    let limited = with_token(&mut WebClient::open(&world).await, "mistyped", "GET", AGENTS, "").await;
     assert!(
         limited.status == 429 && limited.header("retry-after").parse::<u32>().unwrap() <= 30,
         "{}",
@@ -211,7 +211,18 @@ async fn failed_attempts_are_limited_without_affecting_valid_tokens() {
     );
     assert_eq!(with_token(&mut web, &token, "GET", AGENTS, "").await.status, 200);
     let audited = "SELECT COUNT(*) FROM taudit WHERE operation='token use' AND refused=1";
-    assert_eq!(world.db.rows(audited).await.unwrap(), ["10"]);
+    assert_eq!(world.db.rows(audited).await.unwrap(), ["1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxys_own_token_does_not_override_the_session() {
+    let world = start().await;
+    let (mut signed_in, mut anonymous) = (WebClient::signed_in(&world).await, WebClient::open(&world).await);
+    assert_eq!(with_token(&mut signed_in, "eyJ.proxy.jwt", "GET", AGENTS, "").await.status, 200);
+    let write =
+        with_token(&mut signed_in, "eyJ.proxy.jwt", "POST", "/api/v1/groups", r#"{"name": "A"}"#).await;
+    assert!(write.status == 403 && write.text.contains("X-CSRF-Token"), "{}", write.text);
+    assert_eq!(with_token(&mut anonymous, "eyJ.proxy.jwt", "GET", AGENTS, "").await.status, 401);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -314,4 +325,27 @@ async fn old_schema_has_no_tokens_and_still_deletes_users() {
         401
     );
     administer(&world, "DELETE", "/api/v1/users/kim", &Value::Null).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_signed_in_administrator_creates_an_emergency_login_code() {
+    const CODE: &str = "/api/v1/emergency-login";
+    let world = start().await;
+    let role = json!({ "name": "security", "permissions": ["manage-security"] });
+    administer(&world, "POST", "/api/v1/roles", &role).await;
+    add_user(&world, "kim", "security").await;
+    add_user(&world, "sasha", "administrator").await;
+    let token = create_token(&world, json!({ "name": "ci", "user": "sasha" })).await;
+    assert_eq!(with_token(&mut WebClient::open(&world).await, &token, "POST", CODE, "").await.status, 403);
+
+    let (mut web, csrf) = sign_in(&world, "kim").await;
+    let refused = web.send("POST", CODE, "", &[("x-csrf-token", &csrf)]).await;
+    assert!(refused.status == 403 && refused.text.contains("every permission"), "{}", refused.text);
+    assert_eq!(web.post("/cluster/emergency", &format!("csrf={csrf}&order=make")).await.status, 403);
+    assert!(web.get("/cluster/emergency").await.text.contains("Only an administrator"));
+    assert!(administer(&world, "GET", CODE, &Value::Null).await["made"].is_null());
+
+    let (mut administrator, own_csrf) = sign_in(&world, "sasha").await;
+    assert_eq!(administrator.send("POST", CODE, "", &[("x-csrf-token", &own_csrf)]).await.status, 200);
+    assert_eq!(web.post("/cluster/emergency", &format!("csrf={csrf}&order=take-back")).await.status, 200);
 }

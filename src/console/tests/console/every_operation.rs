@@ -52,6 +52,10 @@ POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
 PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
 POST /credentials {"name": "lab", "secret": "hush", "targets": "*"}
+POST /identity-providers {"name": "portal", "type": "proxy", "proxies": "127.0.0.1", "mappings": "noc => viewer"}
+PATCH /identity-providers/portal {"label": "Portal"}
+POST /identity-providers/portal/test {"groups": ["noc"]}
+DELETE /identity-providers/portal
 PATCH /credentials/lab {"targets": "10.0.0.0/8"}
 POST /enrollment/tokens {"server": "$SERVER", "uses": 2}
 POST /enrollment/tokens/1/revoke
@@ -80,9 +84,24 @@ GET /drills/1
 GET /drills/preconditions?node=n2
 POST /users {"name": "kim"}
 PATCH /users/kim {"role": "admin"}
+POST /roles {"name": "on-call", "permissions": ["acknowledge"]}
+PATCH /roles/on-call {"description": "test"}
+POST /users/kim/grant {"role": "on-call", "group": "Web"}
+GET /users/kim
+POST /users/kim/revoke {"role": "on-call", "group": "Web"}
+DELETE /roles/on-call
+PATCH /password-policy {"history": 2}
+POST /tokens {"name": "ci", "user": "kim", "role": "viewer", "groups": ["Web"], "expires": "30d"}
+PATCH /sign-in/settings {"idle_timeout": "8 h"}
+POST /sign-in/unlock {"user": "kim", "address": "2001:db8::1"}
+DELETE /users/kim/factors
+DELETE /users/kim/sessions
 PUT /account/timezone {"timezone": "Europe/Madrid"}
 PATCH /settings {"graph_res": 4}
 POST /config {"version": 1, "groups": [{"name": "Lab"}]}
+POST /audit/accept {"reason": "test"}
+PATCH /audit/stream {"server": "$SERVER"}
+POST /audit/stream/test
 POST /backups/key
 POST /secrets/decrypt
 POST /secrets/encrypt
@@ -108,6 +127,7 @@ DELETE /emergency-login
 DELETE /certificate
 DELETE /history
 DELETE /history/hold
+DELETE /tokens/ci?user=kim
 DELETE /users/kim
 DELETE /sync/remotes/plant
 DELETE /credentials/lab
@@ -120,6 +140,7 @@ DELETE /modules/22
 DELETE /agents/new-2
 DELETE /groups/Shop
 POST /password {"current": "$PASSWORD", "new": "correct-horse"}
+DELETE /sessions/$SESSION
 "#;
 
 /// A configuration and two collection files that wait for approval.
@@ -131,7 +152,8 @@ const UPLOADS: [&str; 2] = [
 ];
 
 /// The placeholders whose values depend on the previous requests, with the queries that return them.
-const QUERIES: [(&str, &str); 3] = [
+const QUERIES: [(&str, &str); 4] = [
+    ("$SESSION", "SELECT LOWER(HEX(LEFT(token, 8))) FROM tsession"),
     ("$DOWNTIME", "SELECT MAX(id) FROM tplanned_downtime"),
     ("$CHECK", "SELECT MAX(id_agent_module) FROM tagent_module"),
     ("$AUDIT", "SELECT MAX(id_audit) FROM taudit"),
@@ -182,6 +204,7 @@ async fn every_operation_matches_its_schemas() {
     let compaction = elpis_store::Writer::for_job("compaction", 1);
     world.db.store().await.unwrap().acquire_job(&compaction, "Downsamples", "n1").await.unwrap();
     world.db.execute("UPDATE tmessage SET state='failed' WHERE id=2").await.unwrap();
+    crate::audit_integrity::add_break(&world).await;
     let history = TestDb::empty().await.unwrap();
     let constants = [
         ("$HISTORY", history.endpoint().url.replace("mysql://", "mysql://root@")),

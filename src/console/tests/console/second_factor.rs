@@ -34,7 +34,7 @@ async fn offered_key(web: &mut WebClient) -> String {
 }
 
 /// Adds an authenticator app, and returns its key and the recovery codes.
-async fn add_app(world: &World, web: &mut WebClient) -> (String, Vec<String>) {
+pub(crate) async fn add_app(world: &World, web: &mut WebClient) -> (String, Vec<String>) {
     let key = offered_key(web).await;
     let fields = format!("secret={key}&code={}&password={PASSWORD}", totp(world, &key, 0));
     (key, recovery_codes(&submit(web, TOTP_PAGE, TOTP_PAGE, &fields).await))

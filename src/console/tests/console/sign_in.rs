@@ -1,6 +1,7 @@
 //! Tests for the sign-in settings, sessions and lockouts.
 
 use crate::support::console_process::wait_until;
+use crate::support::directory::Slapd;
 use crate::support::node::{World, socket_request};
 use crate::support::web::{Response, WebClient};
 use serde_json::{Value, json};
@@ -124,7 +125,8 @@ async fn idle_timeout_ignores_live_updates_and_spares_wall_displays() {
     assert_eq!(idle.get("/live/notice").await.status, 200);
     work(&mut active, 7).await;
     advance_clock(&world, 7 * 60).await;
-    assert!(!is_open(&mut idle).await);
+    // The cache expires in real time, so it may still hold the limits from before the change.
+    wait_until("the idle session has ended", async || !is_open(&mut idle).await).await;
     work(&mut active, 14).await;
     advance_clock(&world, 7 * 60).await;
     assert!(!is_open(&mut active).await, "activity must not extend the lifetime");
@@ -320,4 +322,33 @@ async fn expired_password_only_allows_a_password_change() {
     let change = format!("current={PASSWORD}&new=battery-staple&again=battery-staple");
     assert_eq!(submit(&mut kim, "/account", "/account", &change).await.status, 303);
     assert_eq!(kim.get("/").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_forms_of_a_directory_name_share_one_lockout() {
+    let (world, slapd) = (World::start().await, Slapd::start().await);
+    let provider = json!({
+        "name": "corp", "type": "ldap", "servers": slapd.ldaps_url, "ca_certificates": slapd.ca,
+        "base_dn": "ou=people,dc=elpis,dc=test", "bind_dn": "cn=service,dc=elpis,dc=test", "secret": "hush-service",
+        "mappings": ["cn=staff,ou=groups,dc=elpis,dc=test => viewer"],
+    });
+    api(&world, "POST", "/identity-providers", provider).await;
+    set(&world, json!({"user_failures": 3, "unknown_address_failures": 3})).await;
+    let password = "directory-pass";
+    assert_eq!(attempt(&world, 2, "ELPIS%5Ckim", password).await, 303);
+
+    // Pat has no account here yet.
+    for name in ["kim", "pat"] {
+        let forms = [format!("ELPIS%5C{name}"), format!("{name}@Elpis.test"), name.to_owned()];
+        for form in &forms {
+            assert_eq!(attempt(&world, 3, form, "wrong").await, 401, "{form}");
+        }
+        for form in &forms {
+            assert_eq!(attempt(&world, 3, form, password).await, 429, "{form}");
+        }
+    }
+    assert!(audit_log(&world, "lockout").await[0].contains("User kim (127.0.0.3)"));
+    assert_eq!(attempt(&world, 2, "kim@elpis.test", password).await, 303, "a known address");
+    api(&world, "POST", "/sign-in/unlock", json!({"user": "kim"})).await;
+    assert_eq!(attempt(&world, 3, "ELPIS%5Ckim", password).await, 303);
 }

@@ -30,7 +30,7 @@ async fn hsts_needs_an_issued_certificate_and_its_host_name() {
     }
     let console = ConsoleProcess::start_with_authority(&world).await;
     let mut issued = console.web().await;
-    assert_eq!(issued.send("GET", "/sign-in", "", &named).await.header(HSTS), "max-age=31536000");
+    assert_eq!(issued.send("GET", "/sign-in", "", &named).await.header(HSTS), "max-age=300");
     assert_eq!(issued.send("GET", "/sign-in", "", &[("host", "127.0.0.1")]).await.header(HSTS), "");
 }
 
@@ -170,4 +170,20 @@ async fn access_log_names_the_user_and_omits_secrets() {
         assert!(log.contains(expected), "{expected} in {log}");
     }
     assert!(!log.contains("marker") && !log.contains(&token), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn access_log_counts_the_lines_that_it_omits() {
+    let world = World::start().await;
+    let console = ConsoleProcess::start(&world, &[]).await;
+    let (mut web, started) = (console.web().await, std::time::Instant::now());
+    for _ in 0..400 {
+        web.get("/static/missing.css").await;
+    }
+    while !console.log().contains("too many requests to log each one omitted=") {
+        assert!(started.elapsed().as_secs() < 90, "{}", console.log());
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+    let lines = console.log().matches("missing.css").count();
+    assert!((290..350).contains(&lines), "{lines}");
 }

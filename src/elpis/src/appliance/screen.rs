@@ -162,7 +162,9 @@ async fn reset_admin(node: &ClusterClient) -> Result<Vec<String>> {
     match node.call_api(Method::DELETE, "/api/v1/users/admin/factors", None).await {
         Ok(reset) if reset["removed"] == 0 => {}
         Ok(_) => lines.push("The user's second factors have been removed.".to_owned()),
-        Err(error) => lines.push(format!("Cannot remove the user's second factors, if there are any: {error:#}")),
+        Err(error) => {
+            lines.push(format!("Cannot remove the user's second factors, if there are any: {error:#}"))
+        }
     }
     Ok(lines)
 }

@@ -12,7 +12,20 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Data", &["database", "history", "backup", "housekeeping", "run-history"]),
     ("Cluster", &["cluster", "join", "node", "job", "update", "appliance"]),
-    ("Access", &["user", "audit", "certificate", "secret"]),
+    (
+        "Access",
+        &[
+            "user",
+            "role",
+            "token",
+            "session",
+            "sign-in",
+            "audit",
+            "certificate",
+            "identity-provider",
+            "secret",
+        ],
+    ),
     ("Tools", &["support-bundle", "tentacle-client", "dev", "completion"]),
     (
         "Daemons (started by systemd)",

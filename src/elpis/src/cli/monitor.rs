@@ -235,6 +235,15 @@ pub(crate) enum Audit {
         /// Only entries of this user
         #[arg(long)]
         user: Option<String>,
+        /// Only entries that affected the object with this name, or an object of the agent with this name
+        #[arg(long, value_name = "NAME")]
+        object: Option<String>,
+        /// Start time, such as "2026-12-26 22:00" or "2h ago"
+        #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+        from: Option<String>,
+        /// End time
+        #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+        to: Option<String>,
         #[command(flatten)]
         page: PageOptions,
     },
@@ -242,6 +251,8 @@ pub(crate) enum Audit {
     Show { id: u64 },
     /// Undo a change of settings, unless they have been changed again since
     Undo { id: u64 },
+    #[command(flatten)]
+    Integrity(super::AuditIntegrityCommand),
 }
 
 #[derive(Args, Debug)]

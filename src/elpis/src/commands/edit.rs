@@ -148,6 +148,9 @@ fn print_objects(objects: &[ChangedObject], max_objects: usize) {
         // The API sends the released name of the kind.
         let kind = if object.kind == "way" { "channel" } else { &object.kind };
         output::print_line(&output::sanitize(&format!("  {kind} {}{id}{owner}: {changes}", object.name)));
+        for (setting, value) in &object.values {
+            output::print_line(&output::sanitize(&format!("    {} {value:?}", current_name(setting))));
+        }
         if !object.summary.is_empty() {
             output::print_line(&output::sanitize(&format!("    {}", object.summary)));
         }
@@ -214,8 +217,11 @@ pub(super) fn print_settings(scope: &GlobalOptions, settings: &Value) {
 
 pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, command: Audit) -> Result<()> {
     match command {
-        Audit::List { user, page } => {
-            let path = with_query("/api/v1/audit", &AuditQuery { user, ..AuditQuery::default() });
+        Audit::List { user, object, from, to, page } => {
+            let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
+            let query =
+                AuditQuery { user, object, from: from.into(), to: to.into(), ..AuditQuery::default() };
+            let path = with_query("/api/v1/audit", &query);
             let mut rows = page.fetch_log(cluster, &path, 1_000).await?;
             for row in rows.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
                 row["operation"] = elpis_console::command_name(&parse::<AuditEntry>(row)?.operation).into();
@@ -249,6 +255,7 @@ pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, comman
                 false => print_objects(&objects, MAX_LISTED_OBJECTS),
             }
         }
+        Audit::Integrity(command) => super::audit_integrity::run(cluster, scope, command).await?,
         Audit::Undo { id } => {
             let response =
                 cluster.call_api(Method::POST, &format!("/api/v1/audit/{id}/undo"), Some(&json!({}))).await?;

@@ -8,8 +8,8 @@ use crate::auth::sessions::{self, SessionToken};
 use crate::http::error::ApiError;
 use crate::http::serve::Peer;
 use crate::ui::url_encode;
-use axum::http::HeaderMap;
 use axum::http::header::SET_COOKIE;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use elpis_store::Secret;
 use elpis_store::sign_in::{NewSession, OpenedSession};
@@ -35,7 +35,28 @@ pub(crate) async fn complete(
     headers: &HeaderMap,
     next: &str,
 ) -> Result<Response, ApiError> {
+    Box::pin(check_provider_factor(app, &authenticated)).await?;
     Box::pin(open(app, authenticated, None, &Client::new(peer, headers), next)).await
+}
+
+/// Fails if the user needs a second factor, relies on the provider's, and the provider has skipped it. Such a user never
+/// has to add a factor here, so offering that would let anybody who knows the password add their own.
+async fn check_provider_factor(app: &App, authenticated: &Authenticated) -> Result<(), ApiError> {
+    let Authenticated { user, method, has_second_factor } = authenticated;
+    if *has_second_factor || !sessions::is_provider_factor_trusted(app, method).await? {
+        return Ok(());
+    }
+    let store = app.db.store()?;
+    if !store.user_access(user).await?.requires_second_factor
+        || !store.factors(user).await?.factors.is_empty()
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "A role of {user} requires a second factor, but the provider did not confirm one. Sign in to the provider again \
+         with your second factor, or contact your administrator."
+    );
+    Err(ApiError::new(StatusCode::FORBIDDEN, text))
 }
 
 /// Like [`complete`]. `verified_hash` is the hash that a local password was verified against.

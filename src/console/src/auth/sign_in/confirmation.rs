@@ -1,11 +1,12 @@
 //! Confirms that a sensitive change comes from the user, and not from somebody who has found an open session.
 
 use super::hashing::verify_password;
-use super::lockout::{Attempt, confirmation_counter};
+use super::lockout::{Attempt, confirmation_counter, run_to_completion};
 use crate::app::App;
 use crate::auth::{Caller, SessionUser};
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
+use std::sync::Arc;
 
 /// How long after signing in a user without a password can make sensitive changes, in seconds.
 const RECENT_SIGN_IN_S: i64 = 600;
@@ -25,7 +26,7 @@ pub(crate) fn check_recent_sign_in(user: &SessionUser, now: i64) -> Result<(), A
 /// Verifies the user's password, under a lockout so that a stolen session cannot be used to guess it. An external user
 /// has none, and must have signed in recently instead.
 pub(crate) async fn confirm_identity(
-    app: &App,
+    app: &Arc<App>,
     caller: &Caller,
     user: &SessionUser,
     password: &str,
@@ -33,20 +34,31 @@ pub(crate) async fn confirm_identity(
     if user.is_external {
         return check_recent_sign_in(user, app.now());
     }
+    let check =
+        check_password(app.clone(), user.name.clone(), caller.principal.address.clone(), password.to_owned());
+    run_to_completion(app, Box::pin(check)).await?
+}
+
+async fn check_password(
+    app: Arc<App>,
+    user: String,
+    address: String,
+    password: String,
+) -> Result<(), ApiError> {
     let store = app.db.store()?;
     let account =
-        store.user(&user.name).await?.ok_or_else(|| ApiError::not_found("The user no longer exists."))?;
+        store.user(&user).await?.ok_or_else(|| ApiError::not_found("The user no longer exists."))?;
     let attempt = Attempt {
-        user: &user.name,
-        address: &caller.principal.address,
-        counters: vec![confirmation_counter(&store.sign_in_settings().await?, &user.name)],
+        user: &user,
+        address: &address,
+        counters: vec![confirmation_counter(&store.sign_in_settings().await?, &user)],
         failure_status: StatusCode::FORBIDDEN,
     };
     let verification = async {
-        match verify_password(app, password, account.password.expose()).await? {
+        match verify_password(&app, &password, account.password.expose()).await? {
             true => Ok(()),
             false => Err(ApiError::new(StatusCode::FORBIDDEN, "The current password is incorrect.")),
         }
     };
-    Box::pin(attempt.run(app, verification)).await
+    Box::pin(attempt.run(&app, verification)).await
 }

@@ -5,7 +5,7 @@ use crate::auth::sessions::SessionToken;
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 
-pub(super) const SESSION_COOKIE: &str = "__Host-elpis";
+pub(crate) const SESSION_COOKIE: &str = "__Host-elpis";
 /// Identifies a browser in which users have signed in before. It grants nothing but a failure counter of its own.
 pub(super) const BROWSER_COOKIE: &str = "__Host-elpis-browser";
 

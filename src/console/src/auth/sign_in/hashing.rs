@@ -5,6 +5,8 @@ use crate::http::error::ApiError;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, AssociatedData, Params, ParamsBuilder, PasswordHasher, PasswordVerifier};
 use elpis_store::Secret;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 /// Maximum length of a password that is verified, in bytes.
 const MAX_PASSWORD_BYTES: usize = 1024;
@@ -52,19 +54,26 @@ pub(crate) fn password_matches(password: &str, hash: &str) -> bool {
         .is_ok_and(|hash| Argon2::default().verify_password(password.as_bytes(), &hash).is_ok())
 }
 
+/// Waits for a permit, and runs `work` on a blocking thread. That thread holds the permit, because it goes on when the
+/// request is cancelled.
+async fn run_with_permit<T: Send + 'static>(
+    permits: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let permit = permits.clone().acquire_owned().await;
+    let permit = permit.map_err(|_| ApiError::unavailable("the console is shutting down"))?;
+    let task = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    task.await.map_err(|_| ApiError::internal("cannot hash the password"))
+}
+
 /// Verifies a password against a hash, after waiting for a hashing permit.
 pub(crate) async fn verify_password(app: &App, password: &str, stored_hash: &str) -> Result<bool, ApiError> {
-    let _permit = app
-        .hash_permits
-        .acquire()
-        .await
-        .map_err(|_| ApiError::unavailable("the console is shutting down"))?;
     let (password, stored_hash) = (password.to_owned(), stored_hash.to_owned());
-    let is_valid = tokio::task::spawn_blocking(move || {
-        password.len() <= MAX_PASSWORD_BYTES && password_matches(&password, &stored_hash)
-    })
-    .await;
-    is_valid.map_err(|_| ApiError::internal("cannot verify the password"))
+    let verify = move || password.len() <= MAX_PASSWORD_BYTES && password_matches(&password, &stored_hash);
+    run_with_permit(&app.hash_permits, verify).await
 }
 
 /// Hashes a password for storage, after waiting for a hashing permit.
@@ -73,18 +82,24 @@ pub(crate) async fn hash_password(
     password: String,
     origin: PasswordOrigin,
 ) -> Result<Secret, ApiError> {
-    let _permit = app
-        .hash_permits
-        .acquire()
-        .await
-        .map_err(|_| ApiError::unavailable("the console is shutting down"))?;
-    let result = tokio::task::spawn_blocking(move || hash(&password, origin)).await.ok().flatten();
+    let result = run_with_permit(&app.hash_permits, move || hash(&password, origin)).await?;
     result.map(Secret::new).ok_or_else(|| ApiError::internal("cannot hash the password"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt;
+
+    #[tokio::test]
+    async fn a_cancelled_request_holds_its_permit_until_the_work_ends() {
+        let permits = Arc::new(Semaphore::new(1));
+        let (finish, finished) = std::sync::mpsc::sync_channel(1);
+        assert!(run_with_permit(&permits, move || finished.recv()).now_or_never().is_none());
+        assert_eq!(permits.available_permits(), 0);
+        finish.send(()).unwrap();
+        assert!(run_with_permit(&permits, || true).await.unwrap());
+    }
 
     #[test]
     fn verifies_password_against_hash() {

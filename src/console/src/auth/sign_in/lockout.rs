@@ -10,6 +10,7 @@ use aws_lc_rs::hmac;
 use axum::http::StatusCode;
 use elpis_monitor::time::format_duration;
 use elpis_store::sign_in::{Admission, FailureCounter, SignInSettings, UNKNOWN_USER_PREFIX};
+use std::pin::Pin;
 
 const UNKNOWN_ADDRESSES: &str = "unknown addresses";
 /// A code has only six digits, so the settings cannot raise its limit.
@@ -108,8 +109,24 @@ fn describe_lockout(counter: &FailureCounter) -> String {
     format!("{subject} is locked out for {duration} after {} failed attempts", counter.max_failures)
 }
 
+/// Runs `work` in its own task, which goes on if the client disconnects. A cancelled [`Attempt`] would stay counted as a
+/// failure, without an audit entry or an event.
+pub(super) async fn run_to_completion<T: Send + 'static>(
+    app: &App,
+    work: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> Result<T, ApiError> {
+    let permit = app.attempt_permits.clone().acquire_owned().await;
+    let permit = permit.map_err(|_| ApiError::unavailable("the console is shutting down"))?;
+    let task = tokio::spawn(async move {
+        let _permit = permit;
+        work.await
+    });
+    task.await.map_err(|error| ApiError::internal(format!("the verification was interrupted: {error}")))
+}
+
 impl Attempt<'_> {
-    /// Runs `verification` unless there have been too many failures, and counts its result.
+    /// Runs `verification` unless there have been too many failures, and counts its result. Call it within
+    /// [`run_to_completion`].
     pub(super) async fn run<T>(
         &self,
         app: &App,

@@ -4,15 +4,15 @@ use super::audit::{self, UNKNOWN_USER};
 use super::client::{self, Client};
 use super::completion::{self, Authenticated};
 use super::hashing::{DUMMY_HASH, verify_password};
-use super::lockout::{Attempt, loggable, password_counters, pseudonym};
+use super::lockout::{Attempt, loggable, password_counters, pseudonym, run_to_completion};
 use super::safe_redirect_path;
 use crate::app::App;
-use crate::auth::providers;
+use crate::auth::providers::{self, ProviderType};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::serve::Peer;
 use crate::ui::sign_in::SignInPage;
-use crate::ui::{error_page, outage};
+use crate::ui::{ErrorPage, error_page, outage};
 use axum::Extension;
 use axum::extract::{Form, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -99,7 +99,11 @@ pub(super) async fn submit(
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
     Form(form): Form<PasswordForm>,
-) -> Response {
+) -> Result<Response, ErrorPage> {
+    Ok(run_to_completion(&app, Box::pin(respond(app.clone(), peer, headers, form))).await?)
+}
+
+async fn respond(app: Arc<App>, peer: Peer, headers: HeaderMap, form: PasswordForm) -> Response {
     let (client, next) = (Client::new(&peer, &headers), safe_redirect_path(form.next.as_deref()));
     let (user, result) = match Box::pin(identify(&app, &form.name)).await {
         Ok((user, account)) => {
@@ -126,8 +130,28 @@ async fn identify(app: &App, typed: &str) -> Result<(String, Option<User>), ApiE
     }
     // Directories ignore case, so other spellings must not yield more attempts.
     let folded = typed.trim().to_lowercase();
-    let similar = if folded == typed { None } else { store.user(&folded).await? };
-    Ok((similar.map_or_else(|| pseudonym(app, &folded), |user| user.name), None))
+    let (mut name, mut similar) = (folded.as_str(), None);
+    if name != typed {
+        similar = store.user(name).await?;
+    }
+    if similar.is_none()
+        && let Some(unqualified) = strip_domain(name)
+        && has_directory(app).await?
+    {
+        (name, similar) = (unqualified, store.user(unqualified).await?);
+    }
+    Ok((similar.map_or_else(|| pseudonym(app, name), |user| user.name), None))
+}
+
+/// Returns the name in `DOMAIN\name` or `name@DOMAIN`. Any domain counts, because Active Directory also accepts
+/// suffixes that are not in the provider's settings.
+fn strip_domain(name: &str) -> Option<&str> {
+    name.split_once('\\').map(|(_, name)| name).or_else(|| name.rsplit_once('@').map(|(name, _)| name))
+}
+
+async fn has_directory(app: &App) -> Result<bool, ApiError> {
+    let rows = Box::pin(app.db.store()?.identity_providers()).await?;
+    Ok(rows.iter().any(|row| row.provider.is_enabled && row.provider.provider_type == ProviderType::Ldap))
 }
 
 async fn sign_in(

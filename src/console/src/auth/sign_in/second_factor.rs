@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use super::completion::{Authenticated, SessionDraft};
-use super::lockout::{Attempt, second_factor_counter};
+use super::lockout::{Attempt, run_to_completion, second_factor_counter};
 use super::password_form::{NextQuery, error_message};
 use super::{
     CsrfForm, EmptyForm, audit, credentials_at, issue_challenge, redirect, relying_party, safe_redirect_path,
@@ -80,6 +80,16 @@ pub(super) async fn submit(
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
     CsrfForm(form): CsrfForm<FactorForm>,
+) -> Result<Response, ErrorPage> {
+    run_to_completion(&app, Box::pin(respond(app.clone(), user, peer, headers, form))).await?
+}
+
+async fn respond(
+    app: Arc<App>,
+    user: SessionUser,
+    peer: Peer,
+    headers: HeaderMap,
+    form: FactorForm,
 ) -> Result<Response, ErrorPage> {
     let (client, next) = (Client::new(&peer, &headers), safe_redirect_path(form.next.as_deref()));
     if !user.is_pending() {

@@ -7,6 +7,7 @@ use crate::auth::{Caller, SessionUser};
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
 use elpis_store::SetUserTimeZone;
+use std::sync::Arc;
 
 /// Sets the caller's time zone, and returns its name as stored.
 pub(crate) async fn set_time_zone(app: &App, caller: &Caller, timezone: String) -> Result<String, ApiError> {
@@ -17,7 +18,7 @@ pub(crate) async fn set_time_zone(app: &App, caller: &Caller, timezone: String) 
 
 /// Changes the signed-in user's password.
 pub(crate) async fn change_password(
-    app: &App,
+    app: &Arc<App>,
     caller: &Caller,
     user: &SessionUser,
     current: String,

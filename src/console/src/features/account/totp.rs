@@ -63,7 +63,12 @@ pub(super) async fn submit(
     }
 }
 
-async fn add(view: &mut View, app: &App, secret: &TotpSecret, form: &TotpForm) -> Result<Response, ApiError> {
+async fn add(
+    view: &mut View,
+    app: &Arc<App>,
+    secret: &TotpSecret,
+    form: &TotpForm,
+) -> Result<Response, ApiError> {
     confirm_identity(app, &view.caller, &view.person, &form.password).await?;
     let step = secret.verify(&form.code, app.now()).ok_or_else(|| {
         ApiError::bad_request("The code is incorrect. Enter the current one, and check the clocks of your device and the cluster.")

@@ -207,7 +207,7 @@ pub(crate) async fn list(
             h1 { "Agents" @if let Some(group) = group.filter(|id| all.groups.get(*id).is_some()) { " in " (all.groups.label(group)) } }
             @if let Some(parent) = parent { span.sub { "whose parent is " (parent.agent.alias) } }
             div.tools.end {
-                @if view.may(&admission::LIST) { a.button href=(admission::PATH) { "Pending" } }
+                @if view.caller.access().has_everywhere(admission::LIST.permission) { a.button href=(admission::PATH) { "Pending" } }
                 @if view.may(&enrollment::LIST_IDENTITIES) { a.button href="/agents/identities" { "Identities" } }
                 @if may_install { a.button href="/agents/install" { "Install agent" } }
                 @if may_add_check { a.button href="/checks/add" { "Add a check" } }

@@ -3,9 +3,10 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, changed_object, command_changes, json_response};
+use crate::http::json::{ApiResult, audited_object, command_changes, json_response};
 use crate::http::paging::with_total;
 use crate::http::query::Query;
+use crate::http::time_input::ClusterClock;
 use axum::extract::{Path, State};
 use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
 use elpis_store::AuditRow;
@@ -20,7 +21,15 @@ pub(crate) async fn list(
     State(app): State<Arc<App>>,
     Query(query): Query<AuditQuery>,
 ) -> ApiResult {
+    let store = caller.store(&app)?;
+    let (from, to) = ClusterClock::read(&store, app.now()).await?.parse_range(&query.from, &query.to)?;
+    if from.zip(to).is_some_and(|(from, to)| to < from) {
+        return Err(ApiError::bad_request("to: the end of the time range is before its start"));
+    }
     let filter = AuditFilter {
+        from,
+        to,
+        object: query.object.unwrap_or_default().trim().to_owned(),
         user: query.user.unwrap_or_default(),
         before: query.before,
         limit: query.limit.unwrap_or(100).min(MAX_LIMIT),
@@ -28,7 +37,6 @@ pub(crate) async fn list(
         search: query.search.unwrap_or_default(),
         ..AuditFilter::default()
     };
-    let store = caller.store(&app)?;
     let (rows, total) = tokio::try_join!(store.audit(&filter), store.audit_count(&filter))?;
     let entry =
         |AuditRow { id, timestamp, user, source, address, node, operation, refused, objects, summary }| {
@@ -37,7 +45,7 @@ pub(crate) async fn list(
     Ok(with_total(json_response(&rows.into_iter().map(entry).collect::<Vec<_>>()), total))
 }
 
-fn parse_entry_id(text: &str) -> Result<u64, ApiError> {
+pub(super) fn parse_entry_id(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| {
         ApiError::bad_request(format!(
             "{text:?} is not a valid audit entry ID; `elpis audit list` shows the IDs"
@@ -47,7 +55,7 @@ fn parse_entry_id(text: &str) -> Result<u64, ApiError> {
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let changes = caller.store(&app)?.audit_detail(parse_entry_id(&id)?).await?;
-    Ok(json_response(&changes.into_iter().map(changed_object).collect::<Vec<_>>()))
+    Ok(json_response(&changes.into_iter().map(audited_object).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn undo(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {

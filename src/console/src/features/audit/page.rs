@@ -45,7 +45,21 @@ pub(crate) async fn show(
     Query(Cursor { before }): Query<Cursor>,
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
+    let mut form = FormState::new(
+        ["user", "object", "from", "to"].map(|name| (name.to_owned(), query.get(name).to_owned())).into(),
+    );
+    let [from, to] = ["from", "to"].map(|name| {
+        let at = form.date_time(name, view.now, &view.zone)?;
+        form.set_date_time(name, at, &view.zone);
+        Some(at)
+    });
+    if from.zip(to).is_some_and(|(from, to)| to < from) {
+        form.add_error("to", "the end is before the start");
+    }
     let filter = AuditFilter {
+        from,
+        to,
+        object: query.get("object").trim().to_owned(),
         user: query.get("user").to_owned(),
         search: query.search().to_owned(),
         before,
@@ -55,7 +69,7 @@ pub(crate) async fn show(
     };
     let store = view.caller.store(&app)?;
     let (rows, total) = tokio::try_join!(store.audit(&filter), store.audit_count(&filter))?;
-    let (list, page) = (audit_list(&view, &filter.user), ListPage { rows, total });
+    let (list, page) = (audit_list(&view, &form), ListPage { rows, total });
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
@@ -66,7 +80,7 @@ pub(crate) async fn show(
     Ok(view.render("Audit log", "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
-fn audit_list<'a>(view: &'a View, user: &str) -> List<'a, AuditRow> {
+fn audit_list<'a>(view: &'a View, form: &FormState) -> List<'a, AuditRow> {
     let mut columns = vec![
         Column::new("", "Time", |row: &AuditRow| view.export_time(row.timestamp))
             .markup(|row| view.exact_time(row.timestamp)),
@@ -79,18 +93,22 @@ fn audit_list<'a>(view: &'a View, user: &str) -> List<'a, AuditRow> {
         Column::new("", "Operation", |row: &AuditRow| {
             format!("{}{}", command_name(&row.operation), if row.refused { " (rejected)" } else { "" })
         })
-        .markup(|row| html! { (command_name(&row.operation)) @if row.refused { " " (labelled_badge("critical", "rejected")) } }),
+        .markup(|row| html! { a href={"/settings/audit/" (row.id)} { (command_name(&row.operation)) } @if row.refused { " " (labelled_badge("critical", "rejected")) } }),
         Column::new("", "Result", |row: &AuditRow| row.summary.clone())
             .class("text")
             .markup(|row| html! { (ellipsize(&row.summary, 400)) }),
     ];
-    if view.may_change() {
+    if view.caller.may(&super::UNDO) {
         columns.push(Column::actions(|row| undo_button(view, row)));
     }
-    let form = FormState::new([("user".to_owned(), user.to_owned())].into());
+    let filters = html! {
+        (form.field("user", "User").inline().placeholder("Any user").picker(Picker::User))
+        (form.field("object", "Object").inline().placeholder("Any object").text())
+        div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
+    };
     List::new("audit record", columns)
-        .filters(form.field("user", "User").inline().placeholder("Any user").picker(Picker::User))
-        .empty(html! { strong { "No audit records" } "Every change is listed here." })
+        .filters(filters)
+        .empty(html! { strong { "No audit records" } "Every change and sign-in is listed here." })
 }
 
 fn undo_button(view: &View, row: &AuditRow) -> Markup {

@@ -117,7 +117,7 @@ pub(super) fn panel(view: &View, current: &str, form: &FormState) -> Markup {
         div.pad {
             @if current.is_empty() { p { "Backups are always encrypted, so they need a key. Elpis stores only its public half." } }
             @else { dl.facts { dt { "Public key" } dd.mono { (current) } } }
-            @if view.may_change() {
+            @if view.caller.may(&super::GENERATE_KEY) {
                 form method="post" action={(PAGE_PATH) "/key/generate"} {
                     (view.csrf())
                     button.button.main[current.is_empty()] disabled[!view.writable] { @if current.is_empty() { "Generate a key…" } @else { "Replace the key…" } }

@@ -59,7 +59,7 @@ async fn render_page(
     let body = html! {
         div.head {
             h1 { "Backups" } span.sub { "encrypted copies of the database, stored outside the cluster" }
-            @if view.may_change() && overview.is_configured() {
+            @if view.caller.may(&super::TEST_DESTINATION) && overview.is_configured() {
                 form.tools.end method="post" action={ (PAGE_PATH) "/now" } {
                     (view.csrf())
                     button.button.main disabled[!view.writable || is_running] { "Back up now" }
@@ -88,7 +88,7 @@ async fn render_page(
                     form.pad method="post" action=(PAGE_PATH) {
                         (view.csrf())
                         (form.with_summary(&destination::fields(&form, &general)))
-                        @if view.may_change() { div.tools { button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Save and test" } } }
+                        @if view.caller.may(&super::TEST_DESTINATION) { div.tools { button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Save and test" } } }
                     }
                 }
             }

@@ -27,7 +27,7 @@ pub(super) fn cards(view: &View, status: &Status, staleness: &Markup) -> Markup 
                 span.end { (state_badge(node)) }
             }
             (facts(status, node, staleness))
-            @if view.may_change() && status.is_current() { (actions(view, status, node)) }
+            @if view.caller.may(&super::NODE_COMMAND) && status.is_current() { (actions(view, status, node)) }
             (details(status, node))
         }
     } } }

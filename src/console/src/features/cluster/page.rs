@@ -64,7 +64,7 @@ fn render(view: &View, status: &Status, staleness: &Markup) -> Markup {
             @if let Some(waits) = &status.database.waits { (database::primary_wait(view, waits)) }
             @if !status.waiting.is_empty() || status.accept.is_some() {
                 section.panel { header { h2 { "Machines waiting to join" } span.muted { "as announced by the machines on this network" } }
-                    (join::page::waiting_machines(status, view.may_change())) }
+                    (join::page::waiting_machines(status, view.caller.may(&join::ACCEPT))) }
             }
             (nodes::cards(view, status, staleness))
             section.panel { header { h2 { "Failovers" } } (failovers::timeline(view, status)) }

@@ -84,7 +84,7 @@ async fn render_form(view: &View, app: &App, form: &FormState) -> Response {
         div.cols.even {
             section.panel {
                 header { h2 { "New drill" } }
-                @if view.may_change() {
+                @if view.caller.may(&super::START) {
                     form.pad method="post" action="/cluster/drill" data-live-preview {
                         (view.csrf())
                         (form.with_summary(&html! {

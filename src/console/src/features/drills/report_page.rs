@@ -35,7 +35,7 @@ pub(crate) async fn show(
             div.tools.end {
                 @if is_running {
                     a.button.no-script href={"/cluster/drills/" (drill.id)} { "Refresh" }
-                } @else if view.may_change() {
+                } @else if view.caller.may(&super::START) {
                     a.button href={"/cluster/drill?node=" (url_encode(&drill.node)) "&kind=" (url_encode(&drill.kind))} { "Run again…" }
                 }
                 a.button href="/cluster/drills" { "Past drills" }
@@ -131,7 +131,7 @@ pub(crate) async fn list(
         div.head {
             h1 { "Past drills" }
             span.sub { "The latest 100 reports are retained" }
-            div.tools.end { @if view.may_change() { a.button.main href="/cluster/drill" { "Run a drill…" } } a.button href="/cluster" { "Cluster" } }
+            div.tools.end { @if view.caller.may(&super::START) { a.button.main href="/cluster/drill" { "Run a drill…" } } a.button href="/cluster" { "Cluster" } }
         }
         section.panel { (list.render(&view, &query, &page)) }
     };

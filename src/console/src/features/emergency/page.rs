@@ -59,7 +59,9 @@ impl View {
                         None => { "No code exists, so emergency login is disabled." }
                     } }
                     div.tools {
-                        button.button.main name="order" value="make" { @if created_at.is_some() { "Generate new code" } @else { "Generate code" } }
+                        @if self.may(&super::CREATE) {
+                            button.button.main name="order" value="make" { @if created_at.is_some() { "Generate new code" } @else { "Generate code" } }
+                        } @else { span.muted { "Only an administrator of all groups can generate a code." } }
                         @if created_at.is_some() { button.button name="order" value="take-back" { "Revoke code" } }
                     }
                 }

@@ -76,14 +76,14 @@ fn columns<'a>(view: &'a View, groups: &'a Groups, is_tree: bool) -> Vec<Column<
     if view.may(&SET) {
         columns.push(Column::actions(|(group, _): &Row| html! {
             @if view.may_in(&SET, group.id) { a.button href={(PATH) "/" (group.id)} aria-label={"Edit " (group_label(&group.name))} { "Edit" } }
-            @if group.id != DEFAULT_GROUP && view.may_in(&DELETE, group.id) { a.button href={(PATH) "/" (group.id) "/delete"} data-dialog aria-label={"Delete " (group_label(&group.name))} { "Delete…" } }
+            @if group.id != DEFAULT_GROUP && view.may_in(&DELETE, group.parent) { a.button href={(PATH) "/" (group.id) "/delete"} data-dialog aria-label={"Delete " (group_label(&group.name))} { "Delete…" } }
         }));
     }
     columns
 }
 
-/// Renders the fields for a group's name and parent. A group cannot become its own descendant. Adding and moving
-/// a group need the permission in its parent, or in all groups if it has none.
+/// Renders the fields for a group's name and parent. A group cannot become its own descendant. Adding, moving and
+/// deleting a group need the permission in its parent, or in all groups if it has none.
 fn name_and_parent(view: &View, form: &FormState, tree: &GroupTree, group: Option<&Group>) -> Markup {
     let parents = tree.rows().iter().map(|(one, _)| one).filter(|one| {
         view.may_in(&SET, one.id) && group.is_none_or(|group| !tree.is_within(one.id, group.id))
@@ -209,7 +209,7 @@ pub(crate) async fn show_delete(
 ) -> Result<Response, ErrorPage> {
     let groups = Groups::load(&view, &app).await?;
     let group = groups.find(&id)?;
-    view.require_in(&DELETE, group.id)?;
+    view.require_in(&DELETE, group.parent)?;
     Ok(delete_page(&view, &groups, group, ""))
 }
 

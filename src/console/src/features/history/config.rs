@@ -164,6 +164,7 @@ fn describe(settings: Vec<SettingChange>, was_archiving: bool, is_archiving: boo
         action: AuditAction::Changed,
         changes,
         overrides: Vec::new(),
+        values: Vec::new(),
         summary: String::new(),
     }
 }

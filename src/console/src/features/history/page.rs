@@ -40,7 +40,7 @@ async fn render_page(
         @if let Some(notice) = history.hold_notice() {
             form.note method="post" action="/settings/history/release-hold" {
                 p { (format::with_code(&notice)) }
-                @if view.may_change() && !history.hold.paused {
+                @if view.caller.may(&super::SET) && !history.hold.paused {
                     (view.csrf())
                     div.tools { button.button.danger disabled[!view.writable] { "Let retention delete this data" } }
                 }
@@ -48,7 +48,7 @@ async fn render_page(
         }
         div.stack {
         @if history.is_configured() { (progress_panel(view, &state)) }
-        @if !history.is_configured() && view.may_change() {
+        @if !history.is_configured() && view.caller.may(&super::SET) {
             section.panel { form.pad method="post" action="/settings/history" {
                 (view.csrf())
                 input type="hidden" name="was.url" value="";
@@ -65,7 +65,7 @@ async fn render_page(
                 (fields(true))
                 (form::advanced("Text samples, events and batches", &fields(false)))
             }))
-            @if view.may_change() {
+            @if view.caller.may(&super::SET) {
                 (form.field(SAME_HOST_FIELD, "Allow the history database to run on the same host as the main database").checkbox())
                 div.tools {
                     button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Start archiving" } }
@@ -73,7 +73,7 @@ async fn render_page(
                 }
             }
         } }
-        @if (history.enabled || history.hold.paused) && view.may_change() {
+        @if (history.enabled || history.hold.paused) && view.caller.may(&super::SET) {
             section.panel { form.pad method="post" action="/settings/history/off" {
                 (view.csrf())
                 p { "Stop archiving. Archived data stays visible, and data that is waiting to be archived stays in the main database." }

@@ -107,6 +107,9 @@ pub(crate) async fn test_connection(
             "there is nothing to test yet: the nodes create their history database when you enable it",
         ));
     }
+    caller
+        .audit_local_change(app, &format!("tested the connection to {} with its password", history.url()))
+        .await?;
     let inspection = inspect_history(&history, COMMAND_INSPECT_TIMEOUT).await;
     Ok(HistoryTest {
         url: history.url(),

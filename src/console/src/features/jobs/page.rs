@@ -61,7 +61,7 @@ fn job_list(view: &View) -> List<'_, JobRow> {
             .hide_on_phone()
             .markup(|job| next_run_label(job, view.now, &view.zone)),
     ];
-    columns.extend(view.may_change().then(|| Column::actions(|job: &JobRow| html! {
+    columns.extend(view.caller.may(&super::RUN).then(|| Column::actions(|job: &JobRow| html! {
         form method="post" action={"/cluster/jobs/" (url_encode(&job.name)) "/run"} {
             (view.csrf()) button.button disabled[!view.writable] { "Run now" span.vh { ": " (job.name) } }
         }

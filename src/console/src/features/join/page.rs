@@ -83,13 +83,13 @@ impl View {
 }
 
 /// Renders the machines that are waiting to join, and the progress of the most recent join.
-pub(crate) fn waiting_machines(status: &Status, may_change: bool) -> Markup {
+pub(crate) fn waiting_machines(status: &Status, may_accept: bool) -> Markup {
     html! {
         @if let Some(accept) = &status.accept { (join_progress(accept)) }
         @if !status.waiting.is_empty() { table { tbody { @for candidate in &status.waiting { tr {
             td { strong { (candidate.name) } " at " span.mono { (candidate.address) } " is waiting to join"
                 @if candidate.live { ". " (LIVE_MEDIA_WARNING) } }
-            @if may_change { td.num { a.button href=(format!("/cluster/accept?address={}", candidate.address)) { "Add to cluster" } } }
+            @if may_accept { td.num { a.button href=(format!("/cluster/accept?address={}", candidate.address)) { "Add to cluster" } } }
         } } } } }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) async fn banner(view: &View, store: &ScopedStore) -> Result<Markup, E
     Ok(html! {
         @if let Some(notice) = pause.notice() { form.note method="post" action="/restore/resume" {
             p { strong { "Restored from a backup. " } (with_code(&notice)) }
-            @if view.may_change() { div.tools {
+            @if view.caller.may(&super::RESUME) { div.tools {
                 (view.csrf())
                 @if pause.heartbeat { button.button disabled[!view.writable] { "Resume heartbeat" } }
                 @if pause.notifications > 0 { (button("resend", "Send notifications")) (button("dismiss", "Dismiss notifications")) }

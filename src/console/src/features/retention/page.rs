@@ -58,10 +58,10 @@ pub(super) async fn render_page(
                         (number("compact_step", "Downsampling interval (hours)", "Min, max and avg are retained for each interval.", compaction.step_h.max(1)))
                     }))
                     (downsampling_note(&compaction, modules))
-                    @if view.may_change() { button.button.main disabled[!view.writable] { "Save settings" } }
+                    @if view.caller.may(&super::SET) { button.button.main disabled[!view.writable] { "Save settings" } }
                 }
             }
-            @if view.may_change() { (purge_page::panel(view, purge)) }
+            @if view.caller.may(&super::SET) { (purge_page::panel(view, purge)) }
         }
     };
     Ok(view.render("Retention", "Settings", &LiveUpdate::Refresh(0), &body))

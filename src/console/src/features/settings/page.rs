@@ -42,7 +42,7 @@ async fn render_page(
         section.panel { form.pad method="post" action="/settings/general" {
             (view.csrf())
             (form.with_summary(&html! { (fields(true)) (form::advanced("Advanced settings", &fields(false))) }))
-            @if view.may_change() { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
+            @if view.caller.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
     Ok(view.render("General", "Settings", &LiveUpdate::Refresh(0), &body))

@@ -57,7 +57,7 @@ fn columns(view: &View) -> Vec<Column<'_, SyncRemote>> {
             }
         }),
     ];
-    if view.may_change() {
+    if view.caller.may(&super::SET) {
         columns.push(Column::actions(move |remote: &SyncRemote| {
             let path = format!("/sync/{}", url_encode(&remote.name));
             html! {
@@ -88,7 +88,7 @@ pub(super) async fn show(
         (breadcrumbs())
         div.head {
             h1 { "Sync remotes" } span.sub { "collection points in isolated networks" }
-            @if view.may_change() { div.tools.end { a.button.main href="/sync/new" { "Add remote" } } }
+            @if view.caller.may(&super::SET) { div.tools.end { a.button.main href="/sync/new" { "Add remote" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };

@@ -88,6 +88,9 @@ pub(super) async fn test(caller: &Caller, app: &App, name: &str) -> Result<SyncT
         password: Some(remote.password.expose().to_owned()).filter(|password| !password.is_empty()),
         ..ClientConfig::new(remote.socket_address(), Duration::from_secs(remote.timeout_s.into()))
     };
+    caller
+        .audit_local_change(app, &format!("tested the sync remote {} with its credentials", remote.name))
+        .await?;
     let (waiting, summary) = match tokio::time::timeout(TEST_TIMEOUT, Box::pin(inspect(&config))).await {
         Ok(Ok(found)) => {
             let reports =

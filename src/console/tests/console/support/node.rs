@@ -27,6 +27,7 @@ struct MockDaemon {
     map: Arc<Mutex<ClusterMap>>,
     status: Arc<Mutex<Value>>,
     lease: Arc<Mutex<bool>>,
+    audit_seal: Arc<Mutex<Option<elpis_node_api::AuditSeal>>>,
     level: Arc<Mutex<u16>>,
     clock_shift_ms: Arc<Mutex<i64>>,
     heartbeat: Arc<Mutex<Value>>,
@@ -41,6 +42,8 @@ pub(crate) struct World {
     /// Cluster status that the mock node daemon returns.
     pub(crate) status: Arc<Mutex<Value>>,
     pub(crate) map: Arc<Mutex<ClusterMap>>,
+    /// The head of the audit log.
+    pub(crate) audit_seal: Arc<Mutex<Option<elpis_node_api::AuditSeal>>>,
     /// Whether the node holds a lease.
     pub(crate) lease: Arc<Mutex<bool>>,
     /// Lowest compatibility level among the cluster's nodes.
@@ -95,7 +98,9 @@ impl World {
         let level = Arc::new(Mutex::new(elpis_node_api::COMPATIBILITY_LEVEL));
         let clock_shift_ms = Arc::new(Mutex::new(0));
         let heartbeat = Arc::new(Mutex::new(Value::Null));
+        let audit_seal = Arc::new(Mutex::new(None));
         let daemon = MockDaemon {
+            audit_seal: audit_seal.clone(),
             map: map.clone(),
             status: status.clone(),
             lease: lease.clone(),
@@ -124,7 +129,8 @@ impl World {
         };
         let shutdown = stop.clone();
         tokio::spawn(async move { elpis_console::run(config, shutdown).await.unwrap() });
-        let world = World { db, dir, listen, status, map, lease, level, clock_shift_ms, heartbeat, stop };
+        let world =
+            World { audit_seal, db, dir, listen, status, map, lease, level, clock_shift_ms, heartbeat, stop };
         world.wait_until_ready().await;
         world
     }
@@ -219,6 +225,10 @@ fn routes(daemon: MockDaemon) -> Router {
         .route(
             "/v1/status",
             get(async |State(daemon): State<MockDaemon>| Json(daemon.status.lock().unwrap().clone())),
+        )
+        .route(
+            "/v1/audit-seal",
+            get(async |State(daemon): State<MockDaemon>| Json(daemon.audit_seal.lock().unwrap().clone())),
         )
         .route("/metrics", get(async || "elpis_node_disk_short 0\n"))
         .route(

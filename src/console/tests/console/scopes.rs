@@ -1,0 +1,8 @@
+//! Tests that permissions apply as declared, and that users see and change nothing outside their groups.
+
+mod alerting;
+mod fixture;
+mod markers;
+mod matrix;
+mod monitoring;
+mod routes;

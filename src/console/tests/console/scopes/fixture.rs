@@ -1,0 +1,181 @@
+//! A site with two teams. The users under test have the group Databases (ID 8), with agent 1 and its modules 20 to 39.
+//! Everything that belongs to the other team contains [`MARKER`] and, where IDs are numbers, has [`OUTSIDE_ID`].
+
+use crate::support::fixtures;
+use crate::support::node::{World, socket_request};
+use crate::support::web::{Response, WebClient};
+use serde_json::{Value, json};
+
+pub(super) const MARKER: &str = "zqx";
+pub(super) const OUTSIDE_ID: &str = "700001";
+pub(super) const MISSING_ID: &str = "799999";
+pub(super) const GROUP: &str = "Databases";
+const PASSWORD: &str = "correct-horse-battery-7";
+
+/// The other team's monitoring data. Its group is a sibling of Databases, and its agents are the parent and
+/// the child of agent 1.
+const ROWS: &str = "SET @now=UNIX_TIMESTAMP();
+    INSERT INTO tgroup (id_group, name, parent) VALUES (700002, 'zqx-ancestor', 0), (700001, 'zqx-group', 700002);
+    UPDATE tgroup SET parent=700002 WHERE id_group=8;
+    UPDATE tevent SET id_group=IF(id_agent=1, 8, 12);
+    INSERT INTO tagent (id_agent, name, alias, address, comments, custom_id, os_version, id_group, id_parent, last_contact, shard)
+    VALUES (700001, 'zqx-agent', 'zqx-alias', 'zqx.example', 'zqx comment', 'zqx-id', 'zqx-os', 700001, 0, @now, 1),
+    (700002, 'zqx-child', 'db-001', 'zqx-child.example', '', '', '', 700001, 1, @now, 2);
+    UPDATE tagent SET id_parent=700001 WHERE id_agent=1;
+    INSERT INTO tagent_count (id_agent, normal_count, critical_count) VALUES (700001, 1, 1), (700002, 0, 0);
+    INSERT INTO tagent_module (id_agent_module, id_agent, position, id_type_module, id_module, name, unit, description)
+    VALUES (700001, 700001, 0, 1, 1, 'zqx-module', 'zqx-unit', 'zqx description'), (700002, 700001, 1, 3, 1, 'zqx-text', '', '');
+    INSERT INTO tmodule_state (id_agent_module, id_agent, data, status, known_status, utimestamp, last_status_change)
+    VALUES (700001, 700001, '97', 1, 1, @now, @now-60), (700002, 700001, 'zqx value', 2, 2, @now, @now-60);
+    INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES (700001, @now-60, 0, 97);
+    INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES (700002, @now-60, 0, 'zqx value');
+    INSERT INTO tevent (id_event, id_agent, id_agent_module, id_group, utimestamp, event_type, severity, event) VALUES
+    (700001, 700001, 700001, 700001, @now-50, 'going_up_critical', 4, 'zqx event'),
+    (700002, 0, 0, 0, @now-50, 'system', 3, 'zqx system event'),
+    (700003, 1, 20, 700001, @now-50, 'alert_fired', 4, 'zqx event before the agent was moved in'),
+    (700004, 700001, 700001, 8, @now-50, 'alert_fired', 4, 'event before the agent was moved out'),
+    (700005, 1, 20, 8, @now-50, 'alert_held', 1, 'Alert (a) of (b) was suppressed: the parent agent ''zqx-alias'' is down'),
+    (700006, 1, 20, 8, @now-50, 'alert_held', 1, 'Alert (c) of (d) was suppressed: a planned downtime (zqx (shared))');
+    INSERT INTO tmessage (id, letter, id_agent_module, id_agent, id_alert_template, id_alert_action, kind, reference, state,
+    queued_ms, due_ms, sent_ms, tries, result, news) VALUES (700001, 700001, 700001, 700001, 1, 1, 'fired', 1, 'failed',
+    @now*1000, @now*1000, @now*1000, 1, 'zqx failure', '{\"agent\": \"zqx-alias\", \"module\": \"zqx-module\"}');
+    INSERT INTO tagent_inventory (id_agent, name, utimestamp, data)
+    VALUES (1, 'Software', 100, 'bash;5'), (700001, 'Software', 100, 'zqx-package;1'), (700001, 'zqx-section', 100, 'a');
+    INSERT INTO tagent_log (id_agent, utimestamp, source, line) VALUES (1, 100, 'app', 'a'), (700001, 100, 'zqx-log', 'zqx line');
+    INSERT INTO tagent_address_change (id_agent, utimestamp, old_address, new_address) VALUES (700001, 100, 'zqx-old', 'zqx-new');
+    INSERT INTO tagent_pending (name, shard, first_seen, last_seen, address, group_name, os)
+    VALUES ('zqx-pending', 0, @now, @now, '192.0.2.7', 'zqx-group', 'Linux')";
+
+/// Requests that add an object to a group: method, path and body. They are sent for the users' group and then for the
+/// other, with `$OWNER` as the prefix of names.
+const OBJECTS: &str = r#"
+PUT /alerts/channels/$OWNER-channel {"to": "$OWNER@site.example", "group": "$GROUP"}
+PUT /alerts/rules/$OWNER-rule {"group": "$GROUP", "when": "above 90", "notify": "$OWNER-channel"}
+PUT /alerts/compounds/$OWNER-compound {"agent": "$AGENT", "when": "$MODULES"}
+POST /downtimes {"group": "$GROUP", "module": "$OWNER*", "for": "2h", "reason": "$OWNER downtime"}
+POST /credentials {"name": "$OWNER-credential", "secret": "hush", "targets": "*", "group": "$GROUP"}
+POST /enrollment/tokens {"server": "$SERVER", "group": "$GROUP", "description": "$OWNER token"}
+POST /checks {"check": "tcp $OWNER-target.invalid:1", "agent": "$AGENT"}
+PUT /agents/$AGENT/config {"text": "server_ip $OWNER.invalid\nremote_config 1\n"}
+"#;
+
+/// Enrolls both teams' agents, and attributes a failed notification to the users' own rule and channel.
+const DEPENDENT_ROWS: &str =
+    "INSERT INTO tagent_identity (agent_name, public_key, encryption_key, id_group, id_token, enrolled_at,
+    certificate_expires, version, platform, last_check_in)
+    SELECT name, UNHEX(SHA2(name, 256)), UNHEX(SHA2(name, 256)), id_group, id_agent, 1, 1, '1.0', 'linux', 1
+    FROM tagent WHERE id_agent IN (1, 700001);
+    UPDATE tmessage SET id_alert_template=(SELECT id FROM talert_templates WHERE name='own-rule'),
+    id_alert_action=(SELECT id FROM talert_actions WHERE name='own-channel') WHERE id=3";
+
+/// Sends a request as an administrator of all groups, and returns its response.
+pub(super) async fn admin_api(world: &World, method: &str, path: &str, body: &str) -> Value {
+    let (status, text) = socket_request(&world.api_socket(), method, &format!("/api/v1{path}"), body).await;
+    assert!((200..300).contains(&status), "{method} {path} {body}: {status} {text}");
+    serde_json::from_str(&text).unwrap()
+}
+
+pub(super) async fn start() -> World {
+    let world = World::start().await;
+    fixtures::fill(&world, 2).await;
+    fixtures::add_alerts(&world).await;
+    world.db.execute(ROWS).await.unwrap();
+    for (owner, group, agent, modules) in [
+        ("own", GROUP, "db-001.site.example", "Processes and Uptime"),
+        (MARKER, "zqx-group", "zqx-agent", "zqx-module and zqx-text"),
+    ] {
+        let objects = OBJECTS.replace("$OWNER", owner).replace("$GROUP", group).replace("$AGENT", agent);
+        let objects = objects.replace("$MODULES", modules).replace("$SERVER", &world.listen.to_string());
+        for line in objects.lines().skip(1) {
+            let [method, path, body] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+            admin_api(&world, method, path, body).await;
+        }
+        add_user(&world, &format!("{owner}-user"), &[("viewer", Some(group))]).await;
+        for table in ["tplanned_downtime", "tenrollment_token"] {
+            world.db.execute(&format!("ALTER TABLE {table} AUTO_INCREMENT={OUTSIDE_ID}")).await.unwrap();
+        }
+    }
+    world.db.execute(DEPENDENT_ROWS).await.unwrap();
+    let shared =
+        r#"{"agent": "db-*, zqx-agent", "module": "Uptime", "for": "2h", "reason": "zqx shared downtime"}"#;
+    admin_api(&world, "POST", "/downtimes", shared).await;
+    admin_api(&world, "POST", "/problems/700002/ack", r#"{"note": "zqx note"}"#).await;
+    admin_api(&world, "POST", "/events/700001", r#"{"note": "zqx note"}"#).await;
+    world
+}
+
+/// Adds a user with roles, each in a group or in all groups.
+async fn add_user(world: &World, name: &str, grants: &[(&str, Option<&str>)]) {
+    for (index, (role, group)) in grants.iter().enumerate() {
+        let (path, mut body) = match index {
+            0 => ("/users".to_owned(), json!({"name": name, "password": PASSWORD, "role": role})),
+            _ => (format!("/users/{name}/grant"), json!({"role": role})),
+        };
+        if let Some(group) = group {
+            body["group"] = (*group).into();
+        }
+        admin_api(world, "POST", &path, &body.to_string()).await;
+    }
+}
+
+/// A user who has signed in.
+pub(super) struct User {
+    pub(super) name: String,
+    pub(super) web: WebClient,
+    csrf: String,
+}
+
+impl User {
+    pub(super) async fn new(world: &World, name: &str, grants: &[(&str, Option<&str>)]) -> User {
+        add_user(world, name, grants).await;
+        let mut web = WebClient::open(world).await;
+        let response = web.post("/sign-in", &format!("name={name}&password={PASSWORD}")).await;
+        assert_eq!(response.status, 303, "{}", response.text);
+        let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
+        User { name: name.to_owned(), web, csrf: session["csrf"].as_str().unwrap().to_owned() }
+    }
+
+    /// Sends JSON to the API, or a form to any other path.
+    pub(super) async fn send(&mut self, method: &str, path: &str, body: &str) -> Response {
+        match method {
+            "GET" => self.web.get(path).await,
+            _ if path.starts_with("/api/") => {
+                let headers = [("x-csrf-token", self.csrf.as_str()), ("content-type", "application/json")];
+                self.web.send(method, path, body, &headers).await
+            }
+            _ => self.web.post(path, &format!("csrf={}&{body}", self.csrf)).await,
+        }
+    }
+
+    /// Returns the body of a successful `GET` request.
+    pub(super) async fn read(&mut self, path: &str) -> String {
+        let response = self.web.get(path).await;
+        assert_eq!(response.status, 200, "{}: {path}: {}", self.name, summary(&response));
+        response.text
+    }
+}
+
+/// Returns the status and the start of the content, for the message of a failed test.
+pub(super) fn summary(response: &Response) -> String {
+    let text = response.text.split_once("error-text\">").map_or(response.text.as_str(), |(_, text)| text);
+    format!("{} {text:.200}", response.status)
+}
+
+/// Returns a response without the keys of the requested objects and without the current time.
+pub(super) fn normalize(response: &Response, keys: &[&str]) -> String {
+    let mut text = format!("{} {} {}", response.status, response.header("location"), response.text);
+    for (start, end) in [("<footer", "</footer>"), ("<time", "</time>"), ("name=\"shown_at\"", ">")] {
+        let mut parts = text.split(start);
+        let first = parts.next().unwrap();
+        text = parts
+            .fold(first.to_owned(), |text, part| text + part.split_once(end).map_or(part, |(_, rest)| rest));
+    }
+    keys.iter().fold(text, |text, key| text.replace(key, "KEY"))
+}
+
+/// Returns the surroundings of the first difference between two texts.
+pub(super) fn difference(a: &str, b: &str) -> String {
+    let common = a.chars().zip(b.chars()).take_while(|(a, b)| a == b).count();
+    let excerpt = |text: &str| text.chars().skip(common.saturating_sub(60)).take(200).collect::<String>();
+    format!("{:?} instead of {:?}", excerpt(a), excerpt(b))
+}

@@ -1,0 +1,183 @@
+//! Requests every `GET` route as a user of one group, and searches the responses for the other team's data.
+
+use super::fixture::{self, GROUP, MARKER, MISSING_ID, OUTSIDE_ID, User, difference, normalize, summary};
+use super::routes::{Place, Route};
+use crate::support::web::Response;
+use elpis_console::operations::ParamLocation;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Query parameters that select objects, each with a value that matches only outside the group and one that matches
+/// nothing.
+const SELECTORS: &[(&str, &str, &str)] = &[
+    ("q", MARKER, "nix"),
+    ("search", MARKER, "nix"),
+    ("agent", "zqx-agent", "nil-agent"),
+    ("agent", "zqx-alias", "nil-alias"),
+    ("agent", "zqx-agenx", "nil-agenx"),
+    ("agent", "id:700001", "id:799999"),
+    ("agent", "zqx*", "nix*"),
+    ("module", "zqx-module", "nil-module"),
+    ("module", OUTSIDE_ID, MISSING_ID),
+    ("group", "zqx-group", "nil-group"),
+    ("group", "700002", MISSING_ID),
+    ("id", OUTSIDE_ID, MISSING_ID),
+    ("with", OUTSIDE_ID, MISSING_ID),
+    ("add", OUTSIDE_ID, MISSING_ID),
+    ("add", "zqx-module", "nil-module"),
+    ("channel", "zqx-channel", "nil-channel"),
+    ("name", "zqx*", "nix*"),
+    ("name", "zqx-rule", "nil-rule"),
+    ("name", "zqx-channel", "nil-channel"),
+    ("name", "zqx-compound", "nil-compound"),
+    ("name", "zqx-pending", "nil-pending"),
+    ("name", "zqx-user", "nil-user"),
+];
+
+/// URLs that show data only with certain parameters.
+const FURTHER_URLS: &[&str] = &[
+    "/suggestions?picker=agent",
+    "/suggestions?picker=module",
+    "/suggestions?picker=module_name",
+    "/suggestions?picker=group",
+    "/suggestions?picker=channel",
+    "/suggestions?picker=user",
+    "/search?q=e",
+    "/agents/db-001",
+    "/modules/20?events=on&alerts=on",
+    "/modules/28",
+    "/live/notice",
+];
+
+/// The number of times that two pages are compared, because a page may change when a second passes.
+const ATTEMPTS: usize = 4;
+
+struct Crawler {
+    user: User,
+    failures: Vec<String>,
+    /// The local links of the pages seen so far, each without its query string, and with its first complete URL.
+    links: BTreeMap<String, (String, String)>,
+}
+
+impl Crawler {
+    /// Requests a URL, and checks that the response has no marker other than in `keys`, which it may repeat.
+    async fn get(&mut self, url: &str, keys: &[&str]) -> Response {
+        let response = self.user.web.get(url).await;
+        let text = normalize(&response, keys).to_lowercase();
+        if let Some(at) = text.find(MARKER) {
+            let excerpt = &text[text.floor_char_boundary(at.saturating_sub(80))..];
+            self.failures.push(format!("{url} reveals {excerpt:.160}"));
+        }
+        if response.status >= 500 {
+            self.failures.push(format!("{url}: {}", summary(&response)));
+        }
+        response
+    }
+
+    /// Checks that the response for an object outside the group is the same as for a missing one.
+    async fn compare(&mut self, (outside, key): (&str, &str), (missing, missing_key): (&str, &str)) {
+        let keys = [key, missing_key].map(|key| key.trim_start_matches("id:").trim_end_matches('*'));
+        let mut found = String::new();
+        for _ in 0..ATTEMPTS {
+            let a = normalize(&self.get(outside, &keys).await, &keys);
+            let b = normalize(&self.get(missing, &keys).await, &keys);
+            if a == b {
+                return;
+            }
+            found = difference(&a, &b);
+        }
+        self.failures.push(format!("{outside} differs from a missing object: {found}"));
+    }
+
+    fn collect_links(&mut self, url: &str, page: &str) {
+        for rest in page.split("<a ").skip(1).filter_map(|tag| tag.split('>').next()?.split_once("href=\"/"))
+        {
+            let link = format!("/{}", rest.1.split(['"', '#']).next().unwrap().replace("&amp;", "&"));
+            let path = link.split('?').next().unwrap().to_owned();
+            self.links.entry(path).or_insert((link, url.to_owned()));
+        }
+    }
+
+    async fn visit(&mut self, route: &Route) {
+        let (url, _) = route.url(Place::Inside);
+        let response = self.get(&url, &[]).await;
+        if let ((outside, Some(key)), (missing, Some(missing_key))) =
+            (route.url(Place::Outside), route.url(Place::Missing))
+        {
+            self.compare((&outside, key), (&missing, missing_key)).await;
+        }
+        if response.status == 403 {
+            return;
+        }
+        if response.status == 200 {
+            self.collect_links(&url, &response.text);
+        }
+        let fields = route.operation.fields();
+        let accepts = |name: &str| {
+            !route.is_api()
+                || fields.iter().any(|field| field.name == name && field.location == ParamLocation::Query)
+        };
+        // This page shows a new secret each time, so two responses always differ.
+        if url == "/account/factors/totp" {
+            return;
+        }
+        if accepts("format") {
+            self.get(&format!("{url}?format=csv"), &[]).await;
+        }
+        for (name, key, missing_key) in SELECTORS.iter().filter(|(name, ..)| accepts(name)) {
+            let [outside, missing] = [key, missing_key].map(|key| format!("{url}?{name}={key}"));
+            self.compare((&outside, key), (&missing, missing_key)).await;
+        }
+    }
+}
+
+async fn assert_nothing_is_revealed(role: &str) {
+    let world = fixture::start().await;
+    let user = User::new(&world, "kim", &[(role, Some(GROUP))]).await;
+    let mut crawler = Crawler { user, failures: Vec::new(), links: [].into() };
+    for route in Route::all().iter().filter(|route| route.method == "GET") {
+        crawler.visit(route).await;
+    }
+    for url in FURTHER_URLS {
+        let response = crawler.get(url, &[]).await;
+        if response.status != 200 {
+            crawler.failures.push(format!("{url}: {}", summary(&response)));
+        }
+    }
+    let links = std::mem::take(&mut crawler.links);
+    assert!(links.contains_key("/modules/20") && !links.contains_key("/cluster"), "{links:?}");
+    for (link, page) in links.into_values() {
+        let response = crawler.get(&link, &[]).await;
+        if response.status >= 400 {
+            crawler.failures.push(format!("{page} links to {link}: {}", summary(&response)));
+        }
+    }
+    let failures: BTreeSet<String> = crawler.failures.into_iter().collect();
+    assert!(failures.is_empty(), "{}", Vec::from_iter(failures).join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn viewer_sees_nothing_of_another_group() {
+    assert_nothing_is_revealed("viewer").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn administrator_sees_nothing_of_another_group() {
+    assert_nothing_is_revealed("administrator").await;
+}
+
+/// Without this, a marker that no page shows would make the other tests pass.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn administrator_of_all_groups_sees_every_marker() {
+    let world = fixture::start().await;
+    let mut user = User::new(&world, "kim", &[("administrator", None)]).await;
+    let mut text = user.read("/api/v1/modules/700002/history").await;
+    for route in Route::all().iter().filter(|route| route.method == "GET" && route.is_api()) {
+        text += &user.web.get(&route.url(Place::Outside).0).await.text;
+    }
+    let names = "group ancestor agent alias child module unit section package log old pending channel rule compound credential \
+                 user target";
+    let texts = "comment description value event system note failure line downtime token";
+    let markers = names.split(' ').map(|name| format!("zqx-{name}"));
+    let markers = markers.chain(texts.split(' ').map(|text| format!("zqx {text}")));
+    assert_eq!(markers.filter(|marker| !text.contains(marker)).collect::<Vec<_>>(), [""; 0]);
+}

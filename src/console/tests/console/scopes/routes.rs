@@ -1,0 +1,101 @@
+//! All routes of the features, and the objects that their paths refer to.
+
+use super::fixture::{MISSING_ID, OUTSIDE_ID};
+use elpis_console::operations::{OPERATIONS, Operation};
+
+/// Where the object of a request is, relative to the group Databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Inside,
+    Outside,
+    Missing,
+}
+
+/// For the path segments that precede a parameter: the keys of an object inside the group, of one outside it, and of one
+/// that does not exist.
+const GROUPED_OBJECTS: &[(&str, [&str; 3])] = &[
+    ("/api/v1/groups", ["Databases", "zqx-group", "nil-group"]),
+    ("/settings/groups", ["8", OUTSIDE_ID, MISSING_ID]),
+    ("/agents", ["db-001.site.example", "zqx-agent", "nil-agent"]),
+    ("/identities", ["db-001.site.example", "zqx-agent", "nil-agent"]),
+    ("/modules", ["20", OUTSIDE_ID, MISSING_ID]),
+    ("/problems", ["20", OUTSIDE_ID, MISSING_ID]),
+    ("/events", ["1", OUTSIDE_ID, MISSING_ID]),
+    ("/notifications", ["3", OUTSIDE_ID, MISSING_ID]),
+    ("/downtimes", ["2", OUTSIDE_ID, MISSING_ID]),
+    ("/enrollment/tokens", ["1", OUTSIDE_ID, MISSING_ID]),
+    ("/agents/tokens", ["1", OUTSIDE_ID, MISSING_ID]),
+    ("/channels", ["own-channel", "zqx-channel", "nil-channel"]),
+    ("/rules", ["own-rule", "zqx-rule", "nil-rule"]),
+    ("/compounds", ["own-compound", "zqx-compound", "nil-compound"]),
+    ("/credentials", ["own-credential", "zqx-credential", "nil-credential"]),
+    ("/users", ["own-user", "zqx-user", "nil-user"]),
+];
+
+/// The values of the parameters that do not select a group.
+const OTHER_PARAMETERS: &[(&str, &str)] = &[
+    ("/inventory", "Software"),
+    ("/versions", "1"),
+    ("/alerts", "own-rule"),
+    ("/collections", "mail"),
+    ("/files", "a.sh"),
+    ("/overrides", "1"),
+    ("/audit", "1"),
+    ("/identity-providers", "directory"),
+    ("/sessions", "1"),
+    ("/factors", "1"),
+    ("/roles", "auditor"),
+    ("/tokens", "1"),
+    ("/drills", "1"),
+    ("/jobs", "purge"),
+    ("/remotes", "plant"),
+    ("/sync", "plant"),
+    ("/cluster", "drain"),
+    ("/update", "start"),
+];
+
+/// An API operation, a page, or an action of a form.
+pub(super) struct Route {
+    pub(super) method: &'static str,
+    pub(super) path: &'static str,
+    /// The value of the form's `order` field; may be empty.
+    pub(super) action: &'static str,
+    pub(super) operation: &'static Operation,
+}
+
+impl Route {
+    pub(super) fn all() -> Vec<Route> {
+        let api = OPERATIONS.iter().filter(|one| !one.local).map(|one| (one.method, one.path, "", *one));
+        let route = |(method, path, action, operation)| Route { method, path, action, operation };
+        api.chain(elpis_console::routes()).map(route).collect()
+    }
+
+    pub(super) fn is_api(&self) -> bool {
+        self.path.starts_with("/api/")
+    }
+
+    /// Returns the path for an object in `place`, and that object's key unless the path selects no group.
+    pub(super) fn url(&self, place: Place) -> (String, Option<&'static str>) {
+        let (mut url, mut key) = (String::new(), None);
+        for segment in self.path.split('/').skip(1) {
+            let mut value = segment;
+            if segment.starts_with('{') {
+                let grouped = GROUPED_OBJECTS.iter().find(|(prefix, _)| url.ends_with(prefix));
+                let grouped = grouped.map(|(_, keys)| keys[place as usize]);
+                let other = OTHER_PARAMETERS.iter().find(|(prefix, _)| url.ends_with(prefix));
+                key = key.or(grouped);
+                value = grouped.or(other.map(|(_, value)| *value)).unwrap_or_else(|| {
+                    panic!("add {segment} of {} to GROUPED_OBJECTS or OTHER_PARAMETERS", self.path)
+                });
+            }
+            url = format!("{url}/{value}");
+        }
+        (url, key)
+    }
+}
+
+impl std::fmt::Display for Route {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {} ({})", self.method, self.path, self.operation.name)
+    }
+}
