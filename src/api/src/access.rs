@@ -47,7 +47,8 @@ pub struct ChangedGrant {
     pub user: String,
     /// Whether anything changed.
     pub changed: bool,
-    /// A warning that the user still sees all groups, after a change to one group.
+    /// Warnings after a change to one group: that the user still sees all groups, or that some of the role's
+    /// permissions have no effect in a group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
 }
@@ -87,8 +88,21 @@ pub struct UserAccess {
     pub grants: Vec<Grant>,
     /// Whether one of the roles requires a second factor.
     pub requires_second_factor: bool,
+    /// The types of the user's second factors: `totp`, `passkey`, both or neither. A factor that an identity provider
+    /// verifies is not listed.
+    pub second_factors: Vec<String>,
     /// The permissions that the roles add up to.
     pub permissions: Vec<HeldPermission>,
+}
+
+/// Describes the `second_factors` of a user who signs in through `provider`, such as `authenticator app, passkey`.
+pub fn describe_second_factors(types: &[String], provider: &str) -> String {
+    if types.is_empty() {
+        // An identity provider may verify a factor of its own.
+        return if provider.is_empty() { "none" } else { "none in Elpis" }.to_owned();
+    }
+    let labels = types.iter().map(|name| if name == "totp" { "authenticator app" } else { name.as_str() });
+    labels.collect::<Vec<_>>().join(", ")
 }
 
 /// A user who can see an agent.

@@ -38,6 +38,9 @@ pub struct CreatedApiToken {
     pub user: String,
     /// When it expires; null = never.
     pub expires_at: Option<i64>,
+    /// A warning that the token lacks some permissions of the role to which it is limited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
 }
 
 /// An API token, without its secret.
@@ -48,7 +51,7 @@ pub struct ApiToken {
     pub name: String,
     /// The user whose access it has.
     pub user: String,
-    /// The role to which it was limited; empty = no limit.
+    /// The role to which it was limited; empty = no limit. The token never has more access than its user.
     pub role: String,
     /// The groups to which it is limited, except those that were deleted or that the caller cannot view; null = no
     /// limit.
@@ -77,8 +80,8 @@ impl ApiToken {
         match (self.role.as_str(), groups) {
             ("", None) => "none".to_owned(),
             ("", Some(groups)) => format!("only in {groups}"),
-            (role, None) => role.to_owned(),
-            (role, Some(groups)) => format!("{role} in {groups}"),
+            (role, None) => format!("at most {role}"),
+            (role, Some(groups)) => format!("at most {role} in {groups}"),
         }
     }
 }

@@ -13,12 +13,17 @@ pub struct User {
     pub name: String,
     /// Display name.
     pub full_name: String,
-    /// `admin` if the user has every permission in all groups, and otherwise `reader`.
+    /// `admin` if the user has every permission in all groups, and `reader` for everybody else. It never has another
+    /// value, so `reader` does not mean read-only: it includes operators, administrators of a group, and users without
+    /// any role. To review access, use `grants`.
     pub role: String,
-    /// The user's roles.
+    /// The user's roles, each with the group in which it applies.
     pub grants: Vec<Grant>,
     /// The identity provider through which the user signs in; empty = a local user.
     pub provider: String,
+    /// The types of the user's second factors: `totp`, `passkey`, both or neither. A factor that an identity provider
+    /// verifies is not listed.
+    pub second_factors: Vec<String>,
     /// Time of the last sign-in, in Unix seconds; 0 = never.
     pub last_sign_in: i64,
     /// The time zone in which the console shows times; empty = the browser's zone. Viewers see only their own.
@@ -51,11 +56,15 @@ pub struct AddUserRequest {
 pub struct AddedUser {
     /// User name.
     pub user: String,
-    /// `reader` or `admin`.
+    /// `admin` if the user has every permission in all groups, and `reader` for everybody else, whatever they may
+    /// change. This is not a role name: `grants` in `GET /api/v1/users/NAME` has the user's roles.
     pub role: String,
     /// The password, if it was generated. It is shown only this once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<SecretString>,
+    /// A warning that some of the role's permissions have no effect in a group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
 }
 
 /// A request to change a user's role, time zone or both.
@@ -79,8 +88,12 @@ pub struct SetUserRequest {
 pub struct UserRole {
     /// User name.
     pub user: String,
-    /// The user's role: `reader` or `admin`.
+    /// `admin` if the user has every permission in all groups, and `reader` for everybody else, whatever they may
+    /// change. This is not a role name: `grants` in `GET /api/v1/users/NAME` has the user's roles.
     pub role: String,
+    /// A warning that some of the role's permissions have no effect in a group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
 }
 
 /// A request to change your own password.
@@ -136,7 +149,8 @@ pub struct ResetPassword {
 pub struct Session {
     /// User name.
     pub user: String,
-    /// `reader` or `admin`.
+    /// `admin` if the user has every permission in all groups, and `reader` for everybody else, whatever they may
+    /// change. This is not a role name: `grants` in `GET /api/v1/account/access` has the user's roles.
     pub role: String,
     /// The token for the X-CSRF-Token header.
     pub csrf: SecretString,

@@ -9,7 +9,7 @@ mod sessions;
 mod settings;
 
 pub use factor_commands::{AddFactor, NewFactor, RemoveFactor, ReplaceRecoveryCodes, ResetFactors};
-pub use factors::{Factor, FactorProof, FactorType, UserFactors};
+pub use factors::{Factor, FactorProof, FactorType, FactorTypesByUser, UserFactors};
 pub use lockout_list::{Lockout, Unlock};
 pub use lockouts::{Admission, FailureCounter, UNKNOWN_USER_PREFIX};
 pub use session_list::{EndSessions, SessionOwner, SessionRow};

@@ -36,7 +36,8 @@ fn user_in_path() -> Vec<Field> {
 }
 
 operations! {
-    LIST = op!("session list", GET "/api/v1/sessions", ManageUsers, api::list, NO_PARAMS, "List the open sessions")
+    LIST = op!("session list", GET "/api/v1/sessions", ManageUsers, api::list, NO_PARAMS,
+        "List the open sessions of the users whom you manage")
         .query::<UserQuery>().response::<Vec<OpenSession>>();
     END = op!("session end", DELETE "/api/v1/sessions/{id}", ManageUsers, api::end, || vec![path("id", "Session ID")],
         "End a session")
@@ -45,7 +46,7 @@ operations! {
         "End all sessions of a user")
         .response::<EndedSessions>();
     LOCKOUTS = op!("user lockouts", GET "/api/v1/sign-in/lockouts", ManageUsers, api::lockouts, NO_PARAMS,
-        "List the users and addresses that are locked out")
+        "List the lockouts of the users whom you manage and, for administrators, of addresses")
         .query::<UserQuery>().response::<Vec<Lockout>>();
     UNLOCK = op!("user unlock", POST "/api/v1/sign-in/unlock", ManageUsers, api::unlock, NO_PARAMS,
         "Lift the lockouts of a user or an address")

@@ -26,6 +26,7 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[
         page!("/settings/users", &LIST, get(page::show)),
+        page!("/settings/users/role", &SET, get(page::confirm_switch)),
         page!("/settings/users/delete", &DELETE, get(page::confirm_delete)),
         page!("/settings/users/access", &SHOW, get(access_page::show)),
         page!("/account/access", &OWN_ACCESS, get(access_page::show_own)),
@@ -79,10 +80,5 @@ operations! {
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        let directory = report::directory(caller, app).await?;
-        let admins =
-            directory.accounts.iter().filter(|user| directory.catalog.is_administrator(user)).count();
-        Ok(Some(format!("administrators: {admins}, others: {}", directory.accounts.len() - admins)))
-    })
+    Box::pin(async move { Ok(Some(report::summarize(&report::directory(caller, app).await?))) })
 }

@@ -123,8 +123,8 @@ pub(super) fn required_step_banner(step: RequiredStep) -> Markup {
     let (heading, text) = match step {
         RequiredStep::ChangeGeneratedPassword => (
             "Change your password. ",
-            "Your current password was generated automatically, and an appliance shows it on its screen. The other \
-             pages become available once you change it.",
+            "Your current password was generated automatically and is only temporary. The other pages \
+             become available once you change it.",
         ),
         RequiredStep::ChangeExpiredPassword => {
             ("Change your password. ", "It has expired. The other pages become available once you change it.")

@@ -86,6 +86,7 @@ const PAGES: &[&str] = &[
     "/settings/groups/4",
     "/settings/groups/4/delete",
     "/settings/users",
+    "/settings/users/role?name=admin",
     "/settings/users/delete?name=admin",
     "/settings/users/access?name=admin",
     "/settings/roles",
@@ -94,6 +95,7 @@ const PAGES: &[&str] = &[
     "/account/access",
     "/agents/id:1/access",
     "/settings/audit",
+    "/settings/audit/1",
     "/settings/audit-integrity",
     "/settings/audit-stream",
     "/settings/retention",
@@ -142,7 +144,6 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     crate::sync::add_remotes(&world).await;
     crate::credentials::add_used_credential(&world).await;
     crate::providers::add_proxy(&world).await;
-    crate::api_tokens::create_token(&world, serde_json::json!({ "name": "ci", "user": "admin" })).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
     crate::agent_config::add_configuration(&world).await;
@@ -151,6 +152,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     let base = format!("https://{}", world.listen);
     driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
+    crate::api_tokens::create_token(&world, serde_json::json!({ "name": "ci", "user": "admin" })).await;
     driver.wait_text("Fault tolerance").await;
     let mut pages: Vec<String> = PAGES.iter().map(|page| (*page).to_owned()).collect();
     pages.push(format!("/p/{}", world.db.rows("SELECT token FROM tmessage WHERE id=1").await.unwrap()[0]));

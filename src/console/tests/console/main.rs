@@ -50,5 +50,6 @@ mod sign_in;
 mod sso;
 mod support;
 mod sync;
+mod user_management;
 mod web_baseline;
 mod web_hardening;

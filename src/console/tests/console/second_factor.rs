@@ -195,7 +195,7 @@ async fn external_user_has_no_password_and_needs_a_recent_sign_in() {
 }
 
 /// Runs a command against a console process, and returns its output.
-async fn run_cli(console: &ConsoleProcess, arguments: &str) -> String {
+pub(crate) async fn run_cli(console: &ConsoleProcess, arguments: &str) -> String {
     let mut command = elpis();
     command.arg("--dir").arg(console.dir.path()).args(arguments.split(' '));
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();

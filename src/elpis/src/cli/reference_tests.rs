@@ -30,7 +30,8 @@ fn syntax(argument: &Arg) -> String {
 fn list_item(argument: &Arg) -> String {
     let mut parts = vec![one_line(argument.get_long_help().or(argument.get_help()))];
     if argument.get_action().takes_values() {
-        let values = argument.get_possible_values();
+        let values =
+            if argument.is_hide_possible_values_set() { Vec::new() } else { argument.get_possible_values() };
         let names: Vec<&str> =
             values.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name()).collect();
         parts.extend((!names.is_empty()).then(|| format!("({})", names.join(", "))));

@@ -6,7 +6,7 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SessionCommand {
-    /// List the open sessions, most recently active first
+    /// List the open sessions of the users whom you manage, most recently active first
     List {
         /// Only the sessions of this user
         #[arg(long, value_name = "NAME")]
@@ -39,7 +39,7 @@ pub(crate) enum SignInCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserSignInCommand {
-    /// List the users and addresses that are locked out after failed sign-ins
+    /// List the lockouts after failed sign-ins: of the users whom you manage and, for administrators, of addresses
     Lockouts {
         /// Only the lockouts of this user
         name: Option<String>,

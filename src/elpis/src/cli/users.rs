@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
-    /// List console users and their roles
+    /// List console users with their roles and second factors
     List {
         /// List only the users who can see this agent
         #[arg(long)]
@@ -23,8 +23,8 @@ pub(crate) enum User {
     /// Without --role and --group, the user can see all groups.
     Add {
         name: String,
-        /// A preset, a custom role, or none for no access
-        #[arg(long, default_value = "viewer", value_parser = super::compat::RoleParser)]
+        /// viewer, operator, administrator, a custom role, or none for no access
+        #[arg(long, default_value = "viewer", value_parser = super::compat::RoleParser, hide_possible_values = true)]
         role: String,
         /// Limit the role to this group and its subgroups
         #[arg(long)]
@@ -43,8 +43,8 @@ pub(crate) enum User {
     #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
     Set {
         name: String,
-        /// A preset, a custom role, or none for no access
-        #[arg(long, group = "change", value_parser = super::compat::RoleParser)]
+        /// viewer, operator, administrator, a custom role, or none for no access
+        #[arg(long, group = "change", value_parser = super::compat::RoleParser, hide_possible_values = true)]
         role: Option<String>,
         /// Limit the role to this group and its subgroups
         #[arg(long, requires = "role")]

@@ -27,6 +27,9 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 output::print_error(&format!(
                     "elpis: store this token now; it cannot be shown again. Expires: {expiry}"
                 ));
+                if let Some(notice) = &created.notice {
+                    output::print_error(&format!("elpis: {}", output::sanitize(notice)));
+                }
             }
         }
         TokenCommand::List { user, page } => {

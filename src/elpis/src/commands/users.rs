@@ -11,9 +11,12 @@ use anyhow::Result;
 use elpis_api::SecretString;
 use elpis_api::access::{
     AgentAccess, AgentViewer, ChangedGrant, Grant, GrantRequest, HeldPermission, UserAccess,
+    describe_second_factors,
 };
 use elpis_api::url_encode;
-use elpis_api::users::{AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest};
+use elpis_api::users::{
+    AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest, UserRole,
+};
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 
@@ -34,12 +37,14 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
                 password,
             };
             let response = cluster.call_api(Method::POST, "/api/v1/users", Some(&json!(request))).await?;
-            let password = describe_password(parse::<AddedUser>(&response)?.password);
+            let AddedUser { password, notice, .. } = parse(&response)?;
+            let password = describe_password(password);
             print_outcome(
                 scope,
                 &response,
                 &format!("user {name} ({grant}) created with the password {password}"),
             );
+            print_notice(scope, notice);
         }
         User::Grant(options) => change_grant(cluster, scope, "grant", "now has", options).await?,
         User::Revoke(options) => change_grant(cluster, scope, "revoke", "no longer has", options).await?,
@@ -55,6 +60,7 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
             let body = json!(SetUserRequest { role, group, timezone });
             let response = cluster.call_api(Method::PATCH, &path, Some(&body)).await?;
             print_outcome(scope, &response, &format!("user {name} now has {}", changes.join(" and ")));
+            print_notice(scope, parse::<UserRole>(&response)?.notice);
         }
         User::PasswordPolicy(settings) => {
             password_policy(cluster, scope, &setting_values(&settings)?).await?;
@@ -88,8 +94,13 @@ async fn list(cluster: &ClusterClient, scope: &GlobalOptions, page: PageOptions)
         if user["grants"].is_array() {
             user["role"] = Grant::describe(&parse::<Vec<Grant>>(&user["grants"])?).into();
         }
+        if user["second_factors"].is_array() {
+            let types: Vec<String> = parse(&user["second_factors"])?;
+            user["second_factor"] =
+                describe_second_factors(&types, user["provider"].as_str().unwrap_or_default()).into();
+        }
     }
-    let fields = ["name", "full_name", "role", "provider", "last_sign_in", "timezone"];
+    let fields = ["name", "full_name", "role", "provider", "second_factor", "last_sign_in", "timezone"];
     print_list(scope, &users, &fields, page.empty_message("no users yet"));
     Ok(())
 }
@@ -132,9 +143,11 @@ async fn show(cluster: &ClusterClient, scope: &GlobalOptions, name: &str) -> Res
     }
     let access: UserAccess = parse(&response)?;
     let method = if access.provider.is_empty() { "a local password" } else { &access.provider };
-    let second_factor = if access.requires_second_factor { " and a second factor" } else { "" };
+    let factors = describe_second_factors(&access.second_factors, &access.provider);
+    let requirement = if access.requires_second_factor { "required" } else { "optional" };
     for line in [
-        format!("{} signs in with {method}{second_factor}", access.user),
+        format!("{} signs in with {method}", access.user),
+        format!("second factor ({requirement}): {factors}"),
         format!("roles: {}", Grant::describe(&access.grants)),
     ] {
         output::print_line(&output::sanitize(&line));
@@ -162,10 +175,15 @@ async fn change_grant(
     let ChangedGrant { changed, notice, .. } = parse(&response)?;
     let verb = if changed { verb } else { "already has" };
     print_outcome(scope, &response, &format!("user {name} {verb} the role {grant}"));
+    print_notice(scope, notice);
+    Ok(())
+}
+
+/// Prints the warning of a response, unless the response was printed as JSON.
+fn print_notice(scope: &GlobalOptions, notice: Option<String>) {
     if let Some(notice) = notice.filter(|_| !scope.json) {
         output::print_line(&output::sanitize(&notice));
     }
-    Ok(())
 }
 
 /// Changes the given settings, or shows the policy if there are none.

@@ -45,6 +45,14 @@ impl Role {
         Preset::from_name(&self.name).is_some()
     }
 
+    /// Returns the permissions that one would expect from this role, but that `access` lacks. Presets are meant for
+    /// single groups too, where their cluster-wide permissions are not expected.
+    pub fn permissions_missing_from(&self, access: &Access) -> Vec<Permission> {
+        let expects_all = !self.is_preset() || access.has_everywhere(Permission::View);
+        let is_missing = |one: &Permission| !access.has(*one) && (expects_all || !one.is_cluster_wide());
+        self.permissions.iter().copied().filter(is_missing).collect()
+    }
+
     /// Returns the names of the permissions.
     pub fn permission_names(&self) -> Vec<&'static str> {
         self.permissions.iter().map(|permission| permission.name()).collect()
@@ -125,7 +133,7 @@ impl Catalog {
     }
 
     /// Resolves the names of a manual grant. A group that `actor` cannot see is reported like one that does not exist.
-    pub(crate) fn resolve(&self, grant: &NamedGrant, actor: &Access) -> Result<RoleGrant, StoreError> {
+    pub fn resolve(&self, grant: &NamedGrant, actor: &Access) -> Result<RoleGrant, StoreError> {
         let find_group = |name: &String| {
             let visible = || self.groups.iter().filter(|(group, _)| actor.has_in(Permission::View, **group));
             let normalized = normalize_name(name);

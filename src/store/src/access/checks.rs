@@ -60,15 +60,16 @@ pub(super) async fn lock_manageable(
     Err(StoreError::Forbidden(text).into())
 }
 
-/// Returns those of the `candidates` on whom `actor` may act.
+/// Returns the users on whom `actor` may act: all of them, or only those among the `candidates`.
 pub(crate) async fn manageable_users(
     c: &mut MySqlConnection,
     actor: &Access,
-    candidates: &std::collections::HashSet<&str>,
+    candidates: Option<&std::collections::HashSet<&str>>,
 ) -> Result<std::collections::HashSet<String>, sqlx::Error> {
     let load::Directory { catalog, accounts } = load::Directory::read(c, load::ROLES).await?;
     let is_manageable = |account: &Account| {
-        candidates.contains(account.name.as_str()) && catalog.is_manageable(account, actor)
+        candidates.is_none_or(|names| names.contains(account.name.as_str()))
+            && catalog.is_manageable(account, actor)
     };
     Ok(accounts.into_iter().filter(is_manageable).map(|account| account.name).collect())
 }

@@ -159,6 +159,12 @@ impl Directory {
         self.remove_dangling_grants();
     }
 
+    /// Returns the name of the only local administrator, who cannot be deleted or demoted; `None` if there are several.
+    pub fn emergency_account(&self) -> Option<&str> {
+        let mut administrators = self.accounts.iter().filter(|account| account.is_local_administrator());
+        administrators.next().filter(|_| administrators.next().is_none()).map(|account| account.name.as_str())
+    }
+
     /// Returns the user with this name.
     pub fn account(&self, name: &str) -> Result<&Account, StoreError> {
         self.accounts

@@ -1,6 +1,7 @@
 //! Commands that create and revoke API tokens.
 
 use super::{TokenActor, TokenLimit, grantable_by, read};
+use crate::access::Role;
 use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::bulk::truncate;
@@ -82,11 +83,14 @@ impl CreateApiToken {
         Ok(self.groups.iter().map(find).collect::<Result<Vec<_>, _>>()?)
     }
 
-    async fn resolve_limit(&self, c: &mut MySqlConnection) -> Result<TokenLimit, TxAbort> {
+    async fn resolve_limit(
+        &self,
+        c: &mut MySqlConnection,
+        role: Option<&Role>,
+    ) -> Result<TokenLimit, TxAbort> {
         let mut limit = TokenLimit::default();
-        if !self.role.is_empty() {
-            let role = crate::access::find_role(c, &self.role).await?;
-            (limit.role, limit.permissions) = (role.name, Some(role.permissions));
+        if let Some(role) = role {
+            (limit.role, limit.permissions) = (role.name.clone(), Some(role.permissions.clone()));
         }
         if !self.groups.is_empty() {
             limit.groups = Some(self.find_groups(c).await?);
@@ -133,7 +137,8 @@ impl CreateApiToken {
 }
 
 impl Command for CreateApiToken {
-    type Output = ();
+    /// The permissions of the limiting role that the token does not have.
+    type Output = Vec<Permission>;
     const DESCRIPTION: &'static str = "creating an API token";
 
     fn check(&self) -> Result<(), StoreError> {
@@ -158,7 +163,7 @@ impl Command for CreateApiToken {
         GroupTargets::CheckedByCommand
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Vec<Permission>>, TxAbort> {
         self.actor.check(c, &self.user).await?;
         let registered: Option<i64> =
             sqlx::query_scalar(LOCK_OWNER).bind(&self.user).fetch_optional(&mut *c).await?;
@@ -171,7 +176,14 @@ impl Command for CreateApiToken {
             }
             deleted => deleted?,
         };
-        let limit = self.resolve_limit(c).await?;
+        let role = match self.role.as_str() {
+            "" => None,
+            name => Some(crate::access::find_role(c, name).await?),
+        };
+        let limit = self.resolve_limit(c, role.as_ref()).await?;
+        let owner = crate::access::user_access(c, &self.user).await?.access;
+        let access = limit.apply(&owner, &read::group_tree(c).await?);
+        let missing = role.map(|role| role.permissions_missing_from(&access)).unwrap_or_default();
         // A retry must succeed if the first attempt was committed, because its secret cannot be shown later.
         let existing =
             sqlx::query_scalar(TOKEN_ID).bind(self.hash.as_slice()).fetch_optional(&mut *c).await?;
@@ -181,7 +193,7 @@ impl Command for CreateApiToken {
         };
         let values = audit_values(&self.user, &limit.role, &self.groups, self.expires);
         Ok(Applied::single(
-            (),
+            missing,
             audit_change(AuditAction::Added, id, &self.user, &self.name).with_values(values),
         ))
     }

@@ -87,7 +87,7 @@ async fn list(
     let rows = or_default_before_migration(sqlx::query(TOKENS).fetch_all(&mut *c).await)?;
     let tokens = rows.iter().map(token).collect::<Result<Vec<_>, _>>()?;
     let owners = tokens.iter().map(|token| token.user.as_str()).collect();
-    let mut users = crate::access::manageable_users(c, &actor.access, &owners).await?;
+    let mut users = crate::access::manageable_users(c, &actor.access, Some(&owners)).await?;
     users.extend(actor.user.clone());
     let visible = groups(c).await?.into_iter().filter(|(id, ..)| actor.access.has_in(Permission::View, *id));
     let names: HashMap<GroupId, String> = visible.map(|(id, _, name)| (id, name)).collect();

@@ -9,9 +9,11 @@ use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
 use crate::{ScopedStore, Secret, Store, StoreError};
 use sqlx::mysql::MySqlConnection;
+use std::collections::BTreeMap;
 
 statements! {
     FACTORS = "SELECT id, type, name, host, credential, created, last_used FROM tuser_factor WHERE id_user=? ORDER BY id";
+    FACTOR_TYPES = "SELECT DISTINCT id_user, type FROM tuser_factor ORDER BY id_user, type DESC";
     COUNT_FACTORS = "SELECT COUNT(*) FROM tuser_factor WHERE id_user=?";
     COUNT_RECOVERY_CODES = "SELECT COUNT(*) FROM tuser_recovery_code WHERE id_user=?";
     READ_TOTP_SECRET = "SELECT id, secret FROM tuser_factor WHERE id_user=? AND type='totp'";
@@ -73,6 +75,9 @@ impl UserFactors {
         self.factors.iter().filter(move |factor| factor.factor_type == factor_type)
     }
 }
+
+/// The stored names of the types of second factor that each user has. Users without a factor are left out.
+pub type FactorTypesByUser = BTreeMap<String, Vec<String>>;
 
 /// What a user has presented as the second factor.
 #[derive(Clone, Debug)]
@@ -151,6 +156,19 @@ impl Store {
         run!(conn, "reading second factors", |c| Ok(if_migrated(read(c, user).await)?.unwrap_or_default()))
     }
 
+    /// Returns the types of all users' second factors, in one query.
+    pub async fn factor_types(&self) -> Result<FactorTypesByUser, StoreError> {
+        let mut conn = self.acquire().await?;
+        let rows: Vec<(String, String)> = run!(conn, "reading the types of second factors", |c| {
+            Ok(if_migrated(sqlx::query_as(FACTOR_TYPES).fetch_all(&mut *c).await)?.unwrap_or_default())
+        })?;
+        let mut types = FactorTypesByUser::new();
+        for (user, factor_type) in rows {
+            types.entry(user).or_default().push(factor_type);
+        }
+        Ok(types)
+    }
+
     /// Returns the ID and the secret of a user's authenticator app, if there is one.
     pub async fn totp_secret(&self, user: &str) -> Result<Option<(u32, Secret)>, StoreError> {
         let mut conn = self.acquire().await?;
@@ -175,5 +193,6 @@ impl ScopedStore {
     ungrouped_reads! {
         Store, |store| store;
         factors(user: &str) -> Result<UserFactors, StoreError>;
+        factor_types() -> Result<FactorTypesByUser, StoreError>;
     }
 }

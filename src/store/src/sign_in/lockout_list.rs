@@ -11,7 +11,8 @@ use sqlx::mysql::MySqlConnection;
 
 statements! {
     LOCKOUTS = "SELECT id_user, source, expires FROM tsign_in_failure WHERE expires>? AND failures>=max_failures \
-        AND LEFT(id_user, 1)<>? AND (?='' OR id_user=?) ORDER BY expires DESC, id_user, source LIMIT 1000";
+        AND LEFT(id_user, 1)<>? AND (?='' OR id_user=?) AND (? IS NULL OR JSON_CONTAINS(?, JSON_QUOTE(id_user))) \
+        ORDER BY expires DESC, id_user, source LIMIT 1000";
     UNLOCK_USER = "DELETE FROM tsign_in_failure WHERE id_user=?";
     UNLOCK_NETWORK = "DELETE FROM tsign_in_failure WHERE source=?";
 }
@@ -82,13 +83,16 @@ async fn erase_failures(
 }
 
 impl ScopedStore {
-    /// Returns the lockouts of a user whom `actor` may manage, or all lockouts if `user` is empty.
+    /// Returns the lockouts of a user whom `actor` may manage, or of all such users if `user` is empty. Only
+    /// administrators also get the lockouts of addresses.
     pub async fn lockouts(&self, actor: &Access, user: &str, now: i64) -> Result<Vec<Lockout>, StoreError> {
-        self.check_user_filter(actor, user).await?;
+        let allowed_users = self.allowed_users(actor, user).await?;
         let mut conn = self.store.acquire().await?;
         let rows: Vec<(String, String, i64)> = run!(conn, "reading lockouts", |c| {
             let query = sqlx::query_as(LOCKOUTS).bind(now).bind(UNKNOWN_USER_PREFIX.to_string());
-            Ok(if_migrated(query.bind(user).bind(user).fetch_all(&mut *c).await)?.unwrap_or_default())
+            let query =
+                query.bind(user).bind(user).bind(allowed_users.as_deref()).bind(allowed_users.as_deref());
+            Ok(if_migrated(query.fetch_all(&mut *c).await)?.unwrap_or_default())
         })?;
         Ok(rows.into_iter().map(|(user, source, expires)| Lockout { user, source, expires }).collect())
     }

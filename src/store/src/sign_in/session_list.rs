@@ -1,7 +1,7 @@
 //! Lists sessions and ends them on behalf of their user or of a user manager.
 
 use super::if_migrated;
-use crate::access::check_manageable;
+use crate::access::{check_manageable, manageable_users};
 use crate::batch::{TxAbort, split_connection_error};
 use crate::pool::run;
 use crate::statements::statements;
@@ -13,9 +13,10 @@ statements! {
     /// A session's ID is the start of its token's hash, from which the token cannot be derived.
     SESSIONS = "SELECT LOWER(HEX(LEFT(token, 8))), id_user, address, created, GREATEST(created, last_activity), \
         expires, method, second_factor, browser FROM tsession WHERE expires>? AND is_pending=0 AND (?='' OR id_user=?) \
-        ORDER BY 5 DESC, token LIMIT 10000";
+        AND (? IS NULL OR JSON_CONTAINS(?, JSON_QUOTE(id_user))) ORDER BY 5 DESC, token LIMIT 10000";
     SESSIONS_BEFORE_MIGRATION = "SELECT LOWER(HEX(LEFT(token, 8))), id_user, address, created, created, expires, \
-        'password', '', '' FROM tsession WHERE expires>? AND (?='' OR id_user=?) ORDER BY 5 DESC, token LIMIT 10000";
+        'password', '', '' FROM tsession WHERE expires>? AND (?='' OR id_user=?) \
+        AND (? IS NULL OR JSON_CONTAINS(?, JSON_QUOTE(id_user))) ORDER BY 5 DESC, token LIMIT 10000";
     SESSION_USER = "SELECT id_user FROM tsession WHERE LEFT(token, 8)=UNHEX(?)";
     END_SESSION = "DELETE FROM tsession WHERE id_user=? AND LEFT(token, 8)=UNHEX(?)";
     END_OTHER_SESSIONS = "DELETE FROM tsession WHERE id_user=? AND token<>?";
@@ -128,11 +129,19 @@ type SessionColumns = (String, String, String, i64, i64, i64, String, String, St
 
 impl Store {
     /// Returns the open sessions of a user, or of all users if `user` is empty, most recently active first.
-    pub async fn sessions(&self, user: &str, now: i64) -> Result<Vec<SessionRow>, StoreError> {
+    /// `allowed_users` limits them to the users in this JSON array.
+    async fn sessions(
+        &self,
+        user: &str,
+        allowed_users: Option<&str>,
+        now: i64,
+    ) -> Result<Vec<SessionRow>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows = run!(conn, "reading sessions", |c| {
-            let query =
-                |sql: &'static str| sqlx::query_as::<_, SessionColumns>(sql).bind(now).bind(user).bind(user);
+            let query = |sql: &'static str| {
+                let query = sqlx::query_as::<_, SessionColumns>(sql).bind(now).bind(user).bind(user);
+                query.bind(allowed_users).bind(allowed_users)
+            };
             let rows = if_migrated(query(SESSIONS).fetch_all(&mut *c).await)?;
             match rows {
                 Some(rows) => Ok(rows),
@@ -150,29 +159,40 @@ impl Store {
 impl ScopedStore {
     /// Returns the open sessions of `user`, who must be the caller.
     pub async fn own_sessions(&self, user: &str, now: i64) -> Result<Vec<SessionRow>, StoreError> {
-        self.store.sessions(user, now).await
+        self.store.sessions(user, None, now).await
     }
 
-    /// Returns the open sessions of a user whom `actor` may manage, or of all users if `user` is empty.
+    /// Returns the open sessions of a user whom `actor` may manage, or of all such users if `user` is empty.
     pub async fn managed_sessions(
         &self,
         actor: &Access,
         user: &str,
         now: i64,
     ) -> Result<Vec<SessionRow>, StoreError> {
-        self.check_user_filter(actor, user).await?;
-        self.store.sessions(user, now).await
+        let allowed_users = self.allowed_users(actor, user).await?;
+        self.store.sessions(user, allowed_users.as_deref(), now).await
     }
 
-    /// Fails unless `actor` may manage `user`, or all users if `user` is empty.
-    pub(super) async fn check_user_filter(&self, actor: &Access, user: &str) -> Result<(), StoreError> {
-        if user.is_empty() {
-            let text = "only administrators can list this for all users; specify a user";
-            return actor
-                .is_administrator()
-                .then_some(())
-                .ok_or_else(|| StoreError::Forbidden(text.to_owned()));
+    /// Returns the users to whom a list for `actor` must be limited, as a JSON array; `None` = no limit is needed.
+    /// `user` is the list's own filter, or empty. Fails if `actor` may not manage that user.
+    pub(super) async fn allowed_users(
+        &self,
+        actor: &Access,
+        user: &str,
+    ) -> Result<Option<String>, StoreError> {
+        if !user.is_empty() {
+            return self.check_user_filter(actor, user).await.map(|()| None);
         }
+        if actor.is_administrator() {
+            return Ok(None);
+        }
+        let mut conn = self.store.acquire().await?;
+        let names = run!(conn, "reading the managed users", |c| Ok(manageable_users(c, actor, None).await?))?;
+        Ok(Some(serde_json::Value::from_iter(names).to_string()))
+    }
+
+    /// Fails unless `actor` may manage `user`.
+    async fn check_user_filter(&self, actor: &Access, user: &str) -> Result<(), StoreError> {
         let mut conn = self.store.acquire().await?;
         let checked = run!(conn, "checking access to a user", |c| {
             split_connection_error(check_manageable(c, actor, user).await)

@@ -4,7 +4,7 @@ use super::service::{change_password, set_time_zone};
 use super::{factors, sessions};
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::auth::sign_in::redirect;
+use crate::auth::sign_in::{ADMIN_USER, redirect};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::FormState;
@@ -109,7 +109,10 @@ fn password_panel(view: &View, policy: &PasswordPolicy, error: &str) -> Markup {
             }
         }
         @if !view.person.is_external {
-            p.muted.account { "To reset a lost password, run " code { "elpis user reset-password " (name) } " on a node, or press " kbd { "w" } " on an appliance's screen." }
+            p.muted.account {
+                "If you lose your password, an administrator can reset it by running " code { "elpis user reset-password " (name) } " as root on a node."
+                @if name == ADMIN_USER { " Pressing " kbd { "w" } " on an appliance's screen also resets it, and removes your second factors." }
+            }
         }
     }
 }
@@ -132,7 +135,7 @@ async fn render(view: &View, app: &App, error: &str, changed: bool) -> Result<Re
     let body = html! {
         div.head { h1 { "Account " (user.name) } }
         @if changed {
-            p.note role="status" { strong { "Password changed. " } "All other sessions of this account have been signed out." }
+            p.note.info role="status" { strong { "Password changed. " } "All other sessions of this account have been signed out." }
         }
         @if user.must_change_password() { (password) }
         @else if user.is_restricted() { (second_factor) (password) }

@@ -61,6 +61,7 @@ fn render_created(view: &View, created: &CreatedApiToken) -> Response {
     let body = html! {
         (breadcrumbs())
         div.head { h1 { (title) } }
+        @if let Some(notice) = &created.notice { p.note role="status" { (notice) } }
         section.panel { div.pad {
             p { "Click the token to select it, and copy it now. It cannot be shown again." }
             p { code.command #api-token { (created.token.0) } }

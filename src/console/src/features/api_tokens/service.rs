@@ -107,12 +107,21 @@ pub(super) async fn create(
         groups: request.groups,
         expires,
     };
-    caller.execute(app, &command).await?;
+    let missing = caller.execute(app, &command).await?.output;
+    let notice = (!missing.is_empty()).then(|| {
+        format!(
+            "A role only limits a token, and never adds to the access of its user. This token currently lacks these \
+             permissions of the role {}: {}.",
+            command.role,
+            Vec::from_iter(missing.iter().map(|permission| permission.name())).join(", ")
+        )
+    });
     Ok(CreatedApiToken {
         token: SecretString(token),
         name: command.name,
         user: command.user,
         expires_at: expires,
+        notice,
     })
 }
 

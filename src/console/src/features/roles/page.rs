@@ -67,7 +67,7 @@ async fn render_list(
 ) -> Result<Response, ErrorPage> {
     let columns = vec![
         Column::new("name", "Name", |role: &Role| role.name.clone())
-            .markup(|role| html! { a href={(PAGE_PATH) "/" (role.name)} { (role.name) } @if role.is_preset() { " " span.sub { "preset" } } })
+            .markup(|role| html! { a.identifier href={(PAGE_PATH) "/" (role.name)} { (role.name) } @if role.is_preset() { small { "preset" } } })
             .primary(),
         Column::new("permissions", "Permissions", |role: &Role| role.permission_names().join(", ")),
         Column::new("second_factor", "Second factor", |role: &Role| {

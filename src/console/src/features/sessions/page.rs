@@ -74,7 +74,7 @@ fn columns<'a>(view: &'a View, shown: &'a str) -> Vec<Column<'a, SessionRow>> {
 
 fn lockout_panel(view: &View, shown: &str, lockouts: &[Lockout]) -> Markup {
     html! {
-        section.panel.follows {
+        section.panel {
             header { h2 { "Lockouts" } }
             @if lockouts.is_empty() { p.pad.muted { "None at the moment." } } @else {
                 ul.item-list { @for lockout in lockouts {
@@ -122,13 +122,11 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let (store, access, user) = (view.caller.store(&app)?, view.caller.access(), query.get("user"));
-    let has_lists = !user.is_empty() || access.is_administrator();
-    let (sessions, lockouts) = match has_lists {
-        true => (
-            store.managed_sessions(access, user, view.now).await?,
-            store.lockouts(access, user, view.now).await?,
-        ),
-        false => Default::default(),
+    let sessions = store.managed_sessions(access, user, view.now).await?;
+    let lockouts = store.lockouts(access, user, view.now).await?;
+    let subtitle = match access.is_administrator() {
+        true => "who is signed in or locked out",
+        false => "who is signed in or locked out, of the users whom you manage",
     };
     let factors = store.factors(user).await?;
     let list = List::new("session", columns(&view, user)).filters(query.hidden("user"));
@@ -138,12 +136,10 @@ pub(super) async fn show(
     }
     let body = html! {
         (breadcrumbs())
-        div.head { h1 { "Sessions" } span.sub { "who is signed in or locked out" } }
+        div.head { h1 { "Sessions" } span.sub { (subtitle) } }
         (user_panel(&view, user, &factors))
-        @if has_lists {
-            section.panel.follows.stacked-list { (list.render(&view, &query, &page)) }
-            (lockout_panel(&view, user, &lockouts))
-        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+        (lockout_panel(&view, user, &lockouts))
     };
     Ok(view.render("Sessions", "Settings", &LiveUpdate::Refresh(0), &body))
 }

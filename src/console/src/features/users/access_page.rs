@@ -10,7 +10,7 @@ use crate::ui::{ErrorPage, flash, url_encode};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_access::Preset;
-use elpis_api::access::{Grant, GrantRequest, UserAccess};
+use elpis_api::access::{Grant, GrantRequest, UserAccess, describe_second_factors};
 use elpis_monitor::SettingValues;
 use elpis_store::access::{Catalog, Role};
 use maud::{Markup, html};
@@ -58,22 +58,32 @@ fn revoke_button(view: &View, user: &str, grant: &Grant) -> Markup {
     }
 }
 
-fn roles_panel(view: &View, access: &UserAccess, may_revoke: bool) -> Markup {
+/// Renders a user's grants. The emergency account's grant of administrator in all groups cannot be revoked.
+fn roles_panel(view: &View, access: &UserAccess, may_revoke: bool, is_emergency_account: bool) -> Markup {
+    let is_protected = |grant: &Grant| {
+        is_emergency_account && grant.group.is_none() && grant.role == Preset::Administrator.name()
+    };
     html! {
         section.panel {
             header { h2 { "Roles" } }
             @if access.grants.is_empty() { p.pad { "No roles." } } @else {
                 table {
-                    thead { tr { th { "Role" } th { "Group" } th { "Granted by" } @if may_revoke { th { span.vh { "Actions" } } } } }
+                    thead { tr { th { "Role" } th { "Group" } th { "Granted" } @if may_revoke { th { span.vh { "Actions" } } } } }
                     tbody { @for grant in &access.grants { tr {
                         td { a href={"/settings/roles/" (url_encode(&grant.role))} { (grant.role) } }
                         td { (grant.group.as_deref().unwrap_or("All groups")) }
-                        td { @if grant.from_provider { (access.provider) } @else { "A user" } }
-                        @if may_revoke { td { @if !grant.from_provider { (revoke_button(view, &access.user, grant)) } } }
+                        td { @if grant.from_provider { "By " (access.provider) } @else { "Manually" } }
+                        @if may_revoke { td {
+                            @if is_protected(grant) { (page::emergency_account_label()) }
+                            @else if !grant.from_provider { (revoke_button(view, &access.user, grant)) }
+                        } }
                     } } }
                 }
             }
-            @if access.requires_second_factor { p.pad { "One of these roles requires a second factor." } }
+            p.pad {
+                "Second factor: " (describe_second_factors(&access.second_factors, &access.provider)) "."
+                @if access.requires_second_factor { " One of these roles requires a second factor." }
+            }
         }
     }
 }
@@ -101,7 +111,8 @@ async fn render_page(
 ) -> Result<Response, ErrorPage> {
     let directory = report::directory(&view.caller, app).await?;
     let (catalog, account) = (&directory.catalog, directory.account(name)?);
-    let access = report::user_access(catalog, account, &catalog.access(&account.grants));
+    let access =
+        report::user_access(&view.caller, app, catalog, account, &catalog.access(&account.grants)).await?;
     let is_manageable = catalog.is_manageable(account, view.caller.access());
     let global_role = access.grants.iter().find(|grant| grant.group.is_none());
     let body = html! {
@@ -109,7 +120,7 @@ async fn render_page(
         div.head { h1 { (name) } span.sub { (access.full_name) } }
         (error_banner(error))
         div.cols {
-            (roles_panel(view, &access, is_manageable))
+            (roles_panel(view, &access, is_manageable, directory.emergency_account() == Some(name)))
             @if is_manageable { section.panel {
                 header { h2 { "Grant a role" } }
                 form.pad method="post" action=(PAGE_PATH) {
@@ -150,7 +161,7 @@ pub(crate) async fn show_own(view: View, State(app): State<Arc<App>>) -> Result<
                 }
             }
         } @else {
-            (roles_panel(&view, &access, false)) (permissions_panel(&access))
+            (roles_panel(&view, &access, false, false)) (permissions_panel(&access))
         }
     };
     Ok(view.render("Your access", "", &LiveUpdate::Refresh(0), &body))

@@ -26,12 +26,14 @@ pub(crate) async fn list(
     Query(page): Query<PageQuery>,
 ) -> ApiResult {
     let Directory { catalog, accounts } = report::directory(&caller, &app).await?;
+    let factors = caller.store(&app)?.factor_types().await?;
     let user = |account: &Account| User {
         name: account.name.clone(),
         full_name: account.full_name.clone(),
         role: report::released_role(&catalog, account),
         grants: report::grants(&catalog, account),
         provider: account.provider.clone(),
+        second_factors: report::second_factors(&factors, account),
         last_sign_in: account.last_sign_in,
         timezone: report::visible_time_zone(&caller, account).to_owned(),
     };
@@ -41,7 +43,8 @@ pub(crate) async fn list(
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> ApiResult {
     let directory = report::directory(&caller, &app).await?;
     let (catalog, account) = (&directory.catalog, directory.account(&name)?);
-    Ok(json_response(&report::user_access(catalog, account, &catalog.access(&account.grants))))
+    let access = catalog.access(&account.grants);
+    Ok(json_response(&report::user_access(&caller, &app, catalog, account, &access).await?))
 }
 
 pub(crate) async fn show_own(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
@@ -77,8 +80,8 @@ pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
     let role = request.role.as_deref().unwrap_or_default();
     let (user, role) =
         (request.name.clone(), released_role_of(&caller, &app, role, request.group.is_none()).await?);
-    let response =
-        AddedUser { user, role, password: service::add(&caller, &app, request).await?.map(SecretString) };
+    let service::NewUser { password, notice } = service::add(&caller, &app, request).await?;
+    let response = AddedUser { user, role, password: password.map(SecretString), notice };
     Ok((StatusCode::CREATED, json_response(&response)).into_response())
 }
 
@@ -88,11 +91,11 @@ pub(crate) async fn set(
     Path(name): Path<String>,
     body: Bytes,
 ) -> ApiResult {
-    service::set(&caller, &app, &name, parse_body(&body)?).await?;
+    let notice = service::set(&caller, &app, &name, parse_body(&body)?).await?;
     let Directory { catalog, accounts } = report::directory(&caller, &app).await?;
     // A manager of some groups no longer sees a user who is left without a role.
     let account = accounts.into_iter().find(|account| account.name == name).unwrap_or_default();
-    Ok(json_response(&UserRole { user: name, role: report::released_role(&catalog, &account) }))
+    Ok(json_response(&UserRole { user: name, role: report::released_role(&catalog, &account), notice }))
 }
 
 /// Handles both `user grant` and `user revoke`.

@@ -4,6 +4,7 @@ use super::access_page::{self, grant_fields, selected_group};
 use super::{ADD, DELETE, SET, report, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::http::error::ApiError;
 use crate::ui::form::{ACTION_FIELD, FormState};
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
 use crate::ui::list::{Column, List, ListQuery};
@@ -11,39 +12,60 @@ use crate::ui::{ErrorPage, flash, url_encode};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_access::Preset;
+use elpis_api::access::describe_second_factors;
 use elpis_api::users::{AddUserRequest, SetUserRequest};
 use elpis_monitor::SettingValues;
-use elpis_store::access::{Account, Catalog, Directory};
+use elpis_store::access::{Account, Directory};
+use elpis_store::sign_in::FactorTypesByUser;
 use maud::{Markup, html};
 use std::sync::Arc;
 
 pub(super) const PAGE_PATH: &str = "/settings/users";
 
-/// Renders the button that switches a plain viewer to administrator, or back.
-fn switch_button(view: &View, user: &Account) -> Markup {
-    let (role, label) = match user.legacy_preset().filter(|_| view.caller.access().is_administrator()) {
-        Some(Preset::Administrator) => (Preset::Viewer, "Make viewer"),
-        Some(_) => (Preset::Administrator, "Make admin"),
-        None => return html! {},
-    };
-    html! {
-        form method="post" action=(PAGE_PATH) {
-            (view.csrf()) input type="hidden" name="name" value=(user.name);
-            button.button name="role" value=(role.name()) disabled[!view.writable] { (label) span.vh { ": " (user.name) } }
-        }
+/// Returns the role that a plain viewer or administrator can be switched to, and the action's label.
+fn role_switch(view: &View, user: &Account) -> Option<(Preset, &'static str)> {
+    match user.legacy_preset().filter(|_| view.caller.access().is_administrator())? {
+        Preset::Administrator => Some((Preset::Viewer, "Make viewer")),
+        _ => Some((Preset::Administrator, "Make admin")),
     }
 }
 
-fn user_list<'a>(view: &'a View, catalog: &'a Catalog) -> List<'a, Account> {
+/// Renders the text that replaces the actions which the emergency account does not allow.
+pub(super) fn emergency_account_label() -> Markup {
+    html! { span.muted title="The only local administrator cannot be deleted or demoted." { "Emergency account" } }
+}
+
+fn row_actions(view: &View, user: &Account) -> Markup {
+    let link = |page: &str, label: &str| {
+        html! {
+            a.button.quiet href={(PAGE_PATH) "/" (page) "?name=" (url_encode(&user.name))} data-dialog { (label) "…" span.vh { " " (user.name) } }
+        }
+    };
+    html! {
+        @if let Some((_, label)) = role_switch(view, user) { (link("role", label)) }
+        (link("delete", "Delete"))
+    }
+}
+
+fn user_list<'a>(
+    view: &'a View,
+    directory: &'a Directory,
+    factors: &'a FactorTypesByUser,
+) -> List<'a, Account> {
+    let (catalog, emergency_account) = (&directory.catalog, directory.emergency_account());
     let sign_in_method =
         |user: &Account| if user.provider.is_empty() { "Password".to_owned() } else { user.provider.clone() };
     let mut columns = vec![
         Column::new("name", "Name", |user: &Account| user.name.clone())
-            .markup(|user| html! { a href=(access_page::url(&user.name)) { (user.name) } })
+            .markup(|user| html! { a.identifier href=(access_page::url(&user.name)) { (user.name) } })
             .primary(),
         Column::new("full_name", "Full name", |user: &Account| user.full_name.clone()).hide_on_phone(),
         Column::new("role", "Roles", |user: &Account| catalog.describe(user)),
         Column::new("provider", "Signs in with", sign_in_method).hide_when_narrow(),
+        Column::new("second_factor", "Second factor", |user: &Account| {
+            describe_second_factors(&report::second_factors(factors, user), &user.provider)
+        })
+        .hide_on_phone(),
         Column::new("sign_in", "Last sign-in", |user: &Account| match user.last_sign_in {
             0 => String::new(),
             at => view.format_time(at, "%Y-%m-%d %H:%M:%S"),
@@ -52,12 +74,11 @@ fn user_list<'a>(view: &'a View, catalog: &'a Catalog) -> List<'a, Account> {
         .numeric()
         .hide_on_phone(),
     ];
-    columns.extend(view.caller.may(&SET).then(|| Column::actions(|user: &Account| html! {
-        (switch_button(view, user))
+    columns.extend(view.caller.may(&SET).then(|| Column::actions(move |user: &Account| html! {
         @if catalog.is_manageable(user, view.caller.access()) {
-            a.button.quiet href={(PAGE_PATH) "/delete?name=" (url_encode(&user.name))} data-dialog { "Delete…" span.vh { " " (user.name) } }
+            @if emergency_account == Some(user.name.as_str()) { (emergency_account_label()) } @else { (row_actions(view, user)) }
         }
-    })));
+    }).class("wrap-actions")));
     List::new("user", columns)
 }
 
@@ -69,9 +90,10 @@ async fn render_page(
     form: &FormState,
     notice: &Markup,
 ) -> Result<Response, ErrorPage> {
-    let Directory { catalog, accounts } = report::directory(&view.caller, app).await?;
-    let list = user_list(view, &catalog);
-    let page = list.paginate(query, accounts);
+    let directory = report::directory(&view.caller, app).await?;
+    let factors = view.caller.store(app)?.factor_types().await?;
+    let list = user_list(view, &directory, &factors);
+    let page = list.paginate(query, directory.accounts.clone());
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
@@ -91,7 +113,7 @@ async fn render_page(
                     (form.with_summary(&html! {
                         (form.field("name", "Username").hint("A password is generated and shown once.").required().text())
                         (form.field("full_name", "Full name (optional)").text())
-                        (grant_fields(view, &catalog, form))
+                        (grant_fields(view, &directory.catalog, form))
                     }))
                     button.button.main name=(ACTION_FIELD) value="add" disabled[!view.writable] { "Add user" }
                 }
@@ -107,6 +129,39 @@ pub(crate) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     render_page(&view, &app, &query, &FormState::default(), &html! {}).await
+}
+
+pub(crate) async fn confirm_switch(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let directory = report::directory(&view.caller, &app).await?;
+    let user = directory.account(query.get("name"))?;
+    let (role, label) = role_switch(&view, user).ok_or_else(|| {
+        ApiError::bad_request("To change this user's roles, select the user's name in Settings > Users.")
+    })?;
+    let (noun, effect) = match role {
+        Preset::Administrator => (
+            "an administrator",
+            "have every permission in all groups, including those to manage users and the cluster",
+        ),
+        _ => ("a viewer", "still see all groups, but will no longer be able to make changes"),
+    };
+    let body = html! {
+        form.panel.sheet method="post" action=(PAGE_PATH) {
+            header { h1 #switch-role { "Make " (user.name) " " (noun) "?" } }
+            div.pad {
+                (view.csrf()) input type="hidden" name="name" value=(user.name);
+                p { @if user.name == view.person.name { strong { "This is your own account. " } } "The user will " (effect) "." }
+                div.tools {
+                    button.button.main name="role" value=(role.name()) disabled[!view.writable] { (label) }
+                    a.button.quiet href=(PAGE_PATH) data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render("Change role", "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn confirm_delete(
@@ -144,11 +199,14 @@ pub(crate) async fn submit(
         let (group, full_name) = (selected_group(&form), form.get("full_name").to_owned());
         let request = AddUserRequest { name: name.clone(), role, group, full_name, password: None };
         return match service::add(&view.caller, &app, request).await {
-            Ok(password) => {
-                let notice = html! { p.note.info role="status" {
-                    (name) " can sign in with the password " strong.mono { (password.unwrap_or_default()) }
-                    ". It is shown only once and must be changed at the first sign-in."
-                } };
+            Ok(user) => {
+                let notice = html! {
+                    p.note.info role="status" {
+                        (name) " can sign in with the password " strong.mono { (user.password.unwrap_or_default()) }
+                        ". It is shown only once and must be changed at the first sign-in."
+                    }
+                    @if let Some(warning) = user.notice { p.note role="status" { (warning) } }
+                };
                 render_page(&view, &app, &query, &FormState::default(), &notice).await
             }
             Err(error) => {
@@ -162,7 +220,7 @@ pub(crate) async fn submit(
         true => service::delete(&view.caller, &app, &name).await.map(|()| "deleted"),
         false => {
             let request = SetUserRequest { role, ..SetUserRequest::default() };
-            service::set(&view.caller, &app, &name, request).await.map(|()| "saved")
+            service::set(&view.caller, &app, &name, request).await.map(|_| "saved")
         }
     };
     Ok(match result {

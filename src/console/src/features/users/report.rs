@@ -4,14 +4,40 @@ use super::{AGENT_ACCESS, SET};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
-use elpis_access::{Access, Permission};
+use elpis_access::{Access, Permission, Preset};
 use elpis_api::access::{AgentAccess, AgentViewer, Grant, HeldPermission, UserAccess};
 use elpis_store::access::{Account, Catalog, Directory, RoleGrant};
+use elpis_store::sign_in::FactorTypesByUser;
 use elpis_store::{AgentRow, StoreError};
 
 /// Returns the users that the caller may see.
 pub(crate) async fn directory(caller: &Caller, app: &App) -> Result<Directory, ApiError> {
     Ok(caller.store(app)?.directory(caller.name(), caller.access()).await?)
+}
+
+/// Counts the users, such as `administrators: 1, group administrators: 2, others: 5`. Empty categories are left out.
+pub(super) fn summarize(Directory { catalog, accounts }: &Directory) -> String {
+    let category = |account: &Account| {
+        if catalog.is_administrator(account) {
+            "administrators"
+        } else if account.grants.iter().any(|grant| grant.role == Preset::Administrator.name()) {
+            "group administrators"
+        } else {
+            "others"
+        }
+    };
+    let categories: Vec<&str> = accounts.iter().map(category).collect();
+    let describe = |label: &str| {
+        let count = categories.iter().filter(|one| **one == label).count();
+        (count > 0).then(|| format!("{label}: {count}"))
+    };
+    let counts = ["administrators", "group administrators", "others"].into_iter().filter_map(describe);
+    counts.collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the types of a user's second factors.
+pub(super) fn second_factors(factors: &FactorTypesByUser, account: &Account) -> Vec<String> {
+    factors.get(&account.name).cloned().unwrap_or_default()
 }
 
 /// Returns the `role` of responses, in which everybody but a full administrator is a `reader`.
@@ -33,7 +59,14 @@ pub(super) fn grants(catalog: &Catalog, account: &Account) -> Vec<Grant> {
 }
 
 /// Describes a user who has `access`.
-pub(super) fn user_access(catalog: &Catalog, account: &Account, access: &Access) -> UserAccess {
+pub(super) async fn user_access(
+    caller: &Caller,
+    app: &App,
+    catalog: &Catalog,
+    account: &Account,
+    access: &Access,
+) -> Result<UserAccess, ApiError> {
+    let factors = caller.store(app)?.factor_types().await?;
     let held = |permission: Permission| {
         let scope = access.scope(permission);
         HeldPermission {
@@ -43,14 +76,15 @@ pub(super) fn user_access(catalog: &Catalog, account: &Account, access: &Access)
             groups: catalog.top_group_names(&scope).into_iter().map(str::to_owned).collect(),
         }
     };
-    UserAccess {
+    Ok(UserAccess {
         user: account.name.clone(),
         full_name: account.full_name.clone(),
         provider: account.provider.clone(),
         grants: grants(catalog, account),
         requires_second_factor: catalog.requires_second_factor(account),
+        second_factors: second_factors(&factors, account),
         permissions: Permission::GRANTABLE.into_iter().filter(|one| access.has(*one)).map(held).collect(),
-    }
+    })
 }
 
 /// Describes the caller. A token or a read-only console can leave fewer permissions than the roles give, and a caller on
@@ -59,7 +93,7 @@ pub(super) async fn own_access(caller: &Caller, app: &App) -> Result<UserAccess,
     let Directory { catalog, accounts } = directory(caller, app).await?;
     let account = accounts.into_iter().find(|account| account.name == caller.name());
     let account = account.unwrap_or_else(|| Account { name: caller.name().to_owned(), ..Account::default() });
-    Ok(user_access(&catalog, &account, caller.access()))
+    user_access(caller, app, &catalog, &account, caller.access()).await
 }
 
 pub(super) async fn agent_access(

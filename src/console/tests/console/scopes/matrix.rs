@@ -31,8 +31,6 @@ const FOR_ALL_GROUPS: &[&str] = &[
     "alert setup",
     "config export",
     "group delete",
-    "session list",
-    "user lockouts",
 ];
 
 /// The paths below which each object that has a name is unique in the cluster, and is created by `PUT`. Using another
@@ -116,9 +114,7 @@ async fn check_preset(preset: Preset) {
         let response = send(&mut user, route, Place::Inside).await;
         let is_valid = route.is_api() && BODIES.iter().any(|(name, _)| *name == route.operation.name);
         let is_object_read = route.method == "GET" && route.url(Place::Inside).1.is_some();
-        // Unlike its API, the Sessions page works without a user's name.
-        let needs_all_groups = route.path != "/settings/sessions"
-            && FOR_ALL_GROUPS.iter().any(|start| route.operation.name.starts_with(start));
+        let needs_all_groups = FOR_ALL_GROUPS.iter().any(|start| route.operation.name.starts_with(start));
         let is_expected = match response.status {
             status if needs_all_groups => (400..500).contains(&status),
             401 | 403 | 500.. => false,
