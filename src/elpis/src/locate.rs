@@ -274,6 +274,11 @@ impl ClusterClient {
         })
     }
 
+    /// Returns the console's client if this is a remote cluster.
+    pub(crate) fn remote(&self) -> Option<&RemoteClient> {
+        self.remote.as_ref()
+    }
+
     /// Returns the layout if this is a development cluster.
     pub(crate) fn layout(&self) -> Option<&Layout> {
         self.dev.as_ref()

@@ -4,6 +4,7 @@ use crate::cli::{GlobalOptions, RemoteOptions};
 use crate::commands::secret;
 use crate::locate::RequestOutcome;
 use anyhow::{Context, Result, bail, ensure};
+use elpis_monitor::format::ellipsize;
 use elpis_node_api::{ErrorResponse, Method};
 use elpis_tls::{Verifier, client};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
@@ -19,6 +20,9 @@ pub(crate) const LOCAL_ONLY: &str = "this command works only on the machine wher
     ELPIS_URL; run it on a node without them, or use the web console";
 const TOKEN_VARIABLE: &str = "ELPIS_TOKEN";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum length of the reason for a failed health check, which may be a proxy's error page.
+const MAX_REASON_CHARS: usize = 300;
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Hexadecimal digits in a SHA-256 fingerprint.
 const FINGERPRINT_DIGITS: usize = 64;
@@ -31,6 +35,18 @@ const NODE_ROUTES: [(&str, &str); 5] = [
     ("/v1/node/remove", "/api/v1/cluster/remove"),
     ("/v1/database/switchover", "/api/v1/cluster/switchover"),
 ];
+
+/// The error for a request that the token's permissions do not allow.
+#[derive(Debug)]
+pub(crate) struct PermissionDenied(String);
+
+impl std::fmt::Display for PermissionDenied {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for PermissionDenied {}
 
 /// Client for the API of a remote console.
 #[derive(Debug)]
@@ -124,7 +140,21 @@ impl RemoteClient {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
                 Ok(RequestOutcome::Unavailable(format!("{origin}: {error}")))
             }
+            StatusCode::FORBIDDEN => Err(PermissionDenied(error).into()),
             _ => bail!("{error}"),
+        }
+    }
+
+    /// Fails, with the reason, unless `/healthz` confirms that monitoring works. This needs no permission.
+    pub(crate) async fn check_health(&self) -> Result<()> {
+        let url = format!("{}/healthz", self.origin);
+        let (status, bytes) =
+            read_response(self.http.get(&url).timeout(HEALTH_TIMEOUT).send().await?).await?;
+        let text = String::from_utf8_lossy(&bytes);
+        match (status, text.trim()) {
+            (StatusCode::OK, "ok") => Ok(()),
+            (StatusCode::SERVICE_UNAVAILABLE, reason) => bail!("{}", ellipsize(reason, MAX_REASON_CHARS)),
+            _ => bail!("{url} responded with {status}, but not as Elpis does"),
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[
         page!("/settings/identity-providers", &LIST, get(list_page::show)),
         page!("/settings/identity-providers/new", &ADD, get(form_page::show_new)),
-        page!("/settings/identity-providers/{name}/edit", &SET, get(form_page::show_existing)),
+        page!("/settings/identity-providers/{name}/edit", &SHOW, get(form_page::show_existing)),
         page!("/settings/identity-providers/{name}/test", &TEST, get(test_page::show)),
         page!("/settings/identity-providers/{name}/delete", &DELETE, get(list_page::confirm_deletion)),
     ],
@@ -61,6 +61,9 @@ operations! {
     LIST = op!("identity-provider list", GET "/api/v1/identity-providers", ManageSecurity, api::list, NO_PARAMS,
         "List the identity providers with their settings and last errors, without their secrets")
         .query::<PageQuery>().response::<Vec<IdentityProvider>>();
+    SHOW = op!("identity-provider show", GET "/api/v1/identity-providers/{name}", ManageSecurity, api::show, name_in_path,
+        "Show an identity provider's settings, mappings and last error, without its secret")
+        .response::<IdentityProvider>();
     ADD = op!("identity-provider add", POST "/api/v1/identity-providers", ManageSecurity, api::add, new_provider_fields,
         "Add an identity provider")
         .response::<Changes>();

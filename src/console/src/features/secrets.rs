@@ -15,7 +15,7 @@ use elpis_api::secrets::{DiscardRequest, EncryptionStatus, RecoverKeysRequest, R
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
-    pages: &[page!("/settings/encryption", &ENCRYPT, get(page::show))],
+    pages: &[page!("/settings/encryption", &STATUS, get(page::show))],
     forms: &[
         page!("/settings/encryption/encrypt", &ENCRYPT, post(page::encrypt)),
         page!("/settings/encryption/rotate", &ROTATE, post(page::rotate)),

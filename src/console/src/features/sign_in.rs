@@ -16,7 +16,7 @@ use elpis_store::sign_in::SIGN_IN_SETTINGS;
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
     operations: OPERATIONS,
-    pages: &[page!("/settings/sign-in", &SET, get(page::show))],
+    pages: &[page!("/settings/sign-in", &SHOW, get(page::show))],
     forms: &[page!("/settings/sign-in", &SET, post(page::submit))],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 14, "/settings/sign-in", "Sign-in")
         .with_summary("session timeouts, lockout and the sign-in notice")],

@@ -59,6 +59,8 @@ async fn a_break_is_shown_and_accepted_on_the_page() {
         page.contains("is intact") && page.contains("admin accepted a break (ticket &lt;b&gt;)"),
         "{page}"
     );
+    let again = ok(&world, "POST", "audit/accept", json!({ "reason": "again" })).await;
+    assert!(again["summary"].as_str().unwrap().starts_with("Nothing was accepted"), "{again}");
     assert!(verify().await["unsealed"].as_u64() > Some(0));
     assert_eq!(
         world
@@ -123,4 +125,9 @@ async fn stream_settings_are_validated_tested_and_exported_without_the_key() {
         failed["delivered"] == false && failed["summary"].as_str().unwrap().contains("refused"),
         "{failed}"
     );
+    let audited =
+        "SELECT summary FROM taudit WHERE operation='audit stream test' AND refused=0 ORDER BY id_audit";
+    let [passed, failed] = <[String; 2]>::try_from(world.db.rows(audited).await.unwrap()).unwrap();
+    assert_eq!(passed, format!("test of the audit stream to {address} passed"));
+    assert!(failed.contains(" failed: ") && failed.contains("refused"), "{failed}");
 }

@@ -106,6 +106,7 @@ async fn export_has_no_secrets_changes_nothing_and_reproduces_the_configuration(
         for_viewer.contains("Kim Lee") && !for_viewer.contains("hush") && !for_viewer.contains("Tokyo"),
         "{for_viewer}"
     );
+    assert!(for_viewer.contains("min_length") && for_viewer.contains("idle_timeout"), "{for_viewer}");
     assert_no_change(&world, &serde_json::from_str(&for_viewer).unwrap()).await;
 
     let other = start().await;
@@ -120,6 +121,31 @@ async fn export_has_no_secrets_changes_nothing_and_reproduces_the_configuration(
     let sign_in =
         WebClient::open(&other).await.post("/sign-in", "name=kim&password=hush-correct-horse").await;
     assert_eq!(sign_in.status, 303);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_restores_and_lists_the_password_policy_and_the_sign_in_settings() {
+    let world = start().await;
+    let defaults = export(&world).await;
+    let policy = json!({ "version": 1, "password_policy": { "history": 4 } });
+    apply(&world, &with(&policy, "sign_in", json!({ "idle_timeout": "15m", "display_users": "admin" })))
+        .await;
+    let changed = export(&world).await;
+    assert_no_change(
+        &world,
+        &json!({ "version": 1, "password_policy": { "max_age_days": 0 }, "sign_in": {} }),
+    )
+    .await;
+
+    let listed = apply(&world, &defaults).await["objects"].to_string();
+    for change in
+        [r#"["history","4","0"]"#, r#"["idle_timeout","15 min","0"]"#, r#"["display_users","admin",""]"#]
+    {
+        assert!(listed.contains(change), "{change} in {listed}");
+    }
+    assert_eq!(export(&world).await, defaults);
+    apply(&world, &changed).await;
+    assert_eq!(export(&world).await, changed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

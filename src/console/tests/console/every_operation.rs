@@ -53,6 +53,7 @@ PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
 POST /credentials {"name": "lab", "secret": "hush", "targets": "*"}
 POST /identity-providers {"name": "portal", "type": "proxy", "proxies": "127.0.0.1", "mappings": "noc => viewer"}
+GET /identity-providers/portal
 PATCH /identity-providers/portal {"label": "Portal"}
 POST /identity-providers/portal/test {"groups": ["noc"]}
 DELETE /identity-providers/portal

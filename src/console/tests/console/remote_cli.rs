@@ -75,3 +75,41 @@ async fn private_authority_is_trusted_only_for_the_names_in_the_certificate() {
     assert!(run(&line("localhost"), &[]).unwrap().contains("Web"));
     assert_fails(&line("127.0.0.1"), &[], "not valid for name");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_shows_the_problems_but_not_the_cluster_to_a_groups_token() {
+    let world = World::start().await;
+    let console = ConsoleProcess::start_with_authority(&world).await;
+    let token = create_token(&world, json!({ "name": "web", "user": "admin", "groups": ["Web"] })).await;
+    let (url, authority) =
+        (format!("https://localhost:{}", console.listen.port()), console.trusted.to_str().unwrap());
+    let remote = [("ELPIS_URL", url.as_str()), ("ELPIS_TOKEN", &token), ("ELPIS_CA_FILE", authority)];
+    let text = run("status", &remote).unwrap();
+    assert!(
+        text.contains("running") && text.contains("not shown") && !text.contains("cluster status"),
+        "{text}"
+    );
+    let status: Value = serde_json::from_str(&run("status --json", &remote).unwrap()).unwrap();
+    let problems: Vec<Value> = serde_json::from_str(&run("problem list --json", &remote).unwrap()).unwrap();
+    assert_eq!((&status["cluster"], &status["problems"]["total"]), (&Value::Null, &json!(problems.len())));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn provider_commands_show_values_and_name_their_options() {
+    let world = World::start().await;
+    let console = ConsoleProcess::start(&world, &[]).await;
+    let local = [("ELPIS_DEV_DIR", console.dir.path().to_str().unwrap())];
+    let directory = json!({
+        "name": "corp", "type": "ldap", "enabled": false, "active_directory": true, "servers": "127.0.0.1", "base_dn": "dc=a",
+        "bind_dn": "cn=s,dc=a", "secret": "hush", "mappings": "cn=noc,dc=a => operator in Web",
+    });
+    crate::downtimes::ok(&world, "POST", "identity-providers", directory).await;
+    let shown = run("identity-provider show corp", &local).unwrap();
+    for expected in ["127.0.0.1", "cn=noc,dc=a => operator in Web", "active-directory", "stored"] {
+        assert!(shown.contains(expected) && !shown.contains("hush"), "{expected} in {shown}");
+    }
+    assert_fails("identity-provider show other", &local, "other");
+    assert_fails("identity-provider set corp --servers 127.0.0.2", &local, "--secret-file");
+    let changed = run("identity-provider set corp --active-directory no", &local).unwrap();
+    assert!(changed.contains("corp (id:1): active_directory \"yes\" -> \"no\"\n"), "{changed}");
+}

@@ -376,7 +376,7 @@ async fn a_file_holds_roles_grants_and_the_password_policy() {
     ok(&world, "POST", "config", file.clone()).await;
     assert!(permissions(&world, "kim").await.contains(&"manage-users: Shop".to_owned()));
     let export = ok(&world, "GET", "config", Value::Null).await;
-    assert_eq!((&export["roles"], &export["password_policy"]), (&file["roles"], &file["password_policy"]));
+    assert_eq!((&export["roles"], &export["password_policy"]["min_length"]), (&file["roles"], &json!(8)));
     let users = &export["users"];
     assert_eq!((&users[1]["grants"], &users[2]["grants"]), (&file["users"][0]["grants"], &json!([])));
     assert_eq!(users[0]["role"], "admin");

@@ -1,5 +1,6 @@
 //! Tests for the encryption of stored credentials: the background task, the API and the Encryption page.
 
+use crate::roles;
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
@@ -300,4 +301,15 @@ async fn discarding_needs_confirmation_and_replaces_unreadable_enrollment_keys()
     assert_eq!(status(&world).await["state"], "encrypted");
     let audit = "SELECT CONCAT(summary, detail) FROM taudit WHERE operation='secret discard'";
     assert!(world.db.rows(audit).await.unwrap().concat().contains("enrollment keys"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_is_read_only_without_manage_security() {
+    let world = start().await;
+    world.password().await;
+    roles::add_user(&world, "kim", "operator", None).await;
+    let mut kim = roles::Client::sign_in(&world, "kim", roles::PASSWORD).await.web;
+    let page = kim.get(PAGE).await.text;
+    assert!(page.contains("Data keys") && !page.contains(&format!("action=\"{PAGE}")), "{page}");
+    assert_eq!(submit(&mut kim, "decrypt", "").await.0, 403);
 }

@@ -109,6 +109,16 @@ async fn settings_are_changed_by_page_api_and_configuration_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_settings_page_is_read_only_without_manage_security() {
+    let (world, path) = (crate::roles::start().await, "/settings/sign-in");
+    crate::roles::add_user(&world, "kim", "operator", None).await;
+    let mut kim = crate::roles::Client::sign_in(&world, "kim", crate::roles::PASSWORD).await;
+    let page = kim.web.get(path).await.text;
+    assert!(page.contains("Idle timeout") && !page.contains("Save settings"), "{page}");
+    assert_eq!(kim.submit(path, "was.notice=&notice=x").await.status, 403);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_timeout_ignores_live_updates_and_spares_wall_displays() {
     let world = start().await;
     let mut idle = signed_in(&world, "kim").await;

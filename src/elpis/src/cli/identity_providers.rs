@@ -9,6 +9,11 @@ use std::path::PathBuf;
 pub(crate) enum ProviderCommand {
     /// List the providers and their last errors
     List(PageOptions),
+    /// Show a provider's mappings, and the settings that differ from their defaults
+    Show {
+        /// Name of the provider
+        name: String,
+    },
     /// Add a provider
     ///
     /// Example: `elpis identity-provider add corp --type ldap --servers ldaps://dc1.example.org --base-dn
@@ -25,7 +30,7 @@ pub(crate) enum ProviderCommand {
         #[command(flatten)]
         settings: Settings<AddProvider>,
     },
-    /// Change a provider. Changing where its secret is sent requires the secret
+    /// Change a provider. Changing where its secret is sent requires --secret-file
     Set {
         /// Name of the provider
         name: String,

@@ -1,18 +1,61 @@
 //! `elpis identity-provider …`: manages directories and single sign-on.
 
+use super::cluster::print_result;
 use super::edit::{print_changes, required_setting_values, setting_values};
 use super::table::{print_list, print_outcome};
-use super::{api, secret};
+use super::{api, secret, time};
 use crate::cli::{GlobalOptions, ProviderCommand};
 use crate::locate::ClusterClient;
 use crate::output;
-use anyhow::{Result, ensure};
-use elpis_api::identity_providers::{ProviderTest, ProviderTestRequest};
+use anyhow::{Error, Result, anyhow, ensure};
+use elpis_api::identity_providers::{IdentityProvider, ProviderTest, ProviderTestRequest};
 use elpis_api::{SecretString, url_encode};
+use elpis_monitor::format::count_of;
+use elpis_monitor::setting::format_bool;
 use elpis_node_api::Method;
 use serde_json::json;
 
 const PATH: &str = "/api/v1/identity-providers";
+
+/// Formats a provider, with the names of the command-line options.
+fn format_provider(provider: &IdentityProvider) -> String {
+    let mut rows = Vec::new();
+    let mut add = |name: &str, value: &str| rows.push(vec![name.to_owned(), value.to_owned()]);
+    add("name", &provider.name);
+    add("type", &provider.provider_type);
+    add("label", &provider.label);
+    add("state", &provider.state);
+    if !provider.last_error.is_empty() {
+        add(
+            "last error",
+            &format!("{}: {}", time::format_utc(provider.last_error_time), provider.last_error),
+        );
+    }
+    add("users", &provider.users.to_string());
+    add("trust-second-factor", &format_bool(provider.trust_second_factor));
+    add("secret", if provider.has_secret { "stored" } else { "none" });
+    for (name, value) in &provider.settings {
+        let name = name.replace('_', "-");
+        // Certificates and SAML metadata would fill the screen.
+        if value.contains("-----BEGIN") || value.starts_with('<') {
+            add(&name, &format!("{}; --json prints the value", count_of(value.lines().count(), "line")));
+        } else {
+            value.lines().for_each(|line| add(&name, line));
+        }
+    }
+    provider.mappings.iter().for_each(|mapping| add("map", mapping));
+    provider.service_urls.iter().for_each(|(label, url)| add(label, url));
+    output::table(&["setting", "value"], &rows, "").trim_end().to_owned()
+}
+
+/// Adds the option's name to the lines of an error that refer to the secret.
+fn name_secret_option(error: &Error) -> Error {
+    let rename = |line: &str| match line.strip_prefix("secret: ") {
+        Some(why) => format!("secret (--secret-file): {why}"),
+        None => line.to_owned(),
+    };
+    anyhow!(format!("{error:#}").lines().map(rename).collect::<Vec<_>>().join("\n"))
+}
 
 fn print_test(test: &ProviderTest) {
     let steps = test
@@ -37,11 +80,16 @@ pub(super) async fn run(
                 page.empty_message("no identity providers; `elpis identity-provider add` adds one");
             print_list(scope, &providers, &["name", "type", "state", "users", "last_error"], if_empty);
         }
+        ProviderCommand::Show { name } => {
+            let response = cluster.call_api(Method::GET, &path(&name), None).await?;
+            print_result(scope, &response, &format_provider(&api::parse(&response)?));
+        }
         ProviderCommand::Add { name, provider_type, map, mut settings } => {
             settings.values.extend((!map.is_empty()).then(|| ("mappings".to_owned(), map.join("\n"))));
             let mut body = setting_values(&settings)?;
             (body["name"], body["type"]) = (name.as_str().into(), provider_type.into());
-            let added = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
+            let added = cluster.call_api(Method::POST, PATH, Some(&body)).await;
+            let added = added.map_err(|error| name_secret_option(&error))?;
             print_outcome(
                 scope,
                 &added,
@@ -51,7 +99,8 @@ pub(super) async fn run(
         ProviderCommand::Set { name, map, mut settings } => {
             settings.values.extend((!map.is_empty()).then(|| ("mappings".to_owned(), map.join("\n"))));
             let body = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, &path(&name), Some(&body)).await?, false)?;
+            let changes = cluster.call_api(Method::PATCH, &path(&name), Some(&body)).await;
+            print_changes(scope, &changes.map_err(|error| name_secret_option(&error))?, false)?;
         }
         ProviderCommand::Test { name, user, password_file, external_group } => {
             let password = password_file.map(|file| secret::read(Some(&file))).transpose()?.map(SecretString);

@@ -5,6 +5,7 @@ use super::api::parse;
 use crate::cli::GlobalOptions;
 use crate::locate::ClusterClient;
 use crate::output::{self, cell, sanitize};
+use crate::remote::PermissionDenied;
 use anyhow::Result;
 use elpis_api::cluster::Health;
 use elpis_api::problems::{Problem, ProblemListQuery};
@@ -35,7 +36,7 @@ struct Overview {
     reason: Option<String>,
     /// `None` if the problems cannot be read.
     problems: Option<ProblemCounts>,
-    /// The output of `elpis cluster status --json`.
+    /// The output of `elpis cluster status --json`; null if the token may not view the cluster.
     cluster: Value,
 }
 
@@ -45,18 +46,28 @@ pub(super) async fn run(cluster: &ClusterClient, globals: &GlobalOptions) -> Res
         cluster.call_api(Method::GET, "/api/v1/health", None),
         fetch_all_problems(cluster, ProblemListQuery::default()),
     );
-    let health = health.and_then(|response| parse::<Health>(&response));
+    let (status, fault) = match (status, cluster.remote()) {
+        (Err(error), Some(remote)) if error.is::<PermissionDenied>() => {
+            (Value::Null, remote.check_health().await.map(|()| None))
+        }
+        (status, _) => {
+            let health = health.and_then(|response| parse::<Health>(&response));
+            let fault = |health: Health| {
+                (!health.monitoring).then(|| health.reason.unwrap_or_else(|| "-".to_owned()))
+            };
+            (status?, health.map(fault))
+        }
+    };
     let problems = problems.and_then(|response| parse::<Vec<Problem>>(&response));
-    let status = status?;
-    let reason = match (&health, &problems) {
+    let reason = match (&fault, &problems) {
         // The node daemon knows the cause; the console's requests only time out.
         _ if status["majority"].is_object() => Some(format!(
             "this node has no quorum and stopped monitoring at {}; see `elpis cluster status`",
             super::time::format_utc_ms(status["majority"]["since"].as_i64().unwrap_or(0))
         )),
-        (Ok(health), _) if !health.monitoring => Some(sanitize(health.reason.as_deref().unwrap_or("-"))),
+        (Ok(Some(fault)), _) => Some(sanitize(fault)),
         (Err(error), _) | (_, Err(error)) => Some(format!("{error:#}")),
-        (Ok(_), Ok(_)) => None,
+        (Ok(None), Ok(_)) => None,
     };
     let problems = problems.ok().map(|problems| count_problems(&problems));
     let overview = Overview { monitoring: reason.is_none(), reason, problems, cluster: status };
@@ -110,10 +121,17 @@ fn format_overview(overview: &Overview) -> String {
     lines.extend(cluster_lines(&overview.cluster));
     let text: String =
         lines.iter().map(|(label, text)| format!("{label:<16} {}\n", sanitize(text))).collect();
-    text + "\nDetails: elpis problem list, elpis cluster status\n"
+    let cluster_details = if overview.cluster.is_null() { "" } else { ", elpis cluster status" };
+    format!("{text}\nDetails: elpis problem list{cluster_details}\n")
 }
 
 fn cluster_lines(status: &Value) -> Vec<(&'static str, String)> {
+    if status.is_null() {
+        return vec![(
+            "Cluster",
+            "not shown: this needs the permission view-system in all groups".to_owned(),
+        )];
+    }
     if matches!(status["state"].as_str(), Some("no-cluster" | "joining" | "given-up")) {
         return vec![("Cluster", super::status::format_status(status).trim_end().to_owned())];
     }

@@ -106,8 +106,19 @@ fn audit_record(action: AuditAction, provider: &Provider, catalog: &Catalog) -> 
     AuditChange::new(action, KIND, provider.id, &provider.name).with_values(values.collect())
 }
 
-fn audit_difference(before: &Provider, after: &Provider, catalog: &Catalog) -> AuditChange {
-    let (old, new) = (audit_values(before, catalog), audit_values(after, catalog));
+fn audit_difference(
+    before: &Provider,
+    after: &Provider,
+    defaults: &BTreeMap<&str, &str>,
+    catalog: &Catalog,
+) -> AuditChange {
+    let [old, new] = [before, after].map(|provider| {
+        let mut values = audit_values(provider, catalog);
+        for (name, default) in defaults {
+            values.entry((*name).to_owned()).or_insert_with(|| (*default).to_owned());
+        }
+        values
+    });
     let mut change = AuditChange::new(AuditAction::Changed, KIND, after.id, &after.name);
     for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         if name == "secret" && before.secret != after.secret {
@@ -130,6 +141,8 @@ pub struct SaveProvider {
     pub after: Provider,
     /// Replaces the mappings of `after`.
     pub mappings: Option<Vec<NamedMapping>>,
+    /// The default of each setting of its type. Defaults are not stored, but a change from or to one is audited with it.
+    pub defaults: BTreeMap<&'static str, &'static str>,
 }
 
 impl SaveProvider {
@@ -248,7 +261,7 @@ impl Command for SaveProvider {
         }
         update(c, before.as_ref(), &after).await?;
         let change = match &before {
-            Some(before) => audit_difference(before, &after, &catalog),
+            Some(before) => audit_difference(before, &after, &self.defaults, &catalog),
             None => audit_record(AuditAction::Added, &after, &catalog),
         };
         Ok(Applied::single((), change))

@@ -47,7 +47,7 @@ pub(crate) fn parse(provider_type: ProviderType, line: &str) -> Result<NamedMapp
     }
     if external_group != EVERYBODY && comparable(provider_type, external_group).is_none() {
         return Err(format!(
-            "{external_group:?} is not a group's full DN; the provider's test lists a user's groups"
+            "{external_group:?} is not a group's full DN, such as cn=noc,ou=groups,dc=example,dc=org"
         ));
     }
     let grant = NamedGrant { role: role.to_owned(), group: group.map(str::to_owned) };

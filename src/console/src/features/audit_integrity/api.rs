@@ -16,8 +16,10 @@ pub(super) async fn verify(caller: Caller, State(app): State<Arc<App>>) -> ApiRe
 
 pub(super) async fn accept(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let AcceptBreakRequest { reason } = parse_body(&body)?;
-    verification::accept(&caller, &app, reason).await?;
-    verify(caller, State(app)).await
+    let accepted = verification::accept(&caller, &app, reason).await?;
+    let mut result = verification::verify(&caller, &app).await?;
+    result.summary = format!("{}. {}", verification::describe_acceptance(accepted), result.summary);
+    Ok(json_response(&result))
 }
 
 pub(super) async fn show_stream(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {

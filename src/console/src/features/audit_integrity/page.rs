@@ -6,7 +6,7 @@ use crate::auth::CsrfForm;
 use crate::ui::form::FormState;
 use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
-use crate::ui::{ErrorPage, count_of, flash};
+use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_api::audit_integrity::{AuditVerification, ChainHead, ChainNote};
@@ -28,7 +28,7 @@ pub(super) async fn accept(
     let form = FormState::new(input);
     Ok(match verification::accept(&view.caller, &app, form.get("reason").to_owned()).await {
         Ok(count) => {
-            flash::redirect_with_text(&view, PATH, &format!("{} accepted.", count_of(count, "finding")))
+            flash::redirect_with_text(&view, PATH, &format!("{}.", verification::describe_acceptance(count)))
         }
         Err(error) => {
             (error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response()

@@ -9,6 +9,7 @@ use elpis_monitor::setting::FieldType;
 use elpis_store::audit_chain::AuditJobState;
 use elpis_store::{AUDIT_STREAM_SETTINGS, AuditStreamSettings, CommandResult, SetAuditStream};
 use jiff::Timestamp;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -67,11 +68,16 @@ pub(super) async fn save(
     caller.execute(app, command).await
 }
 
-/// Sends a test message from this node.
-pub(super) async fn test(caller: &Caller, app: &App) -> Result<AuditStreamTest, ApiError> {
+/// Sends a test message from this node, and audits the outcome even if the client disconnects in the meantime.
+pub(super) async fn test(caller: &Caller, app: &Arc<App>) -> Result<AuditStreamTest, ApiError> {
+    let (caller, app) = (caller.clone(), app.clone());
+    let task = tokio::spawn(async move { send_test_message(&caller, &app).await });
+    task.await.map_err(|error| ApiError::internal(error.to_string()))?
+}
+
+async fn send_test_message(caller: &Caller, app: &App) -> Result<AuditStreamTest, ApiError> {
     let settings = caller.store(app)?.audit_stream_settings().await?;
     let (client, node) = (client(&settings)?, app.link.welcome().name.clone());
-    caller.audit_local_change(app, &format!("tested the audit stream to {}", settings.server)).await?;
     let text = serde_json::json!({ "cluster": app.link.welcome().cluster, "test": true }).to_string();
     let time = Timestamp::from_millisecond(app.now_ms()).unwrap_or(Timestamp::UNIX_EPOCH);
     let frame = Message::audit(false, time, &node, &text).frame();
@@ -81,6 +87,10 @@ pub(super) async fn test(caller: &Caller, app: &App) -> Result<AuditStreamTest, 
         timeout(REJECTION_WAIT, connection.closed()).await.unwrap_or(Ok(()))
     })
     .await;
+    let outcome = result.as_ref().map_or_else(|error| format!("failed: {error}"), |()| "passed".to_owned());
+    caller
+        .audit_local_change(app, &format!("test of the audit stream to {} {outcome}", settings.server))
+        .await?;
     let summary = match &result {
         Ok(()) => format!("{} accepted a test message over TLS", settings.server),
         Err(error) => format!("{error}; check the address, the firewall and the certificates"),

@@ -67,6 +67,14 @@ pub(super) async fn accept(caller: &Caller, app: &App, reason: String) -> Result
     Ok(command.findings.len())
 }
 
+/// Returns the confirmation for the number of accepted findings.
+pub(super) fn describe_acceptance(count: usize) -> String {
+    match count {
+        0 => "Nothing was accepted, because there are no findings".to_owned(),
+        _ => format!("{} accepted", count_of(count, "finding")),
+    }
+}
+
 fn describe(head: SignedHead, verification: &Verification) -> AuditVerification {
     let Verification { sealed, unsealed, finding_count, .. } = *verification;
     let counts = format!("{} sealed, {unsealed} not sealed yet", count_of(sealed, "record"));

@@ -19,7 +19,7 @@ fn required(section: &str) -> (Permission, Permission) {
         "delivery" => (View, ManageCluster),
         "settings" | "retention" | "history" | "backups" | "sync_remotes" => (ViewSystem, ManageCluster),
         "users" => (ViewSystem, ManageUsers),
-        "audit_stream" | "roles" | "password_policy" => (ViewSystem, ManageSecurity),
+        "audit_stream" | "roles" | "password_policy" | "sign_in" => (ViewSystem, ManageSecurity),
         _ => (ManageSecurity, ManageSecurity),
     }
 }

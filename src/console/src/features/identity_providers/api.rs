@@ -25,6 +25,11 @@ pub(super) async fn list(
     Ok(page_response(&list.rows.iter().map(|row| service::describe(row, &list)).collect::<Vec<_>>(), page))
 }
 
+pub(super) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> ApiResult {
+    let list = service::load(&caller, &app).await?;
+    Ok(json_response(&service::describe(list.find(&name)?, &list)))
+}
+
 pub(super) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let mut object: Object = parse_body(&body)?;
     let [name, type_name] = ["name", "type"].map(|key| take_text(&mut object, key).unwrap_or_default());

@@ -11,7 +11,9 @@ use crate::ui::form::{FormState, Picker};
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::{ErrorPage, flash};
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use elpis_access::Access;
 use elpis_identity::{ProviderSetting, SECRET_SETTING};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
@@ -56,7 +58,7 @@ fn stored_values(provider: &Provider, catalog: &Catalog) -> FormState {
     form
 }
 
-/// Converts a submitted form to setting values.
+/// Converts a submitted form to setting values, except for its mappings.
 fn submitted_values(provider_type: ProviderType, form: &FormState) -> SettingValues {
     let of_type = types::settings(provider_type).iter().map(|setting| setting.name);
     let names = of_type.chain([LABEL.0, ENABLED.0, TRUST_SECOND_FACTOR.0]);
@@ -65,15 +67,30 @@ fn submitted_values(provider_type: ProviderType, form: &FormState) -> SettingVal
     if values.get(SECRET_SETTING).is_some_and(String::is_empty) && !form.is_checked(REMOVE_SECRET) {
         values.remove(SECRET_SETTING);
     }
-    let line = |[external, role, group]: [String; 3]| {
-        let group = Some(form.get(&group).to_owned()).filter(|group| !group.is_empty());
-        let grant = NamedGrant { role: form.get(&role).to_owned(), group };
-        Some(form.get(&external))
-            .filter(|external| !external.is_empty())
-            .map(|external| mappings::format(external, &grant))
-    };
-    values.insert(MAPPINGS.0.to_owned(), rows(form.values()).filter_map(line).collect::<Vec<_>>().join("\n"));
     values
+}
+
+/// Returns the valid mappings of a submitted form, one per line, and records an error at the field of each other one.
+fn read_mappings(
+    form: &mut FormState,
+    provider_type: ProviderType,
+    catalog: &Catalog,
+    actor: &Access,
+) -> String {
+    let mut filled: Vec<[String; 3]> = rows(form.values()).collect();
+    filled.retain(|[external, ..]| !form.get(external).is_empty());
+    let mut lines = Vec::new();
+    for [external, role, group] in filled {
+        let group_name = Some(form.get(&group).to_owned()).filter(|name| !name.is_empty());
+        let grant = NamedGrant { role: form.get(&role).to_owned(), group: group_name };
+        let line = mappings::format(form.get(&external), &grant);
+        let mapping = form.check(&external, mappings::parse(provider_type, &line));
+        let grant_field = if catalog.role(&grant.role).is_ok() { &group } else { &role };
+        let resolved =
+            form.check(grant_field, catalog.resolve(&grant, actor).map_err(|error| error.to_string()));
+        lines.extend((mapping.is_some() && resolved.is_some()).then_some(line));
+    }
+    lines.join("\n")
 }
 
 fn setting_field(form: &FormState, setting: &ProviderSetting, provider: &Provider) -> Markup {
@@ -230,8 +247,18 @@ async fn submit(
     catalog: &Catalog,
     mut form: FormState,
 ) -> Response {
-    let values = submitted_values(provider.provider_type, &form);
-    let save = async { view.caller.execute(app, &service::prepare(&view.caller, provider, &values)?).await };
+    let mut values = submitted_values(provider.provider_type, &form);
+    let lines = read_mappings(&mut form, provider.provider_type, catalog, view.caller.access());
+    values.insert(MAPPINGS.0.to_owned(), lines);
+    let are_mappings_valid = form.is_valid();
+    let save = async {
+        let command = service::prepare(&view.caller, provider, &values)?;
+        if !are_mappings_valid {
+            // The form has the errors already.
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, ""));
+        }
+        view.caller.execute(app, &command).await
+    };
     match Box::pin(save).await {
         Ok(_) => flash::redirect_with_text(
             view,

@@ -15,6 +15,7 @@ use elpis_store::access::Catalog;
 use elpis_store::identity_providers::{DeleteProvider, Mapping, ProviderList, ProviderRow, SaveProvider};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 pub(super) async fn load(caller: &Caller, app: &App) -> Result<ProviderList, ApiError> {
     Ok(Box::pin(caller.store(app)?.provider_list()).await?)
@@ -77,7 +78,9 @@ pub(super) fn prepare(
 ) -> Result<SaveProvider, ApiError> {
     let (after, mappings) = settings::apply(provider, values).map_err(ApiError::bad_request)?;
     let before = Some(provider.clone()).filter(|provider| provider.id != 0);
-    Ok(SaveProvider { actor: caller.access().clone(), before, after, mappings })
+    let defaults =
+        types::settings(provider.provider_type).iter().map(|one| (one.name, one.default)).collect();
+    Ok(SaveProvider { actor: caller.access().clone(), before, after, mappings, defaults })
 }
 
 pub(super) async fn delete(caller: &Caller, app: &App, name: &str) -> Result<(), ApiError> {
@@ -86,15 +89,43 @@ pub(super) async fn delete(caller: &Caller, app: &App, name: &str) -> Result<(),
         .await
 }
 
-/// Tests a stored provider, even a disabled one, and adds the roles of the test user or of the given groups.
+/// Tests a stored provider, even a disabled one, and adds the roles of the test user or of the given groups. The
+/// outcome is audited even if the client disconnects in the meantime.
 pub(super) async fn test(
     caller: &Caller,
-    app: &App,
+    app: &Arc<App>,
     list: &ProviderList,
     name: &str,
     request: ProviderTestRequest,
 ) -> Result<ProviderTest, ApiError> {
-    let provider = &list.find(name)?.provider;
+    let (provider, catalog) = (list.find(name)?.provider.clone(), list.catalog.clone());
+    let (caller, app) = (caller.clone(), app.clone());
+    let task = tokio::spawn(async move {
+        let user = request.user.trim().to_owned();
+        let test = run_test(&app, &provider, &catalog, request).await?;
+        caller.audit_local_change(&app, &audit_summary(&provider.name, &user, &test)).await?;
+        Ok::<_, ApiError>(test)
+    });
+    task.await.map_err(|error| ApiError::internal(error.to_string()))?
+}
+
+/// Describes a test for the audit log. It omits the details of the steps, which may quote directory entries.
+fn audit_summary(provider: &str, user: &str, test: &ProviderTest) -> String {
+    let with_user =
+        if user.is_empty() { String::new() } else { format!(" with the user {:?}", ellipsize(user, 150)) };
+    let outcome = match test.steps.iter().find(|step| !step.ok) {
+        Some(step) => format!("failed at the step {:?}", step.name),
+        None => "passed".to_owned(),
+    };
+    format!("test of the identity provider {provider}{with_user} {outcome}")
+}
+
+async fn run_test(
+    app: &App,
+    provider: &Provider,
+    catalog: &Catalog,
+    request: ProviderTestRequest,
+) -> Result<ProviderTest, ApiError> {
     let (user, password) =
         (request.user.trim(), request.password.as_ref().map_or("", |password| password.0.as_str()));
     if provider.provider_type != ProviderType::Ldap && !user.is_empty() {
@@ -105,18 +136,15 @@ pub(super) async fn test(
     if user.chars().count() > 255 || password.len() > 1_024 || request.groups.len() > 1_000 {
         return Err(ApiError::bad_request("the user name, the password or the list of groups is too long"));
     }
-    let with_user =
-        if user.is_empty() { String::new() } else { format!(" with the user {:?}", ellipsize(user, 150)) };
-    caller.audit_local_change(app, &format!("identity provider {} tested{with_user}", provider.name)).await?;
     let (mut steps, identity) = types::test(app, provider, user, password).await;
     let given = Some(request.groups).filter(|groups| !groups.is_empty() && user.is_empty());
     let groups = identity.map(|identity| identity.groups).or(given);
     let mut roles = Vec::new();
     if let Some(groups) = &groups {
         let mut matching = mappings::matching(provider, groups);
-        matching.retain(|mapping| is_effective(mapping, &list.catalog));
+        matching.retain(|mapping| is_effective(mapping, catalog));
         let named: BTreeSet<String> =
-            matching.iter().map(|one| list.catalog.named(&one.grant()).to_string()).collect();
+            matching.iter().map(|one| catalog.named(&one.grant()).to_string()).collect();
         roles.extend(named);
         steps.push(match roles.is_empty() {
             true => TestStep::failed(

@@ -3,7 +3,6 @@
 use super::SET;
 use crate::config::{Exporter, Plan, Section, schema};
 use crate::http::error::ApiError;
-use elpis_access::PasswordPolicy;
 use elpis_store::SettingsUpdate;
 use elpis_store::access::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
 use serde_json::Value;
@@ -19,9 +18,10 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     plan: |plan, value| Box::pin(plan_policy(plan, value)),
 }];
 
+/// Includes the defaults, like the `sign_in` section, so that applying an export restores the whole policy.
 async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let policy = exporter.store.password_policy().await?;
-    Ok(exporter.settings(&[], PASSWORD_POLICY_SETTINGS, &policy, &PasswordPolicy::default()).into())
+    Ok(Exporter::all_settings(&[], PASSWORD_POLICY_SETTINGS, &policy).into())
 }
 
 async fn plan_policy(plan: &mut Plan, value: Value) -> Result<(), ApiError> {

@@ -1,6 +1,6 @@
 //! The Encryption page: the state of the stored credentials, their keys, and the forms that change them.
 
-use super::service;
+use super::{DECRYPT, DISCARD, ENCRYPT, RECOVER, ROTATE, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
@@ -118,13 +118,13 @@ async fn render(view: &View, app: &App, error: &str) -> Result<Response, ErrorPa
         }
         @for warning in &status.warnings { p.note { (with_code(warning)) } }
         div.stack {
-            @if needs_recovery { (recover_panel(view)) }
-            @if !status.enabled { (encrypt_panel(view)) }
+            @if needs_recovery && view.may(&RECOVER) { (recover_panel(view)) }
+            @if !status.enabled && view.may(&ENCRYPT) { (encrypt_panel(view)) }
             (credentials_panel(&status.kinds))
             @if !status.keys.is_empty() { (keys_panel(view, &status.keys)) }
-            (rotate_form(view, &status))
-            @if status.enabled { (decrypt_form(view)) }
-            @if !status.unreadable_objects.is_empty() { (discard_form(view)) }
+            @if view.may(&ROTATE) { (rotate_form(view, &status)) }
+            @if status.enabled && view.may(&DECRYPT) { (decrypt_form(view)) }
+            @if !status.unreadable_objects.is_empty() && view.may(&DISCARD) { (discard_form(view)) }
         }
         p.muted { "CLI: " code { "elpis secret status" } "." }
     };
@@ -135,19 +135,23 @@ async fn render(view: &View, app: &App, error: &str) -> Result<Response, ErrorPa
 fn credentials_panel(kinds: &[CredentialCounts]) -> Markup {
     let counts = |kind: &CredentialCounts| [kind.encrypted, kind.old_key, kind.clear_text, kind.unreadable];
     let stored: Vec<_> = kinds.iter().filter(|kind| counts(kind) != [0; 4]).collect();
-    html! { section.panel {
+    let labels = ["Encrypted", "Retired key", "Clear text", "Unreadable"];
+    html! { section.panel.stacked-list {
         header { h2 { "Stored credentials" } }
         @if stored.is_empty() { p.pad.muted { "No credentials are stored yet." } } @else {
             div.scroll tabindex="0" role="region" aria-label="Credentials by kind" { table {
-                thead { tr { th { "Kind" } @for label in ["Encrypted", "Retired key", "Clear text", "Unreadable"] { th.num { (label) } } } }
-                tbody { @for kind in stored { tr { td { (kind.kind) } @for count in counts(kind) { td.num { (count) } } } } }
+                thead { tr { th { "Kind" } @for label in labels { th.num { (label) } } } }
+                tbody { @for kind in stored { tr {
+                    td.name { (kind.kind) }
+                    @for (label, count) in labels.into_iter().zip(counts(kind)) { td.num { span.phone-label { (label) " " } (count) } }
+                } } }
             } }
         }
     } }
 }
 
 fn keys_panel(view: &View, keys: &[DataKey]) -> Markup {
-    html! { section.panel {
+    html! { section.panel.stacked-list {
         header { h2 { "Data keys" } span.muted { "a retired key is deleted once nothing uses it" } }
         div.scroll tabindex="0" role="region" aria-label="List of data keys" { table {
             thead { tr { th { "ID" } th { "State" } th { "Source" } th { "Created" } th { "Backup key" } } }
@@ -158,9 +162,9 @@ fn keys_panel(view: &View, keys: &[DataKey]) -> Markup {
                     (true, None) => (labelled_badge("normal", "active")),
                     (true, Some(_)) => "retired",
                 } }
-                td { (key.source) }
-                td.nowrap { (view.timestamp(key.created)) }
-                td.nowrap { @if key.has_backup_copy { "can recover it" } @else { "cannot recover it" } }
+                td { span.phone-label { "Source " } (key.source) }
+                td.nowrap { span.phone-label { "Created " } (view.timestamp(key.created)) }
+                td.nowrap { span.phone-label { "Backup key " } @if key.has_backup_copy { "can recover it" } @else { "cannot recover it" } }
             } } }
         } }
     } }

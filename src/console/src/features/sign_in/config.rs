@@ -17,9 +17,14 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     plan: |plan, value| Box::pin(plan_settings(plan, value)),
 }];
 
+/// Includes empty values, so that applying an export also removes wall display users that were added since.
 async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let stored = exporter.store.sign_in_settings().await?;
-    Ok(Exporter::all_settings(&[], SIGN_IN_SETTINGS, &stored).into())
+    let mut values = Exporter::all_settings(&[], SIGN_IN_SETTINGS, &stored);
+    for setting in SIGN_IN_SETTINGS {
+        values.entry(setting.name).or_insert_with(|| "".into());
+    }
+    Ok(values.into())
 }
 
 async fn plan_settings(plan: &mut Plan, value: Value) -> Result<(), ApiError> {

@@ -31,7 +31,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         section.panel { form.pad method="post" action="/settings/sign-in" {
             (form.with_summary(&fields))
             (view.csrf())
-            div.tools { button.button.main disabled[!view.writable] { "Save settings" } }
+            @if view.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
     Ok(view.render("Sign-in", "Settings", &LiveUpdate::Refresh(0), &body))
