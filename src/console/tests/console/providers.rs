@@ -232,3 +232,52 @@ async fn a_valid_user_name_is_derived_from_any_external_one() {
     assert_eq!((response.status, session_user(&mut web).await), (403, None), "the name is taken");
     assert_eq!(roles(&world, "corp_kim").await, ["viewer in all"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_form_marks_the_invalid_field_of_each_mapping() {
+    let world = World::start().await;
+    let mut admin = WebClient::signed_in(&world).await;
+    let csrf = input_value(&admin.get(&format!("{PAGE}/new?type=ldap")).await.text, "csrf");
+    let form = format!(
+        "csrf={csrf}&type=ldap&name=corp&servers=127.0.0.1&base_dn=dc%3Da&bind_dn=cn%3Ds&secret=hush\
+         &map_0_external=&map_1_external=noc&map_1_role=viewer&map_2_external=*&map_2_role=viewer&map_2_group=Nowhere\
+         &map_3_external=*&map_3_role=gone&map_4_external=*&map_4_role=viewer"
+    );
+    let Response { status, text, .. } = admin.post(&format!("{PAGE}/new"), &form).await;
+    assert_eq!((status, first_provider(&world).await), (400, Value::Null));
+    let links: Vec<&str> =
+        text.split("href=\"#f-").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    assert_eq!(links, ["map_1_external", "map_2_group", "map_3_role", "secret"], "{text}");
+    assert!(text.contains("id=\"e-map_1_external\">&quot;noc&quot; is not a group"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_outcome_of_a_test_is_audited_even_if_the_client_disconnects() {
+    let world = World::start().await;
+    add_proxy(&world).await;
+    for group in ["noc", "guests"] {
+        ok(&world, "POST", "identity-providers/portal/test", json!({ "groups": [group] })).await;
+    }
+    let query = "SELECT summary FROM taudit WHERE operation='identity-provider test' ORDER BY id_audit";
+    let audited = async || world.db.rows(query).await.unwrap();
+    assert_eq!(
+        audited().await,
+        [
+            "test of the identity provider portal passed",
+            "test of the identity provider portal failed at the step \"Map the groups to roles\""
+        ]
+    );
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let servers = format!("ldaps://{}", listener.local_addr().unwrap());
+    let directory =
+        json!({ "name": "corp", "type": "ldap", "enabled": false, "servers": servers, "base_dn": "dc=a" });
+    ok(&world, "POST", "identity-providers", directory).await;
+    let connection = tokio::select! {
+        response = call(&world, "POST", "identity-providers/corp/test", json!({ "user": "kim" })) => panic!("{response:?}"),
+        accepted = listener.accept() => accepted.unwrap(),
+    };
+    drop((connection, listener));
+    wait_until("the test is audited", async || audited().await.len() == 3).await;
+    assert!(audited().await[2].contains("corp with the user \"kim\" failed"), "{:?}", audited().await);
+}
