@@ -81,3 +81,24 @@ async fn files_and_the_alert_setup_do_not_bypass_permissions() {
     admin_api(&world, "POST", "/config", &owned.to_string()).await;
     assert_eq!(admin_api(&world, "GET", "/credentials", "").await[0]["group"], "New");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_problem_does_not_name_another_groups_channel_or_its_result() {
+    let world = fixture::start().await;
+    let problem = "SET @now=UNIX_TIMESTAMP();
+        UPDATE tmodule_state SET status=1, known_status=1, last_status_change=@now-60 WHERE id_agent_module=21;
+        UPDATE tagent_count SET critical_count=critical_count+1 WHERE id_agent=1;
+        INSERT INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, reference, state,
+        queued_ms, due_ms, sent_ms, tries, result, news) SELECT 21, 1, 1, id, 'fired', id, 'failed', @now*1000, @now*1000,
+        0, 1, CONCAT(name, ' refused it'), '{}' FROM talert_actions WHERE name IN ('own-channel', 'zqx-channel')";
+    world.db.execute(problem).await.unwrap();
+    let everything = admin_api(&world, "GET", "/problems", "").await.to_string();
+    assert!(everything.contains("zqx-channel refused it"), "{everything}");
+
+    let mut team = User::new(&world, "team", &[("viewer", Some(GROUP))]).await;
+    for path in ["/api/v1/problems", "/"] {
+        let text = team.read(path).await;
+        assert!(text.contains("own-channel") && text.contains("Another group"), "{text}");
+        assert!(!text.contains(MARKER), "{text}");
+    }
+}

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub(crate) struct NotificationScope {
     /// Group IDs, separated by commas; `None` = all groups.
     pub(super) groups: Option<String>,
-    visible_channels: String,
+    visible_channels: BTreeSet<u32>,
     owned_channels: String,
     owned_names: BTreeSet<String>,
 }
@@ -32,7 +32,7 @@ impl NotificationScope {
         let owned = || channels.iter().filter(|channel| scope.contains(channel.owner.id));
         Ok(NotificationScope {
             groups: group_list(scope),
-            visible_channels: visible.map(|channel| channel.id.to_string()).collect::<Vec<_>>().join(","),
+            visible_channels: visible.map(|channel| channel.id).collect(),
             owned_channels: owned().map(|channel| channel.id.to_string()).collect::<Vec<_>>().join(","),
             owned_names: owned().map(|channel| channel.name.clone()).collect(),
         })
@@ -40,12 +40,18 @@ impl NotificationScope {
 
     /// Binds the parameters of one `is_visible!` condition.
     pub(crate) fn bind<'q>(&self, sql: Query<'q, MySql, MySqlArguments>) -> Query<'q, MySql, MySqlArguments> {
-        let sql = sql.bind(self.groups.clone()).bind(self.visible_channels.clone()).bind(self.groups.clone());
+        let visible = Vec::from_iter(self.visible_channels.iter().map(u32::to_string)).join(",");
+        let sql = sql.bind(self.groups.clone()).bind(visible).bind(self.groups.clone());
         sql.bind(self.owned_channels.clone())
     }
 
+    /// Returns whether a channel is visible in the scope.
+    pub(crate) fn includes_channel(&self, id: u32) -> bool {
+        self.groups.is_none() || self.visible_channels.contains(&id)
+    }
+
     /// Returns a delivery result, which is hidden if the channel is not the scope's own: a result may quote the target.
-    pub(super) fn result(&self, channel: &str, result: String) -> String {
+    pub(crate) fn result(&self, channel: &str, result: String) -> String {
         let is_shown = self.groups.is_none() || result.is_empty() || self.owned_names.contains(channel);
         if is_shown { result } else { HIDDEN_VALUE.to_owned() }
     }

@@ -1,6 +1,7 @@
 //! Who was notified of a problem, who is next, and why nobody will be.
 
 use super::Problem;
+use crate::alerts::NotificationScope;
 use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::statements::statements;
@@ -141,7 +142,14 @@ fn merge(deliveries: &mut Vec<ProblemDelivery>, delivery: ProblemDelivery) {
     }
 }
 
-fn add_triggers(problems: &mut [Problem], triggers: Vec<TriggerRow>, channels: &HashMap<u32, String>) {
+/// Adds the triggers to their problems. A channel outside `scope` stays anonymous, so that its users still see that
+/// somebody was notified.
+fn add_triggers(
+    problems: &mut [Problem],
+    triggers: Vec<TriggerRow>,
+    channels: &HashMap<u32, String>,
+    scope: &NotificationScope,
+) {
     for (index, _, channel, member, state, due_ms, sent_ms, attempts, is_delayed, result) in triggers {
         let Some(problem) = problems.get_mut(index as usize) else { continue };
         let status = DeliveryStatus::from_stored(&state, attempts);
@@ -151,8 +159,15 @@ fn add_triggers(problems: &mut [Problem], triggers: Vec<TriggerRow>, channels: &
         if status == DeliveryStatus::Scheduled && is_delayed != 0 && is_acknowledged_then {
             continue;
         }
-        let name = channels.get(&channel).map_or("Deleted channel", String::as_str);
-        let channel = match u32::try_from(member).ok().and_then(|member| channels.get(&member)) {
+        let is_visible = scope.includes_channel(channel);
+        let name = match channels.get(&channel) {
+            Some(name) if is_visible => name,
+            Some(_) => "Another group's channel",
+            None => "Deleted channel",
+        };
+        let result = scope.result(if is_visible { name } else { "" }, result);
+        let member = u32::try_from(member).ok().filter(|id| is_visible && scope.includes_channel(*id));
+        let channel = match member.and_then(|member| channels.get(&member)) {
             Some(member) => format!("{name} ({member})"),
             None => name.to_owned(),
         };
@@ -177,7 +192,7 @@ impl Store {
         });
         let keys = serde_json::Value::from_iter(keys).to_string();
         let mut conn = self.acquire().await?;
-        let (triggers, channels, modules) = run!(conn, "reading who was notified of problems", |c| {
+        let (triggers, channels, modules, scope) = run!(conn, "reading who was notified of problems", |c| {
             let triggers: Vec<TriggerRow> =
                 or_default_before_migration(sqlx::query_as(TRIGGERS).bind(&keys).fetch_all(&mut *c).await)?;
             let channels: Vec<(u32, String)> =
@@ -185,9 +200,9 @@ impl Store {
             let modules: Vec<(u32, String, u8, Option<u32>)> = or_default_before_migration(
                 sqlx::query_as(MODULE_RULES).bind(&keys).fetch_all(&mut *c).await,
             )?;
-            Ok((triggers, channels, modules))
+            Ok((triggers, channels, modules, NotificationScope::read(c, self.scope()).await?))
         })?;
-        add_triggers(problems, triggers, &channels.into_iter().collect());
+        add_triggers(problems, triggers, &channels.into_iter().collect(), &scope);
 
         let disabled: HashSet<(ModuleId, u32)> =
             modules.iter().filter_map(|(id, _, _, rule)| Some((ModuleId(*id), (*rule)?))).collect();
