@@ -108,6 +108,8 @@ pub struct RestoreOutcome {
     pub paused: PausedJobs,
     /// A notice with the remedy for each data key that could not be unwrapped.
     pub key_notices: Vec<String>,
+    /// Number of restored API tokens. Some may have been revoked since the backup.
+    pub api_tokens: u64,
 }
 
 /// Restores a backup alongside the node's database, verifies it, replays binary logs up to `target`, wraps
@@ -135,6 +137,7 @@ pub async fn restore(
     keys.store_for_cluster(&mut conn).await?;
     prepare_for_cluster(&mut conn, &entry.id).await?;
     let paused = pause_jobs(&mut conn, &entry.manifest.uuid).await?;
+    let api_tokens = count_api_tokens(&mut conn).await?;
     scratch.stop().await?;
     let data = scratch.data_dir();
     // Continue with a sequence number above those of both the backup and the current database, so that no
@@ -147,7 +150,18 @@ pub async fn restore(
     let failed = |e| Error::File(format!("cannot write {}", staged.display()), e);
     std::fs::write(data.join(POSITION_FILE), position).map_err(failed)?;
     std::fs::rename(&data, &staged).map_err(failed)?;
-    Ok(RestoreOutcome { paused, key_notices: keys.recovery_notices(&stored_keys) })
+    Ok(RestoreOutcome { paused, key_notices: keys.recovery_notices(&stored_keys), api_tokens })
+}
+
+/// Counts the API tokens of a restored database. Backups of earlier releases have no such table.
+async fn count_api_tokens(conn: &mut MySqlConnection) -> Result<u64, Error> {
+    const HAS_TABLE: &str = "SELECT COUNT(*) AS value FROM information_schema.tables \
+        WHERE table_schema='elpis' AND table_name='tapi_token'";
+    if query_value(conn, HAS_TABLE).await? != "1" {
+        return Ok(0);
+    }
+    let count = query_value(conn, "SELECT COUNT(*) AS value FROM elpis.tapi_token").await?;
+    count.parse().map_err(|_| Error::Other(format!("the number of API tokens is not a number: {count:?}")))
 }
 
 /// Prepares a database restored from one cluster for use by another.

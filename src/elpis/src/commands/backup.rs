@@ -568,7 +568,14 @@ async fn restore(
         );
         sleep(POLL_INTERVAL).await;
     }
-    let notices = [outcome.key_notices, pause_notices(outcome.paused)].concat();
+    let mut notices = [outcome.key_notices, pause_notices(outcome.paused)].concat();
+    if outcome.api_tokens > 0 {
+        notices.push(format!(
+            "API tokens restored: {}. Any that were revoked after the backup work again; review them with \
+             `elpis token list`",
+            outcome.api_tokens
+        ));
+    }
     if scope.json {
         let mut response = entry_json(entry);
         response["notices"] = notices.into();

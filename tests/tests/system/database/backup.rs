@@ -388,6 +388,8 @@ async fn restores_without_the_data_key_and_recovers_it() {
     let backups = BackupDir::new();
     let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     let planted = PlantedSecrets::plant(&original).await;
+    original.run(&["user", "add", "script"]).unwrap();
+    original.run(&["token", "create", "ci", "--user", "script"]).unwrap();
     let old_key = format!("{}.old", backups.key);
     let old_public = original.json(&["backup", "key", "--out", &old_key]).unwrap()["public"].clone();
     let mut server = original.connect_to_server("n1").await.unwrap();
@@ -410,7 +412,9 @@ async fn restores_without_the_data_key_and_recovers_it() {
     let id = backup["id"].as_str().unwrap();
     let restore = ["backup", "restore", id, "--from", &backups.destination, "--yes", "--key", &backups.key];
     let output = new.run(&restore).unwrap();
-    for part in ["backup restored", "elpis secret recover", old_public.as_str().unwrap()] {
+    for part in
+        ["backup restored", "API tokens restored: 1.", "elpis secret recover", old_public.as_str().unwrap()]
+    {
         assert!(output.contains(part), "{output}");
     }
     let remote = ["backup", "list", "--from", "s3://site/elpis"];
