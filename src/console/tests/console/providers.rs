@@ -134,9 +134,17 @@ async fn changing_disabling_and_deleting_a_provider_revoke_access() {
     ok(&world, "POST", "users/kim/grant", json!({ "role": "administrator" })).await;
     ok(&world, "DELETE", "identity-providers/portal", Value::Null).await;
     wait_until("the session has ended", async || session_user(&mut kim).await.is_none()).await;
+    let linked = "SELECT COUNT(*) FROM tuser WHERE provider<>'' OR external_id<>''";
+    assert_eq!(
+        world.db.rows(linked).await.unwrap(),
+        ["0"],
+        "an earlier version may reuse a deleted user's row"
+    );
     add_proxy(&world).await;
     through_proxy(&world, "kim", "staff").await;
     assert_eq!(roles(&world, "kim").await, ["viewer in all"], "a new provider inherits no grant");
+    ok(&world, "DELETE", "users/kim", Value::Null).await;
+    assert_eq!(world.db.rows(linked).await.unwrap(), ["0"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -122,6 +122,8 @@ impl Command for DeleteUser {
         let name = self.name.as_str();
         let roles = access::delete_for_user(c, &self.actor, name).await?;
         sqlx::query(DISABLE).bind(name).execute(&mut *c).await?;
+        // An earlier version would reuse the row for a local user, whom the provider could then sign in.
+        or_default_before_migration(sqlx::query(MAKE_LOCAL).bind(name).execute(&mut *c).await)?;
         sqlx::query(END_SESSIONS).bind(name).bind([0_u8; 32].as_slice()).execute(&mut *c).await?;
         passwords::forget_all(c, name).await?;
         crate::api_tokens::delete_for_user(c, name).await?;

@@ -24,7 +24,7 @@ statements! {
     DELETE_PROVIDER_GRANTS = delete_rows_of_users!("tuser_profile");
     DELETE_MAPPED_GRANTS = concat!(delete_rows_of_users!("tuser_profile"), " AND t.from_provider=1 \
         AND JSON_CONTAINS(?, JSON_OBJECT('role', t.role, 'group', t.id_group))");
-    DELETE_PROVIDER_USERS = "UPDATE tuser SET disabled=1 WHERE provider=? AND disabled<>1";
+    DELETE_PROVIDER_USERS = "UPDATE tuser SET disabled=1, provider='', external_id='' WHERE provider=? AND disabled<>1";
 }
 
 /// Revokes the grants that these mappings give. Users who are still entitled to one get it back at their next sign-in
