@@ -16,8 +16,11 @@ pub struct AuditQuery {
     pub limit: Option<u32>,
     /// Number of entries to skip.
     pub offset: Option<u32>,
-    /// Only entries whose operation or summary contains this text.
+    /// Only entries whose operation or summary contains this text, or whose client has this address.
     pub search: Option<String>,
+    /// Only rejected requests and failed sign-ins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejected: Option<bool>,
     /// Only entries that affected the object with this name, or an object of the agent with this name.
     pub object: Option<String>,
     /// Start time, as Unix seconds or a time such as 2026-12-26 22:00 or 2h ago.

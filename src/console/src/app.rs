@@ -47,6 +47,7 @@ pub(crate) struct App {
     pub(crate) limiter: RateLimiter,
     pub(crate) sign_in_log: SignInLog,
     pub(crate) api_tokens: ApiTokens,
+    pub(crate) denied_reads: Throttle,
     pub(crate) sso: SsoState,
     /// Limits the API requests of each user and token; `None` = unlimited.
     pub(crate) api_throttle: Option<Throttle>,
@@ -106,6 +107,7 @@ impl App {
             limiter: RateLimiter::default(),
             sign_in_log: SignInLog::default(),
             api_tokens: ApiTokens::default(),
+            denied_reads: crate::auth::denied_read_throttle(),
             sso: SsoState::default(),
             api_throttle: api_rate_limit::throttle(config.api_rate_limit),
             has_access_log: config.has_access_log,

@@ -37,7 +37,7 @@ pub(crate) use drill_runs::count_drill_runs;
 pub(crate) use encryption::{LevelTracker, ROLLBACK_WINDOW_S, maintain_encryption};
 pub(crate) use enrolled_agent::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest};
 pub(crate) use faults::Faults;
-pub(crate) use guard::require_permission;
+pub(crate) use guard::{denied_read_throttle, require_permission};
 pub(crate) use revoked_agents::RevokedAgents;
 pub(crate) use sessions::SessionUser;
 pub(crate) use sign_in::CsrfForm;

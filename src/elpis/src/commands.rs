@@ -143,13 +143,13 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Role(command) => roles::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::User(command) => users::user(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Session(command) => {
-            sign_in::session(&ClusterClient::locate(scope)?, scope, command).await?
+            sign_in::session(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::SignIn(command) => {
-            sign_in::settings(&ClusterClient::locate(scope)?, scope, command).await?
+            sign_in::settings(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Token(command) => {
-            api_tokens::run(&ClusterClient::locate(scope)?, scope, command).await?
+            api_tokens::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
         AdminCommand::Problem(command) => {
             alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?;

@@ -28,7 +28,7 @@ const MAX_ROWS: u32 = 10_000;
 macro_rules! matching {
     () => {
         "FROM taudit WHERE id_audit<? AND (?='' OR id_user=? OR (means IN ('cluster', 'api-token') AND SUBSTRING_INDEX(id_user, ' (', 1)=?)) \
-         AND (?='' OR operation=?) AND (?='' OR summary LIKE ? OR operation LIKE ?) \
+         AND (?='' OR operation=?) AND (?='' OR summary LIKE ? OR operation LIKE ? OR address=?) AND refused>=? \
          AND utimestamp BETWEEN ? AND ? AND (?='' OR detail LIKE ? OR detail LIKE ?)"
     };
 }
@@ -97,8 +97,10 @@ pub struct AuditFilter {
     pub limit: u32,
     /// The number of entries to skip.
     pub offset: u32,
-    /// A substring of the operation or the summary; empty = any.
+    /// A substring of the operation or the summary, or the whole client address; empty = any.
     pub search: String,
+    /// Only entries of rejected requests.
+    pub only_rejected: bool,
     /// Only entries that affected the object with this name, or an object of the agent with this name; empty = any.
     pub object: String,
     /// Only entries at or after this time, in Unix seconds.
@@ -118,7 +120,9 @@ impl AuditFilter {
             .bind(&self.operation)
             .bind(&self.search)
             .bind(like.clone())
-            .bind(like);
+            .bind(like)
+            .bind(&self.search)
+            .bind(self.only_rejected);
         let query = query.bind(self.from.unwrap_or(i64::MIN)).bind(self.to.unwrap_or(i64::MAX));
         // Quotes within a JSON string are escaped, so no value can imitate these members.
         let member = |key: &str| {

@@ -203,10 +203,7 @@ fn parser_follows_github_rules() {
 
 #[test]
 fn tests_that_the_asvs_assessment_cites_exist() {
-    let sources = read_files(&root().join("src"), "rs")
-        .into_values()
-        .chain(read_files(&root().join("tests"), "rs").into_values());
-    let sources: String = sources.collect();
+    let sources: String = read_files(&root(), "rs").into_values().collect();
     let assessment = std::fs::read_to_string(root().join("docs/reference/asvs.md")).unwrap();
     let evidence = assessment.lines().filter_map(|row| row.rsplit('|').nth(1));
     let names: BTreeSet<&str> = evidence.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();

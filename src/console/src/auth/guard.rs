@@ -1,16 +1,16 @@
-//! Permission check before each operation. Unauthorized callers get 403, and denied attempts to make a change
-//! are audited.
+//! Permission check before each operation. Unauthorized callers get 403, and denied requests are audited.
 
 use super::security_log::{self, SecurityEvent};
 use super::sign_in::redirect;
 use super::{Caller, Principal, read_only};
 use crate::app::App;
 use crate::feature::FormActions;
-use crate::http::error::ApiError;
+use crate::http::error::{ApiError, DenialReason};
 use crate::http::operation::Operation;
 use crate::http::query::error_response;
 use crate::http::request_limits;
 use crate::http::router::MAX_FORM_BYTES;
+use crate::http::throttle::Throttle;
 use crate::ui::form::ACTION_FIELD;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Form, FromRequest};
@@ -22,9 +22,16 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use elpis_access::Permission;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The page that tells a user without a role how to get one.
 const OWN_ACCESS_PATH: &str = "/account/access";
+
+/// Limits the audit records of denied reads to one per user and operation in ten minutes, because pages and scripts
+/// poll.
+pub(crate) fn denied_read_throttle() -> Throttle {
+    Throttle::new(Duration::from_secs(600), 1)
+}
 
 #[derive(Clone)]
 struct GuardState {
@@ -65,17 +72,23 @@ async fn authorize(State(guard): State<GuardState>, request: Request, next: Next
         return error_response(uri.path(), error);
     }
     let caller = Caller { principal, operation };
+    let is_read = request.method().is_safe();
     if caller.may(operation) {
-        request.extensions_mut().insert(caller);
-        return request_limits::run(&guard.app, operation, request, next).await;
+        request.extensions_mut().insert(caller.clone());
+        let response = request_limits::run(&guard.app, operation, request, next).await;
+        // The handler denies requests for other groups, and attempts to grant more than the caller holds.
+        if response.status() == StatusCode::FORBIDDEN {
+            let reason = response.extensions().get::<DenialReason>().map(|reason| reason.0.clone());
+            audit_denial(&guard.app, &caller, is_read, reason.as_deref().unwrap_or("Permission denied"))
+                .await;
+        }
+        return response;
     }
     if uri.path() == "/" && request.method() == Method::GET {
         return redirect(OWN_ACCESS_PATH);
     }
     let error = if is_granted { read_only_denial(&guard.app, operation) } else { denial(&caller) };
-    if request.method() != Method::GET {
-        audit_denial(&guard.app, &caller, &error.message).await;
-    }
+    audit_denial(&guard.app, &caller, is_read, &error.message).await;
     error_response(uri.path(), error)
 }
 
@@ -150,9 +163,12 @@ fn read_only_denial(app: &App, operation: &Operation) -> ApiError {
     ApiError::new(StatusCode::FORBIDDEN, text)
 }
 
-async fn audit_denial(app: &App, caller: &Caller, summary: &str) {
+async fn audit_denial(app: &App, caller: &Caller, is_read: bool, summary: &str) {
     let Principal { auth_method: source, address, .. } = &caller.principal;
     let (user, operation) = (&caller.principal.label(), caller.operation.name);
+    if is_read && app.denied_reads.acquire(&format!("{operation} {user}"), Instant::now()).is_err() {
+        return;
+    }
     tracing::warn!(%user, operation, "permission denied");
     security_log::record(app, SecurityEvent { user, source, address, operation, is_refused: true, summary })
         .await;

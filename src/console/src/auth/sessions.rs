@@ -272,15 +272,15 @@ pub(crate) async fn find(app: &App, token: SessionToken) -> Result<Option<Sessio
     result.or_else(|error| app.sessions.cached(&hash, now, OUTAGE_CACHE_TTL).map(Some).ok_or(error))
 }
 
-/// Returns when a session has ended or its user's permissions have changed. A database outage does not count, because live
-/// pages are needed most then.
+/// Returns when a session has ended or its user's permissions have changed. During a database outage, the cached session
+/// applies for as long as it is valid, because live pages are needed most then.
 pub(crate) async fn wait_until_changed(app: &App, user: &SessionUser) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         let is_same = |current: SessionUser| {
             (&current.access, current.required_step) == (&user.access, user.required_step)
         };
-        if find(app, user.token.clone()).await.is_ok_and(|current| !current.is_some_and(is_same)) {
+        if !find(app, user.token.clone()).await.is_ok_and(|current| current.is_some_and(is_same)) {
             return;
         }
     }

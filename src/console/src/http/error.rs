@@ -92,15 +92,22 @@ impl From<NodeApiError> for ApiError {
 }
 
 impl ApiError {
-    /// Marks the response as a transient failure, if it is one, so that [`retry`](crate::http::retry) repeats the
-    /// request.
-    pub(crate) fn mark_transient(&self, mut response: Response) -> Response {
+    /// Marks the response of a transient failure, so that [`retry`](crate::http::retry) repeats the request, and that
+    /// of a denial, so that its reason is audited.
+    pub(crate) fn annotate(&self, mut response: Response) -> Response {
         if self.is_transient {
             response.extensions_mut().insert(TransientFailure(self.message.clone()));
+        }
+        if self.status == StatusCode::FORBIDDEN {
+            response.extensions_mut().insert(DenialReason(self.message.clone()));
         }
         response
     }
 }
+
+/// The message of a 403 response, for the audit log.
+#[derive(Clone)]
+pub(crate) struct DenialReason(pub(crate) String);
 
 /// Renders the error as JSON for API clients.
 impl IntoResponse for ApiError {
@@ -108,8 +115,6 @@ impl IntoResponse for ApiError {
         let payload = ErrorResponse { version: VERSION, error: self.message.clone() };
         let body = serde_json::to_string(&payload).unwrap_or_default();
         let retry_after = self.retry_after_s.map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
-        self.mark_transient(
-            (self.status, retry_after, [(CONTENT_TYPE, "application/json")], body).into_response(),
-        )
+        self.annotate((self.status, retry_after, [(CONTENT_TYPE, "application/json")], body).into_response())
     }
 }

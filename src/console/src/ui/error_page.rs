@@ -41,7 +41,7 @@ pub(super) fn placeholder(error: &ApiError) -> Response {
     let message = without_driver_text(&error.message);
     let mut response = (error.status, html_response(html! { (message) })).into_response();
     response.extensions_mut().insert(ErrorMessage(message));
-    error.mark_transient(response)
+    error.annotate(response)
 }
 
 /// Middleware that renders error pages.

@@ -24,9 +24,9 @@ async fn recorded(world: &World, method: &str, path: &str, body: Value) -> (u64,
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn creations_and_deletions_record_their_settings_without_secrets() {
     let world = World::start().await;
-    let group = json!({ "name": "Lab", "parent": "Servers", "password": "planted-secret" });
+    let group = json!({ "name": "Lab", "parent": "Servers", "group_password": "planted-secret" });
     let (_, created) = recorded(&world, "POST", "/api/v1/groups", group).await;
-    assert_eq!((&created["parent"], &created["password"]), (&json!("Servers"), &json!("(hidden)")));
+    assert_eq!((&created["parent"], &created["group_password"]), (&json!("Servers"), &json!("(hidden)")));
     let agent = json!({ "name": "sw-1", "group": "Lab", "address": "192.0.2.7" });
     let (_, agent) = recorded(&world, "POST", "/api/v1/agents", agent).await;
     assert_eq!((&agent["group"], &agent["address"]), (&json!("Lab"), &json!("192.0.2.7")));
@@ -67,4 +67,28 @@ async fn filters_by_object_and_time() {
     assert!(operations("object=a").await.is_empty());
     let page = WebClient::signed_in(&world).await.get("/settings/audit?object=a%22b").await.text;
     assert!(page.contains("agent add") && !page.contains("check add"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn denied_reads_and_denials_by_a_command_are_recorded() {
+    let world = World::start().await;
+    let mut admin = WebClient::signed_in(&world).await;
+    let lead = json!({ "name": "lead", "role": "administrator", "group": "Servers" });
+    call(&world, "POST", "/api/v1/users", &lead).await;
+    let token = call(&world, "POST", "/api/v1/tokens", &json!({ "name": "script", "user": "lead" })).await;
+    let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
+    let (mut web, headers) = (WebClient::open(&world).await, [("authorization", bearer.as_str())]);
+    for _ in 0..3 {
+        assert_eq!(web.send("GET", "/api/v1/audit", "", &headers).await.status, 403);
+    }
+    let in_all_groups = json!({ "name": "other" }).to_string();
+    assert_eq!(web.send("POST", "/api/v1/users", &in_all_groups, &headers).await.status, 403);
+
+    let entries = call(&world, "GET", "/api/v1/audit?rejected=true&search=127.0.0.1", &json!({})).await;
+    let operations: Vec<_> = entries.as_array().unwrap().iter().map(|entry| &entry["operation"]).collect();
+    assert_eq!(operations, ["user add", "audit list"]);
+    assert!(entries[0]["summary"].as_str().unwrap().contains("granting viewer in all groups"), "{entries}");
+    assert_eq!(call(&world, "GET", "/api/v1/audit?search=127.0.0", &json!({})).await, json!([]));
+    let page = admin.get("/settings/audit?result=rejected").await.text;
+    assert!(page.contains("lead (token script)") && !page.contains("token create"), "{page}");
 }

@@ -76,8 +76,7 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
             response.status,
             response.text
         );
-        let expected = denied_before + i64::from(op.method != "GET");
-        assert_eq!(denied_count().await, expected, "{}: each denied change adds one audit record", op.name);
+        assert_eq!(denied_count().await, denied_before + 1, "{}: a denial adds one audit record", op.name);
         attempted.insert(op.name);
     }
     assert!(attempted.len() > 20, "{attempted:?}");

@@ -163,7 +163,7 @@ async fn reset_admin(node: &ClusterClient) -> Result<Vec<String>> {
         Ok(reset) if reset["removed"] == 0 => {}
         Ok(_) => lines.push("The user's second factors have been removed.".to_owned()),
         Err(error) => {
-            lines.push(format!("Cannot remove the user's second factors, if there are any: {error:#}"))
+            lines.push(format!("Cannot remove the user's second factors, if there are any: {error:#}"));
         }
     }
     Ok(lines)

@@ -238,6 +238,12 @@ pub(crate) enum Audit {
         /// Only entries that affected the object with this name, or an object of the agent with this name
         #[arg(long, value_name = "NAME")]
         object: Option<String>,
+        /// Only rejected requests and failed sign-ins
+        #[arg(long)]
+        rejected: bool,
+        /// Only entries whose operation or summary contains this text, or whose client has this address
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
         /// Start time, such as "2026-12-26 22:00" or "2h ago"
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         from: Option<String>,

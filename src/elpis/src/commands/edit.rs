@@ -217,10 +217,10 @@ pub(super) fn print_settings(scope: &GlobalOptions, settings: &Value) {
 
 pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, command: Audit) -> Result<()> {
     match command {
-        Audit::List { user, object, from, to, page } => {
+        Audit::List { user, object, rejected, search, from, to, page } => {
             let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
-            let query =
-                AuditQuery { user, object, from: from.into(), to: to.into(), ..AuditQuery::default() };
+            let (from, to, rejected) = (from.into(), to.into(), rejected.then_some(true));
+            let query = AuditQuery { user, object, rejected, search, from, to, ..AuditQuery::default() };
             let path = with_query("/api/v1/audit", &query);
             let mut rows = page.fetch_log(cluster, &path, 1_000).await?;
             for row in rows.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {

@@ -638,7 +638,8 @@ async fn a_move_gains_no_permission() {
 #[tokio::test]
 async fn a_bulk_move_reads_the_groups_once() {
     let f = Fixture::new().await;
-    let insert = "INSERT INTO tagent (name, alias, id_group) SELECT CONCAT('bulk-', seq), 'bulk', 10 FROM seq_1_to_200";
+    let insert = "INSERT INTO tagent (name, alias, id_group, shard) \
+                  SELECT CONCAT('bulk-', seq), 'bulk', 10, 0 FROM seq_1_to_200";
     f.db.execute(insert).await.unwrap();
     let ids = f.db.rows("SELECT id_agent FROM tagent WHERE alias='bulk'").await.unwrap();
     let update = |id: &String| SettingsUpdate::new(AgentId(id.parse().unwrap()), values(&[("group", "OWN")]));

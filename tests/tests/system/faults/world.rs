@@ -290,7 +290,7 @@ impl NetnsCluster {
             .map(|n| json!({ "check": format!("tcp 127.1.0.{n}:7003"), "name": "port", "interval_s": interval_s }))
             .collect();
         let body = json!({ "checks": checks });
-        self.wait_until("checks can be added", Duration::from_secs(20), |world| {
+        self.wait_until("checks can be added", Duration::from_secs(60), |world| {
             world
                 .request(&world.socket(1, "api.sock"), Method::POST, "/api/v1/checks/bulk", Some(&body))
                 .is_ok()

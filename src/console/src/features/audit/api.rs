@@ -35,6 +35,7 @@ pub(crate) async fn list(
         limit: query.limit.unwrap_or(100).min(MAX_LIMIT),
         offset: query.offset.unwrap_or(0),
         search: query.search.unwrap_or_default(),
+        only_rejected: query.rejected.unwrap_or(false),
         ..AuditFilter::default()
     };
     let (rows, total) = tokio::try_join!(store.audit(&filter), store.audit_count(&filter))?;

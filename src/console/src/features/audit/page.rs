@@ -62,6 +62,7 @@ pub(crate) async fn show(
         object: query.get("object").trim().to_owned(),
         user: query.get("user").to_owned(),
         search: query.search().to_owned(),
+        only_rejected: query.get("result") == "rejected",
         before,
         limit: query.limit(),
         offset: query.offset(),
@@ -69,7 +70,7 @@ pub(crate) async fn show(
     };
     let store = view.caller.store(&app)?;
     let (rows, total) = tokio::try_join!(store.audit(&filter), store.audit_count(&filter))?;
-    let (list, page) = (audit_list(&view, &form), ListPage { rows, total });
+    let (list, page) = (audit_list(&view, &query, &form), ListPage { rows, total });
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
@@ -80,7 +81,7 @@ pub(crate) async fn show(
     Ok(view.render("Audit log", "Settings", &LiveUpdate::Refresh(0), &body))
 }
 
-fn audit_list<'a>(view: &'a View, form: &FormState) -> List<'a, AuditRow> {
+fn audit_list<'a>(view: &'a View, query: &ListQuery, form: &FormState) -> List<'a, AuditRow> {
     let mut columns = vec![
         Column::new("", "Time", |row: &AuditRow| view.export_time(row.timestamp))
             .markup(|row| view.exact_time(row.timestamp)),
@@ -104,6 +105,7 @@ fn audit_list<'a>(view: &'a View, form: &FormState) -> List<'a, AuditRow> {
     let filters = html! {
         (form.field("user", "User").inline().placeholder("Any user").picker(Picker::User))
         (form.field("object", "Object").inline().placeholder("Any object").text())
+        (query.select("result", "Result", "Any result", [("rejected", "rejected")]))
         div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
     };
     List::new("audit record", columns)
