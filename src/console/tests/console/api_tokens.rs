@@ -83,6 +83,7 @@ async fn token_acts_for_its_owner_within_its_limits() {
     assert_eq!(
         Vec::from_iter(audit.as_array().unwrap().iter().map(entry)),
         [
+            r#""kim (token web)" "api-token" "127.0.0.1" true"#,
             r#""kim (token ci)" "api-token" "127.0.0.1" false"#,
             r#""kim (token wall)" "api-token" "127.0.0.1" true"#
         ]

@@ -27,7 +27,7 @@ async fn creations_and_deletions_record_their_settings_without_secrets() {
     let group = json!({ "name": "Lab", "parent": "Servers", "group_password": "planted-secret" });
     let (_, created) = recorded(&world, "POST", "/api/v1/groups", group).await;
     assert_eq!((&created["parent"], &created["group_password"]), (&json!("Servers"), &json!("(hidden)")));
-    let agent = json!({ "name": "sw-1", "group": "Lab", "address": "192.0.2.7" });
+    let agent = json!({ "name": "sw-1", "settings": { "group": "Lab", "address": "192.0.2.7" } });
     let (_, agent) = recorded(&world, "POST", "/api/v1/agents", agent).await;
     assert_eq!((&agent["group"], &agent["address"]), (&json!("Lab"), &json!("192.0.2.7")));
     let check = json!({ "check": "snmp 192.0.2.7 1.3.6.1.2.1.1.3.0 planted-secret", "agent": "sw-1" });

@@ -116,7 +116,10 @@ fn context() -> AuditContext {
 #[track_caller]
 fn assert_forbidden<T: Debug>(result: Result<T, StoreError>) {
     let error = result.unwrap_err();
-    assert!(matches!(&error, StoreError::Forbidden(text) if !text.contains("ecret")), "{error:?}");
+    assert!(
+        matches!(&error, StoreError::Forbidden(text) if !text.to_lowercase().contains("secret")),
+        "{error:?}"
+    );
 }
 
 #[track_caller]
@@ -643,15 +646,17 @@ async fn a_bulk_move_reads_the_groups_once() {
     f.db.execute(insert).await.unwrap();
     let ids = f.db.rows("SELECT id_agent FROM tagent WHERE alias='bulk'").await.unwrap();
     let update = |id: &String| SettingsUpdate::new(AgentId(id.parse().unwrap()), values(&[("group", "OWN")]));
-    let selects = async || -> u32 {
-        let sql =
-            "SELECT variable_value FROM information_schema.global_status WHERE variable_name='COM_SELECT'";
+    // The server is shared with other tests, so count the reads of this database's table, not its queries.
+    f.db.execute("SET GLOBAL userstat=1").await.unwrap();
+    let rows_read = async || -> u32 {
+        let sql = "SELECT COALESCE(SUM(rows_read), 0) FROM information_schema.table_statistics \
+                   WHERE table_schema=DATABASE() AND table_name='tgroup'";
         f.value(sql).await.parse().unwrap()
     };
-    let before = selects().await;
+    let before = rows_read().await;
     f.admin(&SetAgents(ids.iter().map(update).collect())).await;
-    let count = selects().await - before;
-    assert!(count < 50, "{count} queries");
+    let count = rows_read().await - before;
+    assert!((1..200).contains(&count), "{count} rows read");
     assert_eq!(f.value(&format!("SELECT COUNT(*) FROM tagent WHERE id_group={}", f.own.group)).await, "201");
 }
 
