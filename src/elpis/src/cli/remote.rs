@@ -10,7 +10,7 @@ const CA_FILE_ID: &str = "cluster-ca-file";
 // No option takes the token, because other users can see command lines.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RemoteOptions {
-    /// Connect to this console, such as https://elpis.example.org. If the command has a --url of its own, put this
+    /// Connect to this console, such as `https://elpis.example.org`. If the command has a --url of its own, put this
     /// one before the command
     #[arg(id = URL_ID, long = "url", global = true, env = "ELPIS_URL", hide_env_values = true)]
     #[arg(value_name = "URL", help_heading = "Global options")]
