@@ -21,7 +21,13 @@ const MAX_DEPTH: usize = 256;
 const FREE_BYTES: usize = 256;
 const STEPS_PER_BYTE: u64 = 20;
 
-pub(crate) fn compile(expression: &str, ignore_case: bool, budget: &mut Budget) -> Result<Program, Error> {
+/// With `extracts`, the program records its groups even if the expression does not refer to them.
+pub(crate) fn compile(
+    expression: &str,
+    ignore_case: bool,
+    extracts: bool,
+    budget: &mut Budget,
+) -> Result<Program, Error> {
     budget.reserve(expression.len().saturating_sub(FREE_BYTES) as u64 * STEPS_PER_BYTE)?;
     let parse = |text: &str| Expr::parse_tree(text).map_err(|error| Error::Invalid(error.to_string()));
     // Parsed as written first, so that an error names the right position.
@@ -30,7 +36,8 @@ pub(crate) fn compile(expression: &str, ignore_case: bool, budget: &mut Budget) 
         tree = parse(&format!("(?i){expression}"))?;
     }
     let mut groups = vec![&tree.expr];
-    let uses_captures = collect_groups(&tree.expr, &mut groups);
+    let reads_captures = collect_groups(&tree.expr, &mut groups);
+    let uses_captures = reads_captures || extracts;
     let mut compiler = Compiler {
         instructions: vec![Instruction::Fail],
         group_numbers: groups
@@ -47,9 +54,10 @@ pub(crate) fn compile(expression: &str, ignore_case: bool, budget: &mut Budget) 
         calls: Vec::new(),
         budget,
     };
-    compiler.expr(&tree.expr, Scope { depth: 0, memoize: !uses_captures, in_subprogram: false })?;
+    compiler.expr(&tree.expr, Scope { depth: 0, memoize: !reads_captures, in_subprogram: false })?;
     compiler.emit(Instruction::Match);
     Ok(Program {
+        first_group: compiler.group_register(1).ok().filter(|_| extracts),
         first_chars: FirstChars::of(&compiler.instructions),
         instructions: compiler.instructions.into(),
         registers: compiler.registers as usize,
@@ -305,7 +313,9 @@ impl<'e> Compiler<'e, '_> {
         body: impl FnOnce(&mut Self, Scope) -> Result<(), Error>,
     ) -> Result<Address, Error> {
         let head = self.placeholder();
-        body(self, Scope { in_subprogram: true, ..scope })?;
+        // A memoized success would skip the groups inside the subprogram.
+        let memoize = scope.memoize && !self.uses_captures;
+        body(self, Scope { in_subprogram: true, memoize, ..scope })?;
         self.emit(Instruction::Match);
         Ok(head)
     }

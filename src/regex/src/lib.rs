@@ -67,8 +67,9 @@ impl Regex {
         if let Some(program) = lock().programs.get(&key).and_then(Weak::upgrade) {
             return Ok(Regex(program));
         }
-        let program =
-            Arc::new(budget::with_current(|budget| compile::compile(expression, ignore_case, budget))?);
+        let program = Arc::new(budget::with_current(|budget| {
+            compile::compile(expression, ignore_case, false, budget)
+        })?);
         let mut cache = lock();
         if cache.programs.len() >= 2 * cache.live_at_last_sweep + CACHE_SLACK {
             cache.programs.retain(|_, program| program.strong_count() > 0);
@@ -78,8 +79,19 @@ impl Regex {
         Ok(Regex(program))
     }
 
+    /// Compiles a case-sensitive expression for which [`Regex::find`] returns the first group, if it has one.
+    pub fn for_first_group(expression: &str) -> Result<Regex, Error> {
+        let program = budget::with_current(|budget| compile::compile(expression, false, true, budget))?;
+        Ok(Regex(Arc::new(program)))
+    }
+
     /// Whether the expression matches anywhere in the text.
     pub fn is_match(&self, text: &str) -> Result<bool, Error> {
+        Ok(self.find(text)?.is_some())
+    }
+
+    /// Returns the text of the first match.
+    pub fn find<'t>(&self, text: &'t str) -> Result<Option<&'t str>, Error> {
         let bytes = text.len() as u64;
         let (free, extra) = (
             FREE_STEPS + FREE_STEPS_PER_BYTE * bytes,
@@ -87,8 +99,9 @@ impl Regex {
         );
         budget::with_current(|budget| {
             let granted = extra.min(budget.remaining());
-            let (found, steps) = search::is_match(&self.0, text, free + granted);
+            let (found, steps) = search::find(&self.0, text, free + granted);
             budget.consume(steps.saturating_sub(free));
+            let found = found.map(|range| range.and_then(|range| text.get(range)));
             found.ok_or(if granted == extra { Error::TooManySteps } else { Error::BudgetExhausted })
         })
     }

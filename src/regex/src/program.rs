@@ -66,6 +66,8 @@ pub(crate) struct Program {
     pub(crate) instructions: Box<[Instruction]>,
     pub(crate) registers: usize,
     pub(crate) memo_slots: usize,
+    /// The register pair of the first group, if a search returns that group instead of the whole match.
+    pub(crate) first_group: Option<Register>,
     /// `None` = a match may start anywhere.
     pub(crate) first_chars: Option<FirstChars>,
 }

@@ -2,6 +2,7 @@
 
 use crate::program::{Address, Instruction, Program, Register, START};
 use fancy_regex::Assertion;
+use std::ops::Range;
 
 /// Entries of the backtracking stack and of the undo log. `.*` needs one for each character of a text of up to 1 MiB.
 const MAX_STACK: usize = 2 << 20;
@@ -9,8 +10,8 @@ const MAX_STACK: usize = 2 << 20;
 const MAX_MEMO_STATES: usize = 128 << 20;
 const UNSET: u32 = u32::MAX;
 
-/// Returns whether the program matches (`None` = a limit was reached), and the steps taken.
-pub(crate) fn is_match(program: &Program, text: &str, max_steps: u64) -> (Option<bool>, u64) {
+/// Returns the first match, if any (the outer `None` = a limit was reached), and the steps taken.
+pub(crate) fn find(program: &Program, text: &str, max_steps: u64) -> (Option<Option<Range<usize>>>, u64) {
     if u32::try_from(text.len() + 1).is_err() {
         return (None, 0);
     }
@@ -93,18 +94,24 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn all_starts(&mut self) -> Result<bool, LimitReached> {
+    fn all_starts(&mut self) -> Result<Option<Range<usize>>, LimitReached> {
         let bytes = self.text.as_bytes();
         let mut start = 0;
-        while self.run(START, start, Mode::Main)?.is_none() {
+        loop {
+            if let Some(end) = self.run(START, start, Mode::Main)? {
+                return Ok(Some(match self.program.first_group {
+                    None => start..end,
+                    Some(group) if self.load(group) == UNSET => start..start,
+                    Some(group) => self.load(group) as usize..self.load(group + 1) as usize,
+                }));
+            }
             let next = match self.program.first_chars {
                 Some(first) => (start + 1..bytes.len()).find(|at| first.allows(bytes[*at])),
                 None => self.char_at(start).map(|c| start + c.len_utf8()),
             };
-            let Some(next) = next else { return Ok(false) };
+            let Some(next) = next else { return Ok(None) };
             start = next;
         }
-        Ok(true)
     }
 
     /// Runs up to the next `Match` and returns the position there.

@@ -155,3 +155,19 @@ fn long_keyword_lists_and_line_counts_stay_within_the_limit() {
     assert_eq!(is_match(&keywords.join("|"), &"everything works ".repeat(940)), Ok(false));
     assert_eq!(is_match(r"(.*\n){200}", &("x".repeat(79) + "\n").repeat(20)), Ok(false));
 }
+
+#[test]
+fn finds_the_match_or_its_first_group() {
+    let text = "a=1 id=42;";
+    assert_eq!(Regex::new(r"id=(\d+)", false).unwrap().find(text), Ok(Some("id=42")));
+    for (expression, expected) in [
+        (r"id=(\d+)(;)", Some("42")),
+        (r"id=\d+", Some("id=42")),
+        (r"(?=id=(\d+))", Some("42")),
+        (r"(x)?id", Some("")),
+        (r"ID=(\d+)", None),
+    ] {
+        assert_eq!(Regex::for_first_group(expression).unwrap().find(text), Ok(expected), "{expression}");
+    }
+    assert_eq!(Regex::for_first_group("(x+x+)+y").unwrap().find(&"x".repeat(5_000)), Ok(None));
+}
