@@ -30,7 +30,7 @@ pub struct Check {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddCheckRequest {
-    /// Check definition, such as ping 10.0.0.1 or tcp mail:25.
+    /// Check definition, such as a URL, ping 10.0.0.1 or tcp mail:25.
     pub check: String,
     /// Agent to add the check to, created if necessary. Defaults to an agent named after the target.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,24 +45,36 @@ pub struct AddCheckRequest {
     /// Fail instead of creating the agent if it does not exist.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub existing_agent: bool,
+    /// The steps of a web transaction, for the definition http script.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub script: Option<String>,
+    /// PEM certificates that a web or certificate check trusts in addition to the system's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
 }
 
 /// A request to run a check once without saving it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TestCheckRequest {
-    /// Check definition, such as ping 10.0.0.1 or tcp mail:25.
+    /// Check definition, such as a URL, ping 10.0.0.1 or tcp mail:25.
     pub check: String,
     /// Agent that the check would be added to. Defaults to an agent named after the target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
+    /// The steps of a web transaction, for the definition http script.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub script: Option<String>,
+    /// PEM certificates that a web or certificate check trusts in addition to the system's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
 }
 
 /// The result of a check's test run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct CheckTest {
-    /// Status that the check would have: normal, critical, or unknown if it has no value.
+    /// Status that the check would have: normal, warning, critical, or unknown if it has no value.
     pub status: String,
     /// The value. For a rate, it is the counter's reading.
     pub value: Option<String>,
@@ -94,6 +106,8 @@ pub struct AddedCheck {
     pub name: String,
     /// False if the check already existed and nothing was changed.
     pub new: bool,
+    /// Names of the further checks that were created for a URL: its response time and its certificate.
+    pub also_added: Vec<String>,
     /// Whether the agent did not exist and was created.
     pub agent_created: bool,
     /// If the agent was created, a notice that says so; otherwise empty.

@@ -28,7 +28,6 @@ pub mod operations;
 mod ui;
 
 pub use compat::{command_name, released_request};
-pub use features::checks::parse as parse_check;
 pub use features::update::download::{Download, DownloadOutcome, download};
 
 /// Configuration files in YAML.

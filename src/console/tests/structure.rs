@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 /// The features, and the files that assemble them into the crate's public interface.
 const MAY_USE_FEATURES: [&str; 4] = ["features", "features.rs", "lib.rs", "operations.rs"];
 /// The `features` module, and the items through which the crate root exposes it.
-const FEATURE_PATHS: [&str; 9] = [
+const FEATURE_PATHS: [&str; 8] = [
     "features::",
     "::features",
     "FEATURES",
     "::operations",
     "operations::",
     "by_name(",
-    "parse_check",
     "emergency::",
     "crate::download",
 ];

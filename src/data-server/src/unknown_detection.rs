@@ -1,13 +1,25 @@
 //! Scans the agents incrementally for modules that have had no data for too long.
 
+mod unsupported;
+
 use crate::agent_cache::{AgentCache, CachedAgent, SERIES_TTL_S};
 use elpis_monitor::{
     Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, Outcome, agent_no_data_event,
     auto_disable, detect_unknown, effective_interval,
 };
+use unsupported::{UnsupportedChecks, detect_unsupported};
 
 /// Number of ticks over which a full scan is spread.
 const TICKS_PER_SCAN: usize = 10;
+
+/// Whether data can arrive for a module. Times are cluster time in Unix seconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Coverage {
+    /// The module has been monitored since this time.
+    Monitored(i64),
+    /// The check's shard has had a source since this time, but no source can run the check.
+    Unsupported(i64),
+}
 
 /// The results of unknown detection that affect alerts.
 #[derive(Debug, Default)]
@@ -25,6 +37,7 @@ pub(crate) struct UnknownDetector {
     agents_per_tick: usize,
     /// The last time at which this process could not receive data (cluster time, Unix seconds).
     paused_until: i64,
+    unsupported: UnsupportedChecks,
 }
 
 impl UnknownDetector {
@@ -35,13 +48,13 @@ impl UnknownDetector {
     }
 
     /// Scans the next group of agents in active shards. `write` records an outcome and returns the module's
-    /// new state. `monitored_since` returns since when a module of the given shard has been monitored, or
-    /// `None` if missing data must be ignored.
+    /// new state. `coverage` returns the coverage of a module of the given shard, or `None`
+    /// if missing data must be ignored.
     pub(crate) fn scan_next(
         &mut self,
         cache: &mut AgentCache,
         is_active: impl Fn(u16) -> bool,
-        monitored_since: impl Fn(u16, &Module) -> Option<i64>,
+        coverage: impl Fn(u16, &Module) -> Option<Coverage>,
         ctx: &Context<'_>,
         mut write: impl FnMut(&Agent, &Module, Outcome) -> ModuleState,
     ) -> UnknownFindings {
@@ -49,6 +62,7 @@ impl UnknownDetector {
         if self.remaining.is_empty() {
             self.remaining = cache.agents().map(|cached| cached.agent.id).collect();
             self.agents_per_tick = self.remaining.len() / TICKS_PER_SCAN + 1;
+            self.unsupported.start_scan();
         }
         for _ in 0..self.agents_per_tick {
             let Some(id) = self.remaining.pop() else { break };
@@ -71,17 +85,22 @@ impl UnknownDetector {
                 // After a takeover, each module gets one interval to report.
                 let interval_s = i64::from(effective_interval(&cached.agent, &module.settings));
                 let full_module = module.to_module();
-                let monitored_since = monitored_since(cached.shard, &full_module);
                 let is_paused = safe_mode_trigger.is_some_and(|safe| safe != module.id);
-                if is_paused
-                    || monitored_since
-                        .is_none_or(|monitored_since| monitored_since.max(since) + interval_s >= ctx.now)
-                {
+                let (covered_since, unsupported_since) = match coverage(cached.shard, &full_module) {
+                    Some(Coverage::Monitored(time)) => (time, None),
+                    Some(Coverage::Unsupported(time)) => {
+                        (time, Some(self.unsupported.record(module.id, ctx.now)))
+                    }
+                    None => continue,
+                };
+                if is_paused || covered_since.max(since) + interval_s >= ctx.now {
                     continue;
                 }
-                if let Some(outcome) = detect_unknown(&cached.agent, &full_module, &module.state, ctx) {
-                    found.push((index, outcome));
-                }
+                let outcome = match unsupported_since {
+                    Some(time) => detect_unsupported(&cached.agent, &full_module, &module.state, time, ctx),
+                    None => detect_unknown(&cached.agent, &full_module, &module.state, ctx),
+                };
+                found.extend(outcome.map(|outcome| (index, outcome)));
             }
             merge_unknown_events(cached, &mut found, ctx);
             for (index, outcome) in found {
@@ -180,7 +199,7 @@ mod tests {
             detector.scan_next(
                 &mut cache,
                 |_| true,
-                |_, _| Some(0),
+                |_, _| Some(Coverage::Monitored(0)),
                 &ctx,
                 |_, _, outcome| {
                     events.extend(outcome.events.iter().map(|event| (now, event.text.clone())));

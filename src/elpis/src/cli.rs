@@ -54,7 +54,7 @@ pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
 pub(crate) use identity_providers::ProviderCommand;
 pub(crate) use monitor::{
-    Agent, Audit, Check, CheckAdd, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
+    Agent, Audit, Check, CheckAdd, CheckFiles, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
 };
 pub(crate) use on_call::{OnCall, OnCallOverride};
 pub(crate) use paging::PageOptions;

@@ -11,6 +11,7 @@ mod agent_info;
 pub mod alert;
 mod auto_disable;
 pub mod channel;
+pub mod check;
 mod clock_skew;
 pub mod cron;
 pub mod downsample;

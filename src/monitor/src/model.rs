@@ -245,6 +245,8 @@ pub struct Check {
     pub retries: u32,
     /// `flag`: whether to run the check once, as soon as possible.
     pub forced: bool,
+    /// The settings that have no field above, by name. Each [check type](crate::check::CheckType) defines its own.
+    pub parameters: std::collections::BTreeMap<String, String>,
 }
 
 /// State of a module between two samples (`tmodule_state` and the module's position in `tagent_contact`).

@@ -1,6 +1,9 @@
 //! Module types: their ids, their names, and the properties derived from the names (docs/reference/monitoring.md,
 //! "Module types").
 
+use crate::check::{CHECK_TYPES, CheckType};
+use std::sync::LazyLock;
+
 /// The id of a module type (`ttype_module`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct ModuleType(u16);
@@ -22,39 +25,31 @@ pub enum ValueKind {
     Log,
 }
 
-const TYPES: &[(u16, &str, &str)] = &[
+/// All types as (ID, name, description), sorted by ID.
+static TYPES: LazyLock<Vec<(u16, &str, &str)>> = LazyLock::new(|| {
+    let variants = CHECK_TYPES.iter().flat_map(|check_type| check_type.variants);
+    let mut all: Vec<_> = variants.map(|one| (one.id, one.name, one.description)).collect();
+    all.extend(OTHER_TYPES);
+    all.sort_unstable();
+    all
+});
+
+/// The types that belong to no check type.
+const OTHER_TYPES: &[(u16, &str, &str)] = &[
     (1, "generic_data", "Generic numeric"),
     (2, "generic_proc", "Generic boolean"),
     (3, "generic_data_string", "Generic text"),
     (4, "generic_data_inc", "Generic rate of a counter"),
     (5, "generic_data_inc_abs", "Generic difference of a counter"),
-    (6, "remote_icmp_proc", "ICMP reachability"),
-    (7, "remote_icmp", "ICMP round trip (ms)"),
-    (8, "remote_tcp", "TCP numeric"),
-    (9, "remote_tcp_proc", "TCP boolean"),
-    (10, "remote_tcp_string", "TCP text"),
-    (11, "remote_tcp_inc", "TCP rate of a counter"),
-    (12, "remote_udp_proc", "UDP boolean"),
-    (13, "remote_udp", "UDP numeric"),
-    (14, "remote_udp_string", "UDP text"),
-    (15, "remote_snmp", "SNMP numeric"),
-    (16, "remote_snmp_inc", "SNMP rate of a counter"),
-    (17, "remote_snmp_string", "SNMP text"),
-    (18, "remote_snmp_proc", "SNMP boolean"),
     (21, "async_proc", "Asynchronous boolean"),
     (22, "async_data", "Asynchronous numeric"),
     (23, "async_string", "Asynchronous text"),
     (24, "log4x", "Log severity"),
     (25, "web_analysis", "Web analysis"),
-    (30, "web_data", "Web response time (s)"),
-    (31, "web_proc", "Web boolean"),
-    (32, "web_content_data", "Web content, numeric"),
-    (33, "web_content_string", "Web content, text"),
     (34, "remote_cmd", "Remote command, numeric"),
     (35, "remote_cmd_proc", "Remote command, boolean"),
     (36, "remote_cmd_string", "Remote command, text"),
     (37, "remote_cmd_inc", "Remote command, rate"),
-    (38, "web_server_status_code_string", "Web status line"),
     (100, "keep_alive", "Keep-alive"),
 ];
 
@@ -114,6 +109,11 @@ impl ModuleType {
     /// Returns whether this is a network check type. Modules fed by a script may also have such a type: see
     /// [`crate::Module::is_check`].
     pub fn is_network(self) -> bool {
-        matches!(self.0, 6..=18)
+        self.check_type().is_some()
+    }
+
+    /// Returns the check type that measures values of this type.
+    pub fn check_type(self) -> Option<&'static CheckType> {
+        CHECK_TYPES.iter().copied().find(|one| one.variants.iter().any(|variant| variant.id == self.0))
     }
 }

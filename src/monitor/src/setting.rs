@@ -6,7 +6,7 @@ pub mod compat;
 mod module;
 
 pub use agent::{AGENT_SETTINGS, AgentOverrides, AgentSettings, REPORTED_SETTINGS};
-pub use module::MODULE_SETTINGS;
+pub use module::module_settings;
 
 use std::collections::BTreeMap;
 
@@ -37,12 +37,18 @@ pub enum FieldType {
     Secret,
     /// A single line that is entered like text, but may contain a password and is therefore not displayed again.
     Sensitive,
+    /// Like [`FieldType::Sensitive`], with several lines: HTTP headers, a body or a script.
+    SensitiveMultiline,
 }
 
 impl FieldType {
     /// Returns whether a stored value of this type must not be displayed.
     pub fn hides(self, value: &str) -> bool {
-        matches!(self, FieldType::Secret | FieldType::Sensitive) && may_contain_secret(value)
+        match self {
+            FieldType::Secret | FieldType::Sensitive => may_contain_secret(value),
+            FieldType::SensitiveMultiline => value.lines().any(crate::check::http::line_may_contain_secret),
+            _ => false,
+        }
     }
 }
 
@@ -199,7 +205,7 @@ mod tests {
     #[test]
     fn every_setting_round_trips() {
         for module in [ping(), Module::with_defaults(AgentId(1), "m", ModuleType::GENERIC_DATA)] {
-            for setting in MODULE_SETTINGS.iter().filter(|setting| (setting.applies_to)(&module)) {
+            for setting in module_settings().iter().filter(|setting| (setting.applies_to)(&module)) {
                 let mut same = module.clone();
                 (setting.set)(&mut same, &(setting.get)(&module)).unwrap();
                 assert_eq!(same, module, "{}", setting.name);
@@ -217,13 +223,13 @@ mod tests {
     fn change_reports_old_and_new_values() {
         let mut module = ping();
         let list = [("critical", "90 ms.."), ("unit", "ms"), ("interval", "60"), ("disabled", "no")];
-        let changed = apply_changes(MODULE_SETTINGS, &mut module, &setting_values(&list)).unwrap();
+        let changed = apply_changes(module_settings(), &mut module, &setting_values(&list)).unwrap();
         let formatted: Vec<String> =
             changed.iter().map(|one| format!("{} {} {}", one.name, one.values.0, one.values.1)).collect();
         assert_eq!(formatted, ["unit  ms", "interval 0 60", "critical none 90.."]);
         module.module_type = ModuleType::from_name("remote_snmp").unwrap();
         let secret =
-            apply_changes(MODULE_SETTINGS, &mut module, &setting_values(&[("community", "new")])).unwrap();
+            apply_changes(module_settings(), &mut module, &setting_values(&[("community", "new")])).unwrap();
         assert_eq!(secret, [SettingChange { name: "community", values: Default::default() }]);
     }
 
@@ -241,7 +247,7 @@ mod tests {
     #[test]
     fn reports_every_invalid_setting() {
         let values = setting_values(&[("interval", "soon"), ("unit", "ms"), ("critical", "90")]);
-        let why = apply_changes(MODULE_SETTINGS, &mut ping(), &values).unwrap_err();
+        let why = apply_changes(module_settings(), &mut ping(), &values).unwrap_err();
         let names: Vec<&str> = why.lines().filter_map(|line| line.split(':').next()).collect();
         assert_eq!(names, ["interval", "critical"]);
     }
@@ -257,7 +263,7 @@ mod tests {
             ("critical", "90", "critical: \"90\" is ambiguous"),
         ] {
             let why =
-                apply_changes(MODULE_SETTINGS, &mut ping(), &setting_values(&[(name, value)])).unwrap_err();
+                apply_changes(module_settings(), &mut ping(), &setting_values(&[(name, value)])).unwrap_err();
             assert!(why.starts_with(part), "{why}");
         }
     }

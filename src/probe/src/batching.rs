@@ -41,7 +41,7 @@ impl<'a> BatchKey<'a> {
 }
 
 pub(crate) fn is_snmp(kind: ModuleType) -> bool {
-    matches!(kind.id(), 15..=18)
+    kind.check_type().is_some_and(|check_type| check_type.name == snmp::TYPE_NAME)
 }
 
 /// Groups checks that are due at the same time into batches for

@@ -2,6 +2,8 @@
 //! from responses. `elpis-store` (`credentials/references.rs`) writes and describes the format. Performs no I/O.
 
 use elpis_monitor::Check;
+use elpis_monitor::setting::{FieldType, module_settings};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::borrow::Cow;
 
 const DELIMITER: char = '\0';
@@ -30,6 +32,26 @@ pub(crate) fn decode(text: &str) -> String {
     pieces(text).map(|(piece, _)| piece).collect()
 }
 
+/// Returns the check with the values of its credentials in its parameters. In a URL, they are percent-encoded.
+pub(crate) fn decode_parameters(check: &Check) -> Check {
+    let mut decoded = check.clone();
+    for (name, value) in decoded.parameters.iter_mut().filter(|(_, value)| value.contains(DELIMITER)) {
+        let is_in_url = |index: usize| name == "url" && index % 2 == 1;
+        let text = |(index, (piece, _)): (usize, (Cow<'_, str>, bool))| match is_in_url(index) {
+            true => percent_encode(&piece),
+            false => piece.into_owned(),
+        };
+        *value = pieces(value).enumerate().map(text).collect();
+    }
+    decoded
+}
+
+fn percent_encode(text: &str) -> String {
+    /// Everything but the unreserved characters of RFC 3986.
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
 /// The secrets of the credentials that a check sends.
 #[derive(Clone, Default)]
 pub(crate) struct Secrets(Vec<String>);
@@ -42,9 +64,24 @@ impl std::fmt::Debug for Secrets {
 
 impl Secrets {
     pub(crate) fn of(check: &Check) -> Secrets {
-        let pieces = pieces(&check.send).chain(pieces(&check.community));
-        let secrets = pieces.filter(|(piece, is_secret)| *is_secret && !piece.is_empty());
-        Secrets(secrets.map(|(piece, _)| piece.into_owned()).collect())
+        let pieces = check.credential_texts().flat_map(|text| pieces(text));
+        let named = pieces.filter(|(_, is_secret)| *is_secret).map(|(piece, _)| piece.into_owned());
+        let is_secret = |name: &str| {
+            module_settings().iter().any(|one| one.name == name && one.field_type == FieldType::Secret)
+        };
+        let literal =
+            check.parameters.iter().filter(|(name, _)| is_secret(name)).map(|(_, value)| decode(value));
+        let mut secrets: Vec<String> = named.chain(literal).filter(|secret| !secret.is_empty()).collect();
+        // A web server may repeat a secret as it appeared in the URL.
+        secrets.extend(secrets.iter().map(|secret| percent_encode(secret)).collect::<Vec<_>>());
+        secrets.sort_unstable();
+        secrets.dedup();
+        Secrets(secrets)
+    }
+
+    /// Adds secrets that only the probe can derive from the check.
+    pub(crate) fn extend(&mut self, secrets: Vec<String>) {
+        self.0.extend(secrets.into_iter().filter(|secret| !secret.is_empty()));
     }
 
     /// Replaces each secret in a response. Case is ignored, because servers often echo commands in upper case.

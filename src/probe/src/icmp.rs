@@ -3,7 +3,7 @@
 
 mod codec;
 
-use crate::{Failure, LeaseGuard, ProbeValue};
+use crate::{Failure, LeaseGuard, ProbeFuture, ProbeJob, ProbeValue};
 use codec::Echo;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
@@ -65,6 +65,18 @@ struct IcmpSocket {
     next_number: AtomicU32,
     base_id: u16,
     pending: Mutex<PendingMap>,
+}
+
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        let ((addresses, _permit), prober) = (job.resolve().await?, job.prober);
+        let packets = job.attempts(prober.limits.icmp_packets.saturating_mul(prober.limits.icmp_checks));
+        let echo = Job { addresses: &addresses, timeout: job.timeout(prober.limits.icmp_timeout), packets };
+        match job.kind.kind() {
+            elpis_monitor::ValueKind::Boolean => prober.icmp.reachable(&echo, &prober.guard).await,
+            _ => prober.icmp.round_trip(&echo, &prober.guard).await.map(ProbeValue::from),
+        }
+    })
 }
 
 impl Pinger {

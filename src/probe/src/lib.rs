@@ -1,7 +1,7 @@
 //! Runs network checks, producing one result per probe. SNMP checks of one device that are due at the same
 //! time share a request.
 //!
-//! [`Prober`] supports TCP, UDP, SNMP and ICMP, and runs thousands of probes concurrently on one core. Each
+//! [`Prober`] runs the check types in [`check_types`], thousands of them concurrently on one core. Each
 //! probe has its own timeout, and the number of concurrent probes per target is limited. The lease is checked
 //! before each packet, so a node without a lease sends nothing.
 //!
@@ -11,20 +11,107 @@
 #![warn(missing_docs)]
 
 mod batching;
+mod certificate;
 mod concurrency;
 mod credentials;
+mod dns;
+mod http;
 mod icmp;
 mod pattern;
 mod resolve;
 mod snmp;
 mod tcp;
+mod tls;
 mod udp;
 
+use concurrency::TargetPermit;
 use elpis_monitor::{Check, ModuleType};
-use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{fmt, net::IpAddr, pin::Pin, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 pub use batching::{ProbeRequest, batch_requests};
+
+/// A running probe. Boxing keeps a waiting check as small as its own protocol needs.
+pub(crate) type ProbeFuture<'a> = Pin<Box<dyn Future<Output = Result<ProbeValue, Failure>> + Send + 'a>>;
+type Probe = for<'a> fn(&'a ProbeJob<'a>) -> ProbeFuture<'a>;
+
+/// The probe of each check type, by its name. SNMP is not listed, because its checks run in batches.
+const PROBES: &[(&str, Probe)] = &[
+    ("icmp", icmp::run),
+    ("tcp", tcp::run),
+    ("udp", udp::run),
+    ("http", http::run),
+    ("certificate", certificate::run),
+    ("dns", dns::run),
+];
+
+/// Returns the names of the check types that a [`Prober`] can run.
+pub fn check_types() -> impl Iterator<Item = &'static str> {
+    PROBES.iter().map(|(name, _)| *name).chain([snmp::TYPE_NAME])
+}
+
+/// One run of a check, with the prober's shared resources.
+pub(crate) struct ProbeJob<'a> {
+    pub(crate) prober: &'a Prober,
+    pub(crate) check: &'a Check,
+    pub(crate) kind: ModuleType,
+    pub(crate) target: &'a str,
+    /// The time spent in [`ProbeJob::resolve`], which is not part of the probe's duration.
+    waited_ms: AtomicU64,
+}
+
+impl<'a> ProbeJob<'a> {
+    fn new(prober: &'a Prober, ProbeRequest { check, kind, target }: ProbeRequest<'a>) -> ProbeJob<'a> {
+        ProbeJob { prober, check, kind, target, waited_ms: AtomicU64::new(0) }
+    }
+
+    /// Returns the timeout for each attempt.
+    pub(crate) fn timeout(&self, default: Duration) -> Duration {
+        // Cap the timeout at an hour, so that a malicious or mistyped value cannot hold a permit forever.
+        if self.check.timeout_s > 0 {
+            Duration::from_secs(self.check.timeout_s.min(3600).into())
+        } else {
+            default
+        }
+    }
+
+    /// Returns the total number of attempts.
+    pub(crate) fn attempts(&self, default: u32) -> u32 {
+        (if self.check.retries > 0 { self.check.retries } else { default }).clamp(1, 100)
+    }
+
+    /// Resolves the target, and waits for permission to probe it.
+    pub(crate) async fn resolve(&self) -> Result<(Vec<IpAddr>, TargetPermit), Failure> {
+        self.resolve_for(1).await
+    }
+
+    async fn resolve_for(&self, probes: usize) -> Result<(Vec<IpAddr>, TargetPermit), Failure> {
+        let (start, timeout) = (Instant::now(), self.timeout(self.prober.limits.tcp_timeout));
+        let addresses = self.prober.resolver.resolve(self.target, timeout).await?;
+        let address = addresses.first().ok_or_else(|| Failure::failed("the target has no address"))?;
+        let permit = self.prober.target_limiter.acquire(*address, probes).await;
+        self.waited_ms.fetch_add(u64::try_from(start.elapsed().as_millis()).unwrap_or(0), Ordering::Relaxed);
+        Ok((addresses, permit))
+    }
+
+    /// Runs the probe of the check's type.
+    async fn run(&self) -> ProbeResult {
+        let type_name = self.kind.check_type().map(|check_type| check_type.name);
+        let Some((_, probe)) = PROBES.iter().find(|(name, _)| Some(*name) == type_name) else {
+            let (name, id) = (self.kind.name(), self.kind.id());
+            let why = format!(
+                "module type {name} ({id}) is not a network check; delete the module and add a check"
+            );
+            return make_result(Err(Failure::failed(why)), Duration::ZERO);
+        };
+        let start = Instant::now();
+        let value = probe(self).await;
+        let waited = Duration::from_millis(self.waited_ms.load(Ordering::Relaxed));
+        make_result(value, start.elapsed().saturating_sub(waited))
+    }
+}
 
 /// Callback that is invoked immediately before each packet is sent. If it returns `false`, the packet must
 /// not be sent.
@@ -122,6 +209,9 @@ impl From<String> for ProbeValue {
 pub(crate) enum Failure {
     #[error("{0}")]
     Failed(String),
+    /// The name servers have no address for the target, or do not respond.
+    #[error("{0}")]
+    Unresolved(String),
     #[error("the lease expired while the probe was running")]
     Cancelled,
 }
@@ -193,7 +283,8 @@ impl Prober {
         batch: &[ProbeRequest<'_>],
         mut on_result: impl FnMut(usize, ProbeResult) + Send,
     ) {
-        let Some(ProbeRequest { check, target, .. }) = batch.first() else { return };
+        let Some(first) = batch.first() else { return };
+        let (check, probe_job) = (first.check, ProbeJob::new(self, *first));
         let mut fail = |failure: Failure| {
             (0..batch.len())
                 .for_each(|index| on_result(index, make_result(Err(failure.clone()), Duration::ZERO)));
@@ -207,28 +298,22 @@ impl Prober {
         let Ok(mut permits) = self.permits.clone().acquire_many_owned(permits).await else {
             return fail(Failure::Cancelled);
         };
-        let resolve_timeout = self.effective_timeout(check, self.limits.tcp_timeout);
-        let addresses = match self.resolver.resolve(target, resolve_timeout).await {
-            Ok(addresses) => addresses,
-            Err(failure) => return fail(failure),
-        };
-        let mut target_permit = match addresses.first() {
-            Some(address) => self.target_limiter.acquire(*address, batch.len()).await,
-            None => return fail(Failure::failed("the target has no address")),
-        };
-        let start = tokio::time::Instant::now();
-        if !batching::is_snmp(batch[0].kind) {
+        if !batching::is_snmp(first.kind) {
             for (index, request) in batch.iter().enumerate() {
-                let value = self.probe(request, &addresses).await;
-                on_result(index, make_result(value, start.elapsed()));
+                on_result(index, ProbeJob::new(self, *request).run().await);
             }
             return;
         }
+        let (addresses, mut target_permit) = match probe_job.resolve_for(batch.len()).await {
+            Ok(resolved) => resolved,
+            Err(failure) => return fail(failure),
+        };
+        let start = Instant::now();
         let job = snmp::Job {
             checks: &batch.iter().map(|request| request.check).collect::<Vec<_>>(),
             addresses: &addresses,
-            timeout: self.effective_timeout(check, self.limits.snmp_timeout),
-            attempts: attempts(check, self.limits.snmp_checks),
+            timeout: probe_job.timeout(self.limits.snmp_timeout),
+            attempts: probe_job.attempts(self.limits.snmp_checks),
         };
         let (mut remaining, secrets) = (batch.len(), credentials::Secrets::of(check));
         let mut on_snmp_result = |index: usize, fetched| {
@@ -246,56 +331,24 @@ impl Prober {
         // waiting TCP probe.
         Box::pin(self.snmp.get(&job, &self.guard, &mut on_snmp_result)).await;
     }
-
-    /// Runs a check that cannot be batched: ICMP, TCP or UDP.
-    async fn probe(&self, request: &ProbeRequest<'_>, addresses: &[IpAddr]) -> Result<ProbeValue, Failure> {
-        let ProbeRequest { check, kind, .. } = *request;
-        match kind.id() {
-            6 | 7 => {
-                let packets = self.limits.icmp_packets.saturating_mul(self.limits.icmp_checks);
-                let job = icmp::Job {
-                    addresses,
-                    timeout: self.effective_timeout(check, self.limits.icmp_timeout),
-                    packets: attempts(check, packets),
-                };
-                if kind.id() == 6 {
-                    self.icmp.reachable(&job, &self.guard).await
-                } else {
-                    self.icmp.round_trip(&job, &self.guard).await.map(ProbeValue::from)
-                }
-            }
-            8..=14 => {
-                let timeout = self.effective_timeout(check, self.limits.tcp_timeout);
-                let attempt_count = attempts(check, self.limits.tcp_checks);
-                if kind.id() < 12 {
-                    tcp::run(check, kind.kind(), addresses, timeout, attempt_count, &self.guard).await
-                } else {
-                    udp::run(check, kind.kind(), addresses, timeout, attempt_count, &self.guard).await
-                }
-            }
-            id => Err(Failure::failed(format!(
-                "module type {} ({id}) is not a network check; change the module to one of the types 6 \
-                 to 18",
-                kind.name()
-            ))),
-        }
-    }
-
-    fn effective_timeout(&self, check: &Check, default: Duration) -> Duration {
-        // Cap the timeout at an hour, so that a malicious or mistyped value cannot hold a permit forever.
-        if check.timeout_s > 0 { Duration::from_secs(u64::from(check.timeout_s.min(3600))) } else { default }
-    }
-}
-
-fn attempts(check: &Check, default: u32) -> u32 {
-    (if check.retries > 0 { check.retries } else { default }).clamp(1, 100)
 }
 
 fn make_result(probed: Result<ProbeValue, Failure>, elapsed: Duration) -> ProbeResult {
     let (outcome, note) = match probed {
         Ok(ProbeValue { value, note }) => (Outcome::Data(value), note),
-        Err(Failure::Failed(text)) => (Outcome::Error(text), String::new()),
+        Err(Failure::Failed(text) | Failure::Unresolved(text)) => (Outcome::Error(text), String::new()),
         Err(Failure::Cancelled) => (Outcome::Cancelled, String::new()),
     };
     ProbeResult { outcome, note, elapsed }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_check_type_has_a_probe() {
+        let defined: BTreeSet<&str> = elpis_monitor::check::CHECK_TYPES.iter().map(|one| one.name).collect();
+        assert_eq!(super::check_types().collect::<BTreeSet<_>>(), defined);
+    }
 }

@@ -73,15 +73,22 @@ pub(crate) async fn is_expected(
     if let Ok(found) = linear_only.run(|| expect.find(&text)) {
         return Ok(found == Some(true));
     }
-    let permit = EXPENSIVE_SEARCH.acquire().await;
     let (expect, text, mut remaining) = (expect.clone(), text.into_owned(), *budget);
+    let found;
+    (found, *budget) = run_expensive(move || (remaining.run(|| expect.find(&text)), remaining)).await?;
+    found.map(|found| found == Some(true)).map_err(|why| Failure::failed(format!("expected text: {why}")))
+}
+
+/// Runs an expensive search on a blocking thread, after those that are already waiting.
+pub(crate) async fn run_expensive<T: Send + 'static>(
+    search: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let permit = EXPENSIVE_SEARCH.acquire().await;
     let search = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        (remaining.run(|| expect.find(&text)), remaining)
+        search()
     });
-    let found;
-    (found, *budget) = search.await.map_err(|error| Failure::failed(format!("expected text: {error}")))?;
-    found.map(|found| found == Some(true)).map_err(|why| Failure::failed(format!("expected text: {why}")))
+    search.await.map_err(|error| Failure::failed(format!("cannot search the response: {error}")))
 }
 
 /// Decodes a response as UTF-8, falling back to Latin-1, in which every byte is a valid character.

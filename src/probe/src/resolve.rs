@@ -44,14 +44,17 @@ impl Resolver {
             Ok::<_, std::io::Error>(addresses)
         };
         match tokio::time::timeout(timeout, lookup).await {
-            Ok(Ok(addresses)) if addresses.is_empty() => {
-                Err(Failure::failed(format!("the host name {target} has no IP address; check the target")))
-            }
+            Ok(Ok(addresses)) if addresses.is_empty() => Err(Failure::Unresolved(format!(
+                "the host name {target} has no IP address; check the target"
+            ))),
             Ok(Ok(addresses)) => Ok(addresses),
-            Ok(Err(error)) => Err(Failure::failed(format!(
+            Ok(Err(error)) if crate::tcp::is_local_error(&error) => {
+                Err(Failure::failed(format!("did not try to resolve {target}: {error} on this node")))
+            }
+            Ok(Err(error)) => Err(Failure::Unresolved(format!(
                 "cannot resolve {target}: {error}; check the target and the node's name servers"
             ))),
-            Err(_) => Err(Failure::failed(format!(
+            Err(_) => Err(Failure::Unresolved(format!(
                 "resolving {target} timed out after {} s; check the node's name servers",
                 timeout.as_secs_f32()
             ))),

@@ -24,6 +24,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use transport::{Device, SocketPool};
 
+pub(crate) const TYPE_NAME: &str = "snmp";
+
 /// If a multi-OID request is still unanswered after the timeout divided by this number, its OIDs are also
 /// requested individually.
 const FALLBACK_TIMEOUT_DIVISOR: u32 = 4;

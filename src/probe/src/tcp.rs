@@ -2,7 +2,7 @@
 
 use crate::credentials::Secrets;
 use crate::pattern::{self, Exchange};
-use crate::{Failure, LeaseGuard, ProbeValue};
+use crate::{Failure, LeaseGuard, ProbeFuture, ProbeJob, ProbeValue};
 use elpis_monitor::{Check, Pattern, ValueKind};
 use elpis_regex::Budget;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -24,7 +24,15 @@ const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 /// Delay before a failed connection is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-pub(crate) async fn run(
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        let ((addresses, _permit), limits) = (job.resolve().await?, &job.prober.limits);
+        let (timeout, attempts) = (job.timeout(limits.tcp_timeout), job.attempts(limits.tcp_checks));
+        run_attempts(job.check, job.kind.kind(), &addresses, timeout, attempts, &job.prober.guard).await
+    })
+}
+
+async fn run_attempts(
     check: &Check,
     kind: ValueKind,
     addresses: &[IpAddr],
@@ -54,7 +62,7 @@ pub(crate) async fn run(
 }
 
 /// Connects to the first address that accepts the connection. The inner error describes why none did.
-async fn connect(
+pub(crate) async fn connect(
     addresses: &[IpAddr],
     port: u16,
     deadline: Instant,

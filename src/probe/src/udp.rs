@@ -2,7 +2,7 @@
 //! arrives in time, or any response if no text is configured.
 
 use crate::credentials::Secrets;
-use crate::{Failure, LeaseGuard, ProbeValue, pattern, tcp::is_local_error};
+use crate::{Failure, LeaseGuard, ProbeFuture, ProbeJob, ProbeValue, pattern, tcp::is_local_error};
 use elpis_monitor::{Check, ValueKind};
 use elpis_regex::Budget;
 use std::{
@@ -14,7 +14,15 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-pub(crate) async fn run(
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        let ((addresses, _permit), limits) = (job.resolve().await?, &job.prober.limits);
+        let (timeout, attempts) = (job.timeout(limits.tcp_timeout), job.attempts(limits.tcp_checks));
+        run_attempts(job.check, job.kind.kind(), &addresses, timeout, attempts, &job.prober.guard).await
+    })
+}
+
+async fn run_attempts(
     check: &Check,
     kind: ValueKind,
     addresses: &[IpAddr],

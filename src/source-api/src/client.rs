@@ -3,7 +3,7 @@
 
 use crate::{
     AgentChecks, Backlog, ClusterReport, FrameReader, NamedValue, Reading, Report, ToDataServer, ToSource,
-    VERSION, WireError, encode_frame,
+    VERSION, WireError, encode_frame, v1,
 };
 use elpis_monitor::ModuleId;
 use elpis_monitor::self_monitoring::Measurement;
@@ -14,7 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -85,7 +85,8 @@ pub enum SourceEvent {
 }
 
 enum ConnectionEvent {
-    Connected(mpsc::Sender<Vec<u8>>),
+    /// The queue of outgoing messages, and the protocol version.
+    Connected(mpsc::Sender<Vec<u8>>, u16),
     Disconnected(String),
     Message(ToSource),
 }
@@ -99,6 +100,7 @@ pub struct DataServerClient {
     control_messages: VecDeque<Vec<u8>>,
     /// The latest unsent list of long-running checks. A newer list replaces it.
     in_progress: Option<Vec<u8>>,
+    check_types: Vec<Cow<'static, str>>,
     subscribed_shards: Vec<u16>,
     finished: Vec<u16>,
     last_report_number: u64,
@@ -125,11 +127,19 @@ impl DataServerClient {
             outgoing: None,
             control_messages: VecDeque::new(),
             in_progress: None,
+            check_types: Vec::new(),
             subscribed_shards: Vec::new(),
             finished: Vec::new(),
             last_report_number: 0,
             _cancel_guard: cancel.drop_guard(),
         }
+    }
+
+    /// Declares the check types that this source runs, by name. Call it before polling for events.
+    #[must_use]
+    pub fn with_check_types(mut self, names: impl IntoIterator<Item = &'static str>) -> DataServerClient {
+        self.check_types = names.into_iter().map(Cow::Borrowed).collect();
+        self
     }
 
     /// Waits for the next event. This method is cancel safe.
@@ -142,8 +152,11 @@ impl DataServerClient {
         loop {
             let Some(event) = ready!(self.events.poll_recv(context)) else { return Poll::Pending };
             let source_event = match event {
-                ConnectionEvent::Connected(outgoing) => {
+                ConnectionEvent::Connected(outgoing, version) => {
                     self.outgoing = Some(outgoing);
+                    if version > v1::VERSION {
+                        self.queue_control(&ToDataServer::CheckTypes(self.check_types.clone()));
+                    }
                     self.send_subscription();
                     SourceEvent::Connected
                 }
@@ -293,17 +306,28 @@ async fn maintain_connection(
         return;
     }
     let (source, node) = (Cow::Borrowed(&*source), Cow::Borrowed(&*node));
-    let hello = ToDataServer::Hello { version: VERSION, source, node, run: run_id };
+    let hello =
+        |version| ToDataServer::Hello { version, source: source.clone(), node: node.clone(), run: run_id };
+    let mut version = VERSION;
     let (mut last_error, mut delay) = (String::new(), RECONNECT_DELAY);
     loop {
         let mut connected = false;
         let reason = match route.connect().await {
             Err(error) => format!("cannot reach the data server {route}: {error}"),
-            Ok(stream) => match run_connection(stream, &hello, &events, &mut connected).await {
-                Ok(()) => "the data server closed the connection".to_owned(),
-                Err(error) => error.to_string(),
-            },
+            Ok(stream) => {
+                match run_connection(stream, version, &hello(version), &events, &mut connected).await {
+                    // A version 1 data server closes the connection after its response, so a new one is needed.
+                    Err(WireError::Version { theirs: v1::VERSION, .. }) => {
+                        version = v1::VERSION;
+                        continue;
+                    }
+                    Ok(()) => "the data server closed the connection".to_owned(),
+                    Err(error) => error.to_string(),
+                }
+            }
         };
+        // The data server may have been updated by the next attempt.
+        version = VERSION;
         // Report a recurring error only once.
         if (connected || last_error != reason)
             && events.send(ConnectionEvent::Disconnected(reason.clone())).await.is_err()
@@ -319,9 +343,11 @@ async fn maintain_connection(
     }
 }
 
-/// Runs one connection until it ends. Sets `connected` once the handshake has succeeded.
+/// Runs one connection with the given protocol version until it ends. Sets `connected` once the handshake has
+/// succeeded.
 async fn run_connection(
     stream: UnixStream,
+    version: u16,
     hello: &ToDataServer<'_>,
     events: &mpsc::Sender<ConnectionEvent>,
     connected: &mut bool,
@@ -332,20 +358,20 @@ async fn run_connection(
     match timeout(HANDSHAKE_TIMEOUT, frames.next::<ToSource>()).await {
         Err(_) => return Err(io::Error::from(io::ErrorKind::TimedOut).into()),
         Ok(message) => match message? {
-            Some(ToSource::Welcome { version: VERSION }) => {}
-            Some(ToSource::Welcome { version }) => {
-                return Err(WireError::Version { theirs: version, ours: VERSION });
+            Some(ToSource::Welcome { version: theirs }) if theirs == version => {}
+            Some(ToSource::Welcome { version: theirs }) => {
+                return Err(WireError::Version { theirs, ours: version });
             }
             _ => return Ok(()),
         },
     }
     *connected = true;
     let (outgoing, messages) = mpsc::channel(OUTGOING_CAPACITY);
-    if events.send(ConnectionEvent::Connected(outgoing)).await.is_err() {
+    if events.send(ConnectionEvent::Connected(outgoing, version)).await.is_err() {
         return Ok(());
     }
     let read_loop = async {
-        while let Some(message) = frames.next().await? {
+        while let Some(message) = read_message(&mut frames, version).await? {
             if events.send(ConnectionEvent::Message(message)).await.is_err() {
                 break;
             }
@@ -356,6 +382,16 @@ async fn run_connection(
     tokio::select! {
         result = read_loop => result,
         result = write_loop(writer, messages) => result,
+    }
+}
+
+async fn read_message(
+    frames: &mut FrameReader<impl AsyncRead + Unpin>,
+    version: u16,
+) -> Result<Option<ToSource>, WireError> {
+    match version {
+        v1::VERSION => Ok(frames.next::<v1::ToSource>().await?.map(ToSource::from)),
+        _ => frames.next().await,
     }
 }
 

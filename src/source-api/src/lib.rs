@@ -15,6 +15,7 @@
 mod backlog;
 mod client;
 mod types;
+pub mod v1;
 mod wire;
 
 pub use backlog::Backlog;

@@ -5,15 +5,15 @@ use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// The protocol version. A peer with a different version is rejected with an error that names both versions.
-pub const VERSION: u16 = 1;
+/// The protocol version. Both sides also accept the [previous one](crate::v1), for rolling updates.
+pub const VERSION: u16 = 2;
 
 /// A message from a source to the data server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToDataServer<'a> {
-    /// The first message.
+    /// The first message. Its encoding must be the same in all versions.
     Hello {
-        /// The source's [`VERSION`].
+        /// The version that the source offers.
         version: u16,
         /// The type of source, as it appears in logs.
         source: Cow<'a, str>,
@@ -38,6 +38,9 @@ pub enum ToDataServer<'a> {
     InProgress(Cow<'a, [(u16, ModuleId)]>),
     /// The source will send no more readings for these shards.
     Finished(Cow<'a, [u16]>),
+    /// Declares the names of the check types that this source runs. It must precede [`Self::Subscribe`]. Unknown
+    /// names are ignored. Added in version 2.
+    CheckTypes(Vec<Cow<'a, str>>),
 }
 
 /// A message from the data server to a source.
@@ -45,7 +48,8 @@ pub enum ToDataServer<'a> {
 pub enum ToSource {
     /// The first message.
     Welcome {
-        /// The data server's [`VERSION`].
+        /// The lower of the offered version and the data server's [`VERSION`]. A version 1 data server then
+        /// closes the connection, unless version 1 was offered.
         version: u16,
     },
     /// The data server now accepts readings for these shards.

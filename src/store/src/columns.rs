@@ -155,6 +155,7 @@ pub(crate) fn module(r: &mut Reader<'_>) -> Result<Module, sqlx::Error> {
         timeout_s: r.take()?,
         retries: r.take()?,
         forced: r.flag()?,
+        ..Check::default()
     };
     module.check = is_check.then_some(check);
     Ok(module)

@@ -402,6 +402,9 @@ async fn add_modules_to(
                 && names.insert((*id, normalize_name(&module.name)))
         };
         for module in modules.iter().filter(is_missing) {
+            let invalid =
+                |why| StoreError::Invalid(format!("check {} of {}: {why}", module.name, agent.alias));
+            module.validate_check().map_err(invalid)?;
             new.push(Module { agent: *id, position: *position, ..module.clone() });
             *position = position.checked_add(1).ok_or_else(|| {
                 StoreError::Invalid(format!(

@@ -28,6 +28,7 @@ mod batch;
 mod bulk;
 mod certificates;
 mod changes;
+mod check_parameters;
 mod columns;
 mod command;
 mod create;

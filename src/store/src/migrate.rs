@@ -49,6 +49,7 @@ const MAIN_MIGRATIONS: &[(i64, &str, &str)] = &[
     (25, "sign in", include_str!("../../../migrations/main/0025_sign_in.sql")),
     (26, "identity providers", include_str!("../../../migrations/main/0026_identity_providers.sql")),
     (27, "audit chain", include_str!("../../../migrations/main/0027_audit_chain.sql")),
+    (28, "check types", include_str!("../../../migrations/main/0028_check_types.sql")),
 ];
 
 const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[
@@ -211,6 +212,7 @@ mod tests {
         (25, "818c8958e6b81613237d1693"),
         (26, "ff0780c54c4a7c90f7450ddb"),
         (27, "a52b1622087be572fbdecbb0"),
+        (28, "5e76e9d66a7c502abf6860b0"),
     ];
 
     /// Like `RELEASED`, for the history database.

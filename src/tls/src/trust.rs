@@ -22,7 +22,11 @@ pub struct Trust {
 }
 
 impl Trust {
-    pub(crate) fn new(private_pem: &str) -> Result<Trust, String> {
+    /// Loads the system's authorities, and adds those in `private_pem`.
+    ///
+    /// # Errors
+    /// A private certificate is invalid.
+    pub fn new(private_pem: &str) -> Result<Trust, String> {
         let mut roots = RootCertStore::empty();
         // SSL_CERT_FILE is OpenSSL's variable for replacing the system's authorities.
         let system = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| SYSTEM_CA_BUNDLE.into());

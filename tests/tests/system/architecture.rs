@@ -25,7 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-log-forwarder", &["elpis-node-api", "elpis-tls"]),
     ("elpis-agentxml", &["elpis-monitor"]),
     ("elpis-store", &["elpis-access", "elpis-age", "elpis-agent-protocol", "elpis-monitor", "elpis-secrets"]),
-    ("elpis-probe", &["elpis-monitor", "elpis-regex"]),
+    ("elpis-probe", &["elpis-monitor", "elpis-regex", "elpis-tls"]),
     ("elpis-source-api", &["elpis-monitor"]),
     ("elpis-sources", &["elpis-node-api", "elpis-monitor", "elpis-source-api", "elpis-probe"]),
     ("elpis-command-runner", &[]),

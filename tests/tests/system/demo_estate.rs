@@ -29,6 +29,10 @@ fn demo_has_history_live_values_problems_and_notifications() {
         dev.read("notifications.log").contains("db-2")
     });
 
+    dev.wait_for_json("the web checks pass", TIMEOUT, &["module", "list", "--agent", "console"], |modules| {
+        modules.as_array().unwrap().iter().filter(|module| module["status"] == "normal").count() == 3
+    });
+
     // A second start adds nothing.
     dev.run(&["dev", "up", "--detach", "--demo"]);
     assert_eq!(dev.json(&["downtime", "list"]).as_array().unwrap().len(), 1);

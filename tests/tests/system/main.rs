@@ -30,3 +30,4 @@ mod software_agent;
 mod stock_agent_config;
 mod support;
 mod sync;
+mod web_checks;

@@ -15,7 +15,8 @@ const HASH_SEPARATOR: &str = "__";
 
 /// Returns whether a setting's value may be a reference.
 pub(super) fn accepts_reference(name: &str, field_type: FieldType) -> bool {
-    matches!(field_type, FieldType::Secret | FieldType::Sensitive) || TARGET_SETTINGS.contains(&name)
+    matches!(field_type, FieldType::Secret | FieldType::Sensitive | FieldType::SensitiveMultiline)
+        || TARGET_SETTINGS.contains(&name)
 }
 
 /// Returns a reference if the setting's value is or may contain a secret.

@@ -4,7 +4,6 @@ mod agent;
 pub(crate) mod api;
 pub(crate) mod default_names;
 pub(crate) mod page;
-pub mod parse;
 pub(crate) mod service;
 mod test_run;
 

@@ -37,6 +37,8 @@ const PAGES: &[(&str, &str)] = embed![
     "how-to/audit",
     "how-to/backup",
     "how-to/checks",
+    "how-to/web-checks",
+    "how-to/certificate-dns-checks",
     "how-to/credentials",
     "how-to/single-sign-on",
     "how-to/sign-in",

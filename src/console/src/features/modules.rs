@@ -21,7 +21,7 @@ use elpis_api::modules::{
     AgentQuery, BulkSetRequest, DeletedModule, HistoryQuery, Module, ModuleDetail, ModuleRun, Sample,
     ThresholdPreview,
 };
-use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
+use elpis_monitor::setting::{FieldType, module_settings};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -58,7 +58,7 @@ operations! {
     SHOW = op!("module show", GET "/api/v1/modules/{id}", View, api::show, || vec![MODULE_ID],
         "Show a module and its settings")
         .response::<ModuleDetail>()
-        .response_settings(|| settings(ParamLocation::Settings, MODULE_SETTINGS).collect());
+        .response_settings(|| settings(ParamLocation::Settings, module_settings()).collect());
     HISTORY = op!("module history", GET "/api/v1/modules/{id}/history", View, api::history, || vec![MODULE_ID],
         "List a module's stored samples, newest first")
         .query::<HistoryQuery>().response::<Vec<Sample>>();
@@ -68,11 +68,11 @@ operations! {
          day")
         .response::<ThresholdPreview>();
     SET = op!("module set", PATCH "/api/v1/modules/{id}", EditChecks, api::set,
-        || std::iter::once(MODULE_ID).chain(settings(ParamLocation::Body, MODULE_SETTINGS)).collect(),
+        || std::iter::once(MODULE_ID).chain(settings(ParamLocation::Body, module_settings())).collect(),
         "Change the settings and thresholds of a module or check")
         .response::<Changes>();
     SET_MANY = op!("module set many", POST "/api/v1/modules/set", EditChecks, api::set_many,
-        || settings(ParamLocation::Settings, MODULE_SETTINGS).collect(),
+        || settings(ParamLocation::Settings, module_settings()).collect(),
         "Change the settings of several modules at once")
         .body::<BulkSetRequest>().response::<BulkChanges>();
     RUN = op!("module run", POST "/api/v1/modules/{id}/run", Acknowledge, api::run, || vec![MODULE_ID], "Run a network check now")

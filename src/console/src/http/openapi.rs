@@ -17,7 +17,11 @@ fn schema(field: &Field) -> Value {
         FieldType::Boolean => json!({ "type": "boolean" }),
         FieldType::Choice(choices) => json!({ "type": "string", "enum": choices }),
         FieldType::Secret => json!({ "type": "string", "format": "password" }),
-        FieldType::Text | FieldType::Multiline | FieldType::Range | FieldType::Sensitive => {
+        FieldType::Text
+        | FieldType::Multiline
+        | FieldType::Range
+        | FieldType::Sensitive
+        | FieldType::SensitiveMultiline => {
             json!({ "type": "string" })
         }
     };

@@ -16,6 +16,7 @@ mod backup_setup;
 mod browser;
 mod changes;
 mod check_form;
+mod check_types;
 mod cluster_admin;
 mod cluster_page;
 mod compat;

@@ -20,6 +20,7 @@ impl Lane {
                 let owned = self.shards.active().map(|(shard, _)| shard).collect();
                 self.subscriptions.add(id, sender, owned);
             }
+            SourceMessage::CheckTypes(id, names) => self.subscriptions.set_check_types(id, names),
             SourceMessage::Subscribe(id, shards) => {
                 let now = self.server.link.cluster_now_ms().div_euclid(1000);
                 let new = self.subscriptions.subscribe(id, &shards, now);
@@ -39,7 +40,7 @@ impl Lane {
         let cache = &self.cache;
         self.subscriptions.send_shard_checks(shards, |shard| {
             let agents = cache.shard_agents(shard).iter().filter_map(|agent| cache.get(*agent));
-            agents.map(agent_checks).filter(|agent| !agent.checks.is_empty()).collect()
+            agents.map(agent_checks).collect()
         });
     }
 

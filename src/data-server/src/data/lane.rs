@@ -20,7 +20,7 @@ use crate::agent_cache::AgentCache;
 use crate::context::{InitialAlerting, ServerContext, SessionEnd};
 use crate::loader::{LoadResult, Loader};
 use crate::shards::ShardTracker;
-use crate::unknown_detection::UnknownDetector;
+use crate::unknown_detection::{Coverage, UnknownDetector};
 use elpis_monitor::{Agent, AgentId, Context, GlobalSettings, Module};
 use elpis_node_api::ClusterMap;
 use elpis_store::{LoadedAgent, Writer};
@@ -517,16 +517,17 @@ impl Lane {
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let (shards, subscriptions, batch) =
             (&self.shards, &self.subscriptions, &mut self.open_batch.builder);
-        // Missing data means nothing for a check that no source runs, or that is currently running.
-        let since = |shard, module: &Module| match module.is_check() {
-            true => subscriptions.subscribed_since(shard).filter(|_| !subscriptions.is_in_flight(module.id)),
-            false => Some(0),
+        // Missing data means nothing for a check whose shard has no source, or that is currently running.
+        let coverage = |shard, module: &Module| match &module.check {
+            Some(_) if subscriptions.is_in_flight(module.id) => None,
+            Some(check) => subscriptions.coverage(shard, module.module_type, check),
+            None => Some(Coverage::Monitored(0)),
         };
         let write = |agent: &Agent, module: &Module, outcome| batch.add_outcome(agent, module, outcome);
         let findings = self.unknown_detector.scan_next(
             &mut self.cache,
             |shard| shards.is_active(shard),
-            since,
+            coverage,
             &ctx,
             write,
         );

@@ -3,9 +3,10 @@
 
 use super::LANES;
 use crate::session::run_in_session;
+use elpis_monitor::check::CHECK_TYPES;
 use elpis_source_api::{
     CheckResult, ClusterReport, FrameReader, Reading, Report, ToDataServer, ToSource, VERSION, WireError,
-    encode_frame,
+    encode_frame, v1,
 };
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -30,6 +31,8 @@ const SEND_QUEUE_CAPACITY: usize = 4_096;
 #[derive(Debug)]
 pub(super) enum SourceMessage {
     Connected(u64, SourceSender),
+    /// The names of the check types that the source runs.
+    CheckTypes(u64, Vec<&'static str>),
     /// The complete set of shards whose checks the source runs.
     Subscribe(u64, Vec<u16>),
     Readings(Delivery),
@@ -64,6 +67,8 @@ pub(super) struct SourceSender {
     pub(super) source: Arc<str>,
     /// Name of the node on which the source runs.
     node: Arc<str>,
+    /// The protocol version of the connection.
+    pub(super) version: u16,
 }
 
 impl SourceSender {
@@ -73,7 +78,11 @@ impl SourceSender {
         if self.closed.is_cancelled() {
             return;
         }
-        let why = match encode_frame(message).map(|message| self.frame_tx.try_send(message)) {
+        let frame = match self.version {
+            v1::VERSION => encode_frame(&v1::ToSource::from(message)),
+            _ => encode_frame(message),
+        };
+        let why = match frame.map(|message| self.frame_tx.try_send(message)) {
             Ok(Err(TrySendError::Full(_))) => "the source is not reading its messages".to_owned(),
             Err(error) => error.to_string(),
             Ok(_) => return,
@@ -195,13 +204,15 @@ async fn handle_connection(
     let first = timeout(HELLO_TIMEOUT, frames.next::<ToDataServer<'static>>()).await;
     let first = first.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     let Some(ToDataServer::Hello { version, source, node, run }) = first else { return Ok(()) };
-    write_half.write_all(&encode_frame(&ToSource::Welcome { version: VERSION })?).await?;
-    if version != VERSION {
-        return Err(WireError::Version { theirs: version, ours: VERSION });
+    let (offered, version) = (version, version.clamp(v1::VERSION, VERSION));
+    write_half.write_all(&encode_frame(&ToSource::Welcome { version })?).await?;
+    if offered < version {
+        return Err(WireError::Version { theirs: offered, ours: VERSION });
     }
     let (frame_tx, mut frame_rx) = mpsc::channel(SEND_QUEUE_CAPACITY);
     let closed = CancellationToken::new();
-    let sender = SourceSender { frame_tx, closed: closed.clone(), source: source.into(), node: node.into() };
+    let sender =
+        SourceSender { frame_tx, closed: closed.clone(), source: source.into(), node: node.into(), version };
     for lane in lanes {
         let _ = lane.send(SourceMessage::Connected(id, sender.clone())).await;
     }
@@ -243,6 +254,11 @@ fn split_by_lane(
     };
     match message {
         ToDataServer::Hello { .. } => Default::default(),
+        ToDataServer::CheckTypes(names) => {
+            let known = CHECK_TYPES.iter().map(|check_type| check_type.name);
+            let declared: Vec<_> = known.filter(|known| names.iter().any(|name| name == known)).collect();
+            std::array::from_fn(|_| Some(SourceMessage::CheckTypes(id, declared.clone())))
+        }
         ToDataServer::Subscribe(shards) => {
             std::array::from_fn(|number| Some(SourceMessage::Subscribe(id, for_lane(&shards, number))))
         }

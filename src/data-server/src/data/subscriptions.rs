@@ -3,8 +3,9 @@
 
 use super::sources::SourceSender;
 use crate::agent_cache::CachedAgent;
-use elpis_monitor::{ModuleId, effective_interval};
-use elpis_source_api::{AgentChecks, CheckAssignment, ToSource};
+use crate::unknown_detection::Coverage;
+use elpis_monitor::{Check, ModuleId, ModuleType, effective_interval};
+use elpis_source_api::{AgentChecks, CheckAssignment, ToSource, v1};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// Approximate number of checks per message.
@@ -14,11 +15,28 @@ const CHECKS_PER_MESSAGE: usize = 2_000;
 #[derive(Debug)]
 struct Subscriber {
     sender: SourceSender,
+    /// The names of the check types that the source has declared. A version 1 source declares none.
+    check_types: Vec<&'static str>,
     /// The shards whose checks the source runs, each with its subscription time (cluster time, Unix seconds).
     shards: BTreeMap<u16, i64>,
     /// Shards that the source has been asked to drain.
     draining: BTreeSet<u16>,
     in_flight: HashSet<ModuleId>,
+}
+
+impl Subscriber {
+    fn can_run(&self, module_type: ModuleType, check: &Check) -> bool {
+        match self.sender.version {
+            v1::VERSION => v1::supports(module_type, check),
+            _ => module_type.check_type().is_some_and(|one| self.check_types.contains(&one.name)),
+        }
+    }
+
+    /// Removes the checks that the source cannot run.
+    fn filter_checks(&self, mut agent: AgentChecks) -> AgentChecks {
+        agent.checks.retain(|assignment| self.can_run(assignment.module_type, &assignment.check));
+        agent
+    }
 }
 
 /// All connected sources, by connection id.
@@ -29,11 +47,17 @@ impl Subscriptions {
     pub(super) fn add(&mut self, id: u64, sender: SourceSender, owned: Vec<u16>) {
         sender.send(&ToSource::Accepting(owned));
         let (shards, draining, in_flight) = (BTreeMap::new(), BTreeSet::new(), HashSet::new());
-        self.0.insert(id, Subscriber { sender, shards, draining, in_flight });
+        self.0.insert(id, Subscriber { sender, check_types: Vec::new(), shards, draining, in_flight });
     }
 
     pub(super) fn remove(&mut self, id: u64) {
         self.0.remove(&id);
+    }
+
+    pub(super) fn set_check_types(&mut self, id: u64, names: Vec<&'static str>) {
+        if let Some(subscriber) = self.0.get_mut(&id) {
+            subscriber.check_types = names;
+        }
     }
 
     /// Replaces the source's subscribed shards and returns the newly added ones.
@@ -82,10 +106,15 @@ impl Subscriptions {
         }
     }
 
-    /// Returns since when (cluster time, Unix seconds) a source has been running the shard's checks, or
-    /// `None` if no source runs them.
-    pub(super) fn subscribed_since(&self, shard: u16) -> Option<i64> {
-        self.0.values().filter_map(|subscriber| subscriber.shards.get(&shard)).min().copied()
+    /// Returns whether and since when a source runs this check of the shard, or `None` if the shard has no
+    /// source.
+    pub(super) fn coverage(&self, shard: u16, module_type: ModuleType, check: &Check) -> Option<Coverage> {
+        let sources = || self.0.values().filter_map(|one| Some((one, *one.shards.get(&shard)?)));
+        let capable = sources().filter(|(subscriber, _)| subscriber.can_run(module_type, check));
+        match capable.map(|(_, since)| since).min() {
+            Some(since) => Some(Coverage::Monitored(since)),
+            None => sources().map(|(_, since)| since).min().map(Coverage::Unsupported),
+        }
     }
 
     /// Returns whether a source has reported a long-running check of this module.
@@ -93,12 +122,14 @@ impl Subscriptions {
         self.0.values().any(|subscriber| subscriber.in_flight.contains(&module))
     }
 
-    /// Sends all checks of these shards to the subscribed sources. `agents` returns the checks of one shard.
+    /// Sends each subscribed source the checks of these shards that it can run. `agents` returns the checks of
+    /// one shard.
     pub(super) fn send_shard_checks(&self, shards: &[u16], agents: impl Fn(u16) -> Vec<AgentChecks>) {
         for subscriber in self.0.values() {
             let (mut message, mut checks) = (Vec::new(), 0);
             for &shard in shards.iter().filter(|shard| subscriber.shards.contains_key(shard)) {
-                let agents = agents(shard);
+                let agents = agents(shard).into_iter().map(|agent| subscriber.filter_checks(agent));
+                let agents: Vec<_> = agents.filter(|agent| !agent.checks.is_empty()).collect();
                 checks += agents.iter().map(|agent| agent.checks.len()).sum::<usize>() + 1;
                 message.push((shard, agents));
                 if checks >= CHECKS_PER_MESSAGE {
@@ -115,7 +146,7 @@ impl Subscriptions {
     /// Sends the checks of a changed agent to the subscribed sources.
     pub(super) fn send_agent_checks(&self, agent: &AgentChecks) {
         for subscriber in self.0.values().filter(|subscriber| subscriber.shards.contains_key(&agent.shard)) {
-            subscriber.sender.send(&ToSource::Agents(vec![agent.clone()]));
+            subscriber.sender.send(&ToSource::Agents(vec![subscriber.filter_checks(agent.clone())]));
         }
     }
 }

@@ -5,6 +5,7 @@ mod admission;
 mod alerts;
 mod bad_input;
 mod changes;
+mod check_types;
 mod credentials;
 mod expensive_reports;
 mod fake_node;

@@ -146,7 +146,7 @@ pub(crate) enum Module {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Check {
-    /// Add a network check, for example `elpis check add "tcp mail:25"`
+    /// Add a network check, for example `elpis check add "https://shop.example/"` or `elpis check add "tcp mail:25"`
     Add(CheckAdd),
     /// Run a network check once and show its value or error, without saving it
     ///
@@ -157,6 +157,8 @@ pub(crate) enum Check {
         /// Also show whether adding the check to this agent would create the agent
         #[arg(long)]
         agent: Option<String>,
+        #[command(flatten)]
+        files: CheckFiles,
     },
     /// List network checks with their targets and intervals
     List(PageOptions),
@@ -263,7 +265,11 @@ pub(crate) enum Audit {
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckAdd {
-    /// "ping HOST", "latency HOST", "tcp HOST:PORT", "udp HOST:PORT send TEXT" or "snmp HOST OID"
+    /// A URL, "certificate HOST", "dns NAME", "ping HOST", "latency HOST", "tcp HOST:PORT", "udp HOST:PORT send TEXT" or
+    /// "snmp HOST OID"
+    ///
+    /// A URL adds checks of its availability, response time and certificate; `http URL` adds only the first. After
+    /// either you can add settings, such as `expect TEXT`.
     ///
     /// After tcp and udp you can add `send TEXT` and `expect REGEX`, and after snmp the community. After
     /// ping, `packets N` sets how many requests may be lost before the host is down (default 2). After the
@@ -287,6 +293,19 @@ pub(crate) struct CheckAdd {
     /// Check interval: 60, 5m
     #[arg(long, value_name = "DURATION", value_parser = crate::commands::time::seconds_in(1..=86_400))]
     pub(crate) interval: Option<u32>,
+    #[command(flatten)]
+    pub(crate) files: CheckFiles,
+}
+
+/// The settings of a check that are too long for its definition.
+#[derive(Args, Debug)]
+pub(crate) struct CheckFiles {
+    /// Steps of a web transaction, for the check "http script"
+    #[arg(long = "script-file", value_name = "FILE")]
+    pub(crate) script: Option<PathBuf>,
+    /// PEM certificates that a web or certificate check trusts in addition to the system's
+    #[arg(long = "ca-file", value_name = "FILE")]
+    pub(crate) ca: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]

@@ -65,7 +65,9 @@ fn fields(operation: &str) -> Vec<Field> {
 
 /// Whether the value is a document that is read from a file.
 fn is_file(field: &Field) -> bool {
-    ["ca_certificates", "agents_ca", "ca", "cert", "metadata_xml", "revocation_lists"].contains(&field.name)
+    field.field_type == FieldType::SensitiveMultiline
+        || ["ca_certificates", "agents_ca", "ca", "cert", "metadata_xml", "revocation_lists"]
+            .contains(&field.name)
 }
 
 fn read_file(path: &str) -> Result<String, clap::Error> {
@@ -121,7 +123,10 @@ impl<O: OperationMarker> Args for Settings<O> {
                 FieldType::Secret => argument
                     .value_name("FILE")
                     .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
-                FieldType::Text | FieldType::Multiline | FieldType::Sensitive => {
+                FieldType::Text
+                | FieldType::Multiline
+                | FieldType::Sensitive
+                | FieldType::SensitiveMultiline => {
                     argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
                 }
             })

@@ -13,10 +13,9 @@ use serde_json::json;
 pub(super) async fn run(
     cluster: &ClusterClient,
     scope: &GlobalOptions,
-    check: String,
-    agent: Option<String>,
+    request: TestCheckRequest,
 ) -> Result<()> {
-    let body = json!(TestCheckRequest { check, agent });
+    let body = json!(request);
     let response = cluster.call_api(Method::POST, "/api/v1/checks/test", Some(&body)).await?;
     let CheckTest { status, summary, duration_ms, node, notice, .. } = parse(&response)?;
     let place = if node.is_empty() { node } else { format!(" on node {node}") };

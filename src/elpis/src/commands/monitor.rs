@@ -5,12 +5,16 @@ use super::api::{parse, with_query};
 use super::check_test::print_notice;
 use super::table::{display_status, display_value, print_list, print_outcome, truncate_cell};
 use super::{edit, history, text_file, time};
-use crate::cli::{Agent, Check, CheckAdd, Event, GlobalOptions, Job, Module, Retention, RunHistory};
+use crate::cli::{
+    Agent, Check, CheckAdd, CheckFiles, Event, GlobalOptions, Job, Module, Retention, RunHistory,
+};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
 use elpis_api::agents::{self, AddAgentRequest, AddedAgent, AgentDetail, CopiedChecks, CopyChecksRequest};
-use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, RunHistoryReport};
+use elpis_api::checks::{
+    AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, RunHistoryReport, TestCheckRequest,
+};
 use elpis_api::common::Deleted;
 use elpis_api::database::{self, RetentionRequest};
 use elpis_api::events::{self, EventQuery, MarkRequest};
@@ -276,14 +280,18 @@ pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
             let selector = edit::ModuleSelector { name: pattern, agent, checks: true, expect_single: false };
             edit::set_modules(cluster, scope, selector, settings, dry_run).await?;
         }
-        Check::Test { check, agent } => super::check_test::run(cluster, scope, check, agent).await?,
-        Check::Add(CheckAdd { from: Some(file), agent, interval, existing_agent, .. }) => {
+        Check::Test { check, agent, files } => {
+            let AddCheckRequest { script, ca, .. } = read_check_files(&files)?;
+            super::check_test::run(cluster, scope, TestCheckRequest { check, agent, script, ca }).await?;
+        }
+        Check::Add(CheckAdd { from: Some(file), agent, interval, existing_agent, files, .. }) => {
+            let documents = read_check_files(&files)?;
             let request = |check| AddCheckRequest {
                 check,
                 agent: agent.clone(),
-                name: None,
                 interval_s: interval.into(),
                 existing_agent,
+                ..documents.clone()
             };
             let result =
                 add_checks_in_bulk(cluster, read_checks(&file)?.into_iter().map(request).collect()).await?;
@@ -302,26 +310,47 @@ pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
                 print_notice(scope, &format!("Agents that did not exist and were created: {names}"));
             }
         }
-        Check::Add(CheckAdd { check, agent, name, interval, existing_agent, .. }) => {
+        Check::Add(CheckAdd { check, agent, name, interval, existing_agent, files, .. }) => {
             let check = check.unwrap_or_default();
-            let body =
-                json!(AddCheckRequest { check, agent, name, interval_s: interval.into(), existing_agent });
+            let body = json!(AddCheckRequest {
+                check,
+                agent,
+                name,
+                interval_s: interval.into(),
+                existing_agent,
+                ..read_check_files(&files)?
+            });
             let added = cluster.call_api(Method::POST, "/api/v1/checks", Some(&body)).await?;
-            let AddedCheck { id, agent, name, new, notice, .. } = parse(&added)?;
+            let AddedCheck { id, agent, name, new, notice, also_added, .. } = parse(&added)?;
             let text = match new {
+                false if !also_added.is_empty() => {
+                    format!("check {id} ({name}) of agent {agent} already exists")
+                }
                 false => {
                     format!("check {id} ({name}) of agent {agent} already exists; nothing was changed")
                 }
                 true => format!("check {id} ({name}) added to agent {agent}{}", interval_suffix(interval)),
             };
             print_outcome(scope, &added, &text);
+            also_added.iter().for_each(|name| print_notice(scope, &format!("also added: {name}")));
             print_notice(scope, &notice);
         }
     }
     Ok(())
 }
 
-/// Formats a count with a noun whose plural ends in "s".
+/// Returns a request that has only the contents of the files.
+fn read_check_files(files: &CheckFiles) -> Result<AddCheckRequest> {
+    let read = |file: &Option<std::path::PathBuf>| {
+        file.as_deref().map(|file| text_file::read(file, MAX_CHECKS_FILE_BYTES))
+    };
+    Ok(AddCheckRequest {
+        script: read(&files.script).transpose()?,
+        ca: read(&files.ca).transpose()?,
+        ..Default::default()
+    })
+}
+
 /// Formats the parsed `--interval` as a suffix for a confirmation message.
 fn interval_suffix(interval_s: Option<u32>) -> String {
     interval_s.map_or_else(String::new, |seconds| format!(", to run every {}", format_duration(seconds)))
@@ -564,7 +593,7 @@ mod tests {
             agent,
             name,
             interval_s: Some(5).into(),
-            existing_agent: false,
+            ..AddCheckRequest::default()
         };
         assert_eq!(json!(request), json!({ "check": "ping a", "agent": "b", "name": "c", "interval_s": 5 }));
     }

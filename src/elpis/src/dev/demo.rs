@@ -94,7 +94,7 @@ async fn add_checks(layout: &Layout, cluster: &ClusterClient, options: &Demo) ->
         agent: None,
         name: Some("sink".to_owned()),
         interval_s: Some(options.interval).into(),
-        existing_agent: false,
+        ..AddCheckRequest::default()
     });
     monitor::add_checks_in_bulk(cluster, checks.collect()).await?;
     Ok(())

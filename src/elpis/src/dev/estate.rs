@@ -43,6 +43,7 @@ pub(super) async fn create(layout: &Layout, progress: &Progress, timeout: Durati
     progress.report(&format!("{} simulated agents sent a week of history", agents.len()));
     let port = layout.ports()?.sink;
     add_checks(&cluster, &agents, port).await?;
+    add_web_checks(&cluster, layout).await?;
     set_up_alerts(&cluster, port).await?;
     std::fs::write(layout.demo_ready_marker(), "").context("cannot record that the demo is complete")?;
     progress.report("added checks, a downtime and an alert rule");
@@ -97,6 +98,18 @@ async fn wait_for_history(
     Ok(())
 }
 
+/// Checks the first node's console, the only web server that a development cluster has. Its certificate is self-signed.
+async fn add_web_checks(cluster: &ClusterClient, layout: &Layout) -> Result<()> {
+    let console = localhost(layout.ports()?.nodes.first().context("the cluster has no nodes")?.console);
+    let request = AddCheckRequest {
+        check: format!("https://{console}/healthz verify_tls no"),
+        agent: Some("console".to_owned()),
+        interval_s: Some(30).into(),
+        ..AddCheckRequest::default()
+    };
+    add_checks_in_bulk(cluster, vec![request]).await.map(drop)
+}
+
 async fn add_checks(cluster: &ClusterClient, agents: &[SimulatedAgent], port: u16) -> Result<()> {
     let checks = agents.iter().filter_map(|agent| {
         Some(AddCheckRequest {
@@ -104,7 +117,7 @@ async fn add_checks(cluster: &ClusterClient, agents: &[SimulatedAgent], port: u1
             agent: Some(agent.name.clone()),
             name: Some(agent.check?.to_owned()),
             interval_s: Some(5).into(),
-            existing_agent: false,
+            ..AddCheckRequest::default()
         })
     });
     add_checks_in_bulk(cluster, checks.collect()).await.map(drop)

@@ -1,8 +1,11 @@
-//! Module and check settings.
+//! Module settings.
 
 use super::{FieldType, Setting, check_length, format_bool, parse_bool, parse_line, parse_u32};
+use crate::check::CHECK_TYPES;
 use crate::time::{Unit, parse_duration_in};
-use crate::{Check, FlipFlop, Module, Threshold};
+use crate::{FlipFlop, Module, Threshold};
+use std::collections::HashSet;
+use std::sync::LazyLock;
 
 /// Maximum interval in seconds: one month.
 const MAX_INTERVAL_S: u32 = 31 * 86_400;
@@ -17,35 +20,22 @@ fn is_check(module: &Module) -> bool {
     module.is_check()
 }
 
-fn is_ping(module: &Module) -> bool {
-    module.is_check() && module.module_type.name().contains("icmp")
-}
-
-fn is_snmp(module: &Module) -> bool {
-    module.is_check() && module.module_type.name().contains("snmp")
-}
-
 fn is_number(module: &Module) -> bool {
     !module.is_text()
 }
 
-/// Returns whether the module is a TCP or UDP check.
-fn is_tcp_or_udp(module: &Module) -> bool {
-    module.is_check() && !is_ping(module) && !is_snmp(module)
+/// Returns the settings of modules and of all check types, in the order in which they are applied and displayed.
+pub fn module_settings() -> &'static [Setting<Module>] {
+    static ALL: LazyLock<Vec<Setting<Module>>> = LazyLock::new(|| {
+        let mut names = HashSet::new();
+        let all = COMMON.iter().chain(CHECK_TYPES.iter().flat_map(|one| one.settings.iter().copied()));
+        all.filter(|setting| names.insert(setting.name)).map(|setting| Setting { ..*setting }).collect()
+    });
+    &ALL
 }
 
-fn check_of(module: &Module) -> Check {
-    module.check.clone().unwrap_or_default()
-}
-
-fn set_check(module: &mut Module, set: impl FnOnce(&mut Check)) {
-    if let Some(check) = &mut module.check {
-        set(check);
-    }
-}
-
-/// The module settings, in the order in which they are applied and displayed.
-pub static MODULE_SETTINGS: &[Setting<Module>] = &[
+/// The settings that do not depend on a check type.
+static COMMON: &[Setting<Module>] = &[
     Setting {
         name: "name",
         label: "Name",
@@ -233,152 +223,6 @@ pub static MODULE_SETTINGS: &[Setting<Module>] = &[
         get: |m| m.custom_id.clone(),
         set: |m, input| {
             m.custom_id = parse_line(input, 255)?;
-            Ok(())
-        },
-    },
-    Setting {
-        name: "target",
-        label: "Target",
-        help: "Host name or IP address to check; auto = the agent's address",
-        field_type: FieldType::Text,
-        applies_to: is_check,
-        get: |m| check_of(m).target,
-        set: |m, input| {
-            let target = parse_line(input, 255)?;
-            let invalid = |c: char| !(c.is_alphanumeric() || ".-_:%".contains(c));
-            if let Some(invalid) = target.chars().find(|c| invalid(*c)) {
-                return Err(format!("{input:?} is not a host name or IP address: it contains {invalid:?}"));
-            }
-            set_check(m, |check| check.target = target);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "port",
-        label: "Port",
-        help: "Port on the target; for SNMP, 0 = the default port",
-        field_type: FieldType::Number,
-        applies_to: |m| is_tcp_or_udp(m) || is_snmp(m),
-        get: |m| check_of(m).port.to_string(),
-        set: |m, input| {
-            let port = parse_u32(input, u32::from(is_tcp_or_udp(m)), 65_535)?;
-            set_check(m, |check| check.port = u16::try_from(port).unwrap_or(0));
-            Ok(())
-        },
-    },
-    Setting {
-        name: "send",
-        label: "Send",
-        help: "Text to send; ^M is a line break, and | separates exchanges",
-        field_type: FieldType::Sensitive,
-        applies_to: is_tcp_or_udp,
-        get: |m| check_of(m).send,
-        set: |m, input| {
-            let text = parse_line(input, 16_000)?;
-            set_check(m, |check| check.send = text);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "expect",
-        label: "Expect",
-        help: "Regular expression that the response must contain; empty = any response",
-        field_type: FieldType::Text,
-        applies_to: is_tcp_or_udp,
-        get: |m| check_of(m).expect,
-        set: |m, input| {
-            let text = parse_line(input, 16_000)?;
-            if let Some(why) = crate::Pattern::from(text.clone()).compile_error() {
-                return Err(why.to_owned());
-            }
-            set_check(m, |check| check.expect = text);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "snmp_version",
-        label: "SNMP version",
-        help: "SNMP version that the device supports",
-        field_type: FieldType::Choice(&["1", "2c"]),
-        applies_to: is_snmp,
-        get: |m| if check_of(m).send.trim().starts_with('2') { "2c" } else { "1" }.to_owned(),
-        set: |m, input| {
-            let version = match input.trim() {
-                "1" => "1",
-                "2" | "2c" => "2c",
-                _ => return Err(format!("{input:?} is not a supported SNMP version; use 1 or 2c")),
-            };
-            set_check(m, |check| check.send = version.to_owned());
-            Ok(())
-        },
-    },
-    Setting {
-        name: "oid",
-        label: "OID",
-        help: "Numeric OID, such as 1.3.6.1.2.1.1.3.0",
-        field_type: FieldType::Text,
-        applies_to: is_snmp,
-        get: |m| check_of(m).oid,
-        set: |m, input| {
-            let oid = input.trim().trim_start_matches('.');
-            let number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
-            if !oid.contains('.') || !oid.split('.').all(number) || oid.len() > 255 {
-                return Err(format!("{input:?} is not a numeric OID such as 1.3.6.1.2.1.1.3.0"));
-            }
-            let oid = oid.to_owned();
-            set_check(m, |check| check.oid = oid);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "community",
-        label: "Community",
-        help: "SNMP community",
-        field_type: FieldType::Secret,
-        applies_to: is_snmp,
-        get: |m| check_of(m).community,
-        set: |m, input| {
-            let text = parse_line(input, 255)?;
-            set_check(m, |check| check.community = text);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "timeout",
-        label: "Timeout",
-        help: "Timeout for each attempt, in seconds or as a duration such as 2m; 0 = the default",
-        field_type: FieldType::Duration,
-        applies_to: is_check,
-        get: |m| check_of(m).timeout_s.to_string(),
-        set: |m, input| {
-            let seconds = parse_duration_in(input, Unit::Seconds, 0..=600)?;
-            set_check(m, |check| check.timeout_s = seconds);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "packets",
-        label: "Packets",
-        help: "Echo requests per ping. The target is down if all are lost; 0 = the default",
-        field_type: FieldType::Number,
-        applies_to: is_ping,
-        get: |m| check_of(m).retries.to_string(),
-        set: |m, input| {
-            let packets = parse_u32(input, 0, 20)?;
-            set_check(m, |check| check.retries = packets);
-            Ok(())
-        },
-    },
-    Setting {
-        name: "tries",
-        label: "Attempts",
-        help: "Total number of attempts, including retries, before the check fails; 0 = the default",
-        field_type: FieldType::Number,
-        applies_to: |m| is_check(m) && !is_ping(m),
-        get: |m| check_of(m).retries.to_string(),
-        set: |m, input| {
-            let tries = parse_u32(input, 0, 11)?;
-            set_check(m, |check| check.retries = tries);
             Ok(())
         },
     },

@@ -73,6 +73,28 @@ fn graph_of(inputs: &Input<'_>) -> Result<Json, String> {
     Ok(json!({"count": parts.len(), "samples": samples}))
 }
 
+/// Parses a web script, and describes its transaction with the script's tokens.
+fn web_script(inputs: &Input<'_>) -> Result<Json, String> {
+    use check::http::{Assertion, Extraction, Transaction};
+    let mut check = Check::default();
+    check.set_parameter("script", inputs.text("text"));
+    let transaction = Transaction::from_check(&check)?;
+    let tasks = transaction.steps.iter().map(|step| {
+        let required = step.assertions.iter().filter_map(|assertion| match assertion {
+            Assertion::Matches(regex) => Some(regex),
+            _ => None,
+        });
+        let group = if let Some(Extraction::Group(regex)) = &step.value { Some(regex) } else { None };
+        json!({
+            "type": step.method, "url": step.url, "cookie": u8::from(step.use_cookies),
+            "check_string": required.collect::<Vec<_>>(), "get_content_advanced": group,
+        })
+    });
+    // The vectors write 1 for a script that does not set the attempts.
+    let retries = transaction.attempts.max(1);
+    Ok(json!({"retries": retries, "agent": transaction.user_agent, "tasks": tasks.collect::<Vec<_>>()}))
+}
+
 /// Computes a vector's result. Returns `None` if this crate does not implement its kind.
 fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
     Ok(Some(match kind {
@@ -98,6 +120,7 @@ fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
             json!({"steps": steps?})
         }
         "graph" => graph_of(inputs)?,
+        "goliat" => web_script(inputs)?,
         _ => return Ok(None),
     }))
 }
@@ -114,7 +137,11 @@ pub(crate) fn run(case: &Json) -> Result<bool, String> {
     }
     // The vector's source accepts this input as a number, but Elpis rejects it (docs/reference/monitoring.md,
     // "Numbers").
-    let expected = if id == "numeric-009" { json!({"numeric": false}) } else { case["expected"].clone() };
+    let mut expected = if id == "numeric-009" { json!({"numeric": false}) } else { case["expected"].clone() };
+    // The `resource` token of web scripts has no effect (docs/how-to/web-checks.md, "Scripts").
+    for task in expected.get_mut("tasks").and_then(Json::as_array_mut).into_iter().flatten() {
+        task.as_object_mut().unwrap().remove("resource");
+    }
     find_difference(&expected, &computed, id).map_or(Ok(true), Err)
 }
 

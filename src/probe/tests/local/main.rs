@@ -1,6 +1,9 @@
 //! Tests probes against listeners on 127.0.0.0/8.
 #![allow(clippy::unwrap_used)] // test helpers are outside #[test] functions
 
+mod certificate;
+mod dns;
+mod http;
 mod snmp;
 
 use elpis_monitor::{Check, ModuleType};

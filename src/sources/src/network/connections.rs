@@ -53,7 +53,8 @@ impl Connections {
                 false => Route::Relay(relay_socket_path(&self.node_socket), node),
             };
             let connection = self.by_node.entry(node).or_insert_with(|| Connection {
-                client: DataServerClient::open(route(), Role::NetworkServer.as_str(), &self.name),
+                client: DataServerClient::open(route(), Role::NetworkServer.as_str(), &self.name)
+                    .with_check_types(elpis_probe::check_types()),
                 outage: Some((Instant::now(), "the data server has not responded yet".to_owned())),
             });
             rerouted.extend(

@@ -5,7 +5,7 @@ use crate::columns::{self, Reader, agent_columns, module_columns};
 use crate::command::{AuditAction, AuditChange, HIDDEN_VALUE, json_ids};
 use crate::secrets::decrypt_modules;
 use crate::statements::statements;
-use elpis_monitor::setting::{AGENT_SETTINGS, MODULE_SETTINGS, Setting};
+use elpis_monitor::setting::{AGENT_SETTINGS, Setting, module_settings};
 use elpis_monitor::{AgentSettings, Module};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
@@ -44,7 +44,7 @@ pub(crate) async fn of_modules(
         rows.iter().map(|row| columns::module(&mut Reader::new(row))).collect::<Result<_, _>>()?;
     decrypt_modules(c, modules.iter_mut().collect()).await?;
     let values = |module: &Module| {
-        let mut values = of(MODULE_SETTINGS, module);
+        let mut values = of(module_settings(), module);
         values.insert(0, ("type".to_owned(), module.module_type.name().to_owned()));
         (module.id.0, values)
     };

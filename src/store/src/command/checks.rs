@@ -165,22 +165,23 @@ impl Command for CopyChecks {
         let from = super::agents::lock_agent(c, from).await?;
         let to = super::agents::lock_agent(c, to).await?;
         let rows = sqlx::query(AGENT_CHECKS).bind(from.id.0).fetch_all(&mut *c).await?;
-        let mut checks = Vec::new();
-        for row in &rows {
-            let mut module = crate::columns::module(&mut crate::columns::Reader::new(row))?;
+        let checks = rows.iter().map(|row| crate::columns::module(&mut crate::columns::Reader::new(row)));
+        let mut checks: Vec<Module> = checks.collect::<Result<_, _>>()?;
+        crate::secrets::decrypt_modules(c, checks.iter_mut().collect()).await?;
+        for module in &mut checks {
             let Some(check) = module.check.as_mut() else { continue };
             check.forced = false;
             let old = check.target.clone();
             if old == from.address || old == from.name {
-                check.target = if to.address.is_empty() { to.name.clone() } else { to.address.clone() };
-                module.name = module.name.replace(&old, &check.target);
+                let new = if to.address.is_empty() { &to.name } else { &to.address };
+                elpis_monitor::check::http::replace_host(check, &old, new);
+                check.target.clone_from(new);
+                module.name = module.name.replace(&old, new);
             }
-            checks.push(module);
         }
         if checks.is_empty() {
             return Err(StoreError::Invalid(format!("agent {} has no checks to copy", from.alias)).into());
         }
-        crate::secrets::decrypt_modules(c, checks.iter_mut().collect()).await?;
         let stored = add_modules(c, to.id, &checks, now).await?;
         let new = stored.iter().filter(|(_, new)| *new);
         let affected: Vec<AuditChange> = new

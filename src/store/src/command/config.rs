@@ -18,7 +18,7 @@ use crate::create::{COUNT_ROWS, add_modules, insert_agent};
 use crate::credentials::SaveCredential;
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
-use elpis_monitor::setting::{MODULE_SETTINGS, apply_changes};
+use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Agent, AgentId, Module, ModuleId, ModuleType, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
@@ -239,7 +239,7 @@ impl ExistingModules {
 /// Builds a new module from its description in the file.
 fn build_module(agent: &str, module: &ConfigModule) -> Result<Module, StoreError> {
     let mut new = module.base.clone();
-    apply_changes(MODULE_SETTINGS, &mut new, &module.values)
+    apply_changes(module_settings(), &mut new, &module.values)
         .map_err(|why| StoreError::Invalid(format!("agent {agent}, module {}: {why}", module.base.name)))?;
     Ok(new)
 }

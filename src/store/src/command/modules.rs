@@ -12,7 +12,7 @@ use crate::secrets::{decrypt_modules, encrypt_modules};
 use crate::statements::statements;
 use crate::{StoreError, agent_overrides};
 use elpis_monitor::self_monitoring::is_built_in;
-use elpis_monitor::setting::{MODULE_SETTINGS, REPORTED_SETTINGS, Setting, SettingChange, apply_changes};
+use elpis_monitor::setting::{REPORTED_SETTINGS, Setting, SettingChange, apply_changes, module_settings};
 use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, Status, StatusCounts, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -176,15 +176,18 @@ pub(super) async fn update_modules(
         let subject = format!("module {} of {}", before.name, agent.alias);
         // A conflict's message quotes the current value.
         let value = |name: &str| {
-            MODULE_SETTINGS.iter().find(|one| one.name == name).map(|one| displayed_value(one, before))
+            module_settings().iter().find(|one| one.name == name).map(|one| displayed_value(one, before))
         };
         update.ensure_unchanged(&subject, value)?;
         let (cleared, mut values) = update.split(&REPORTED_SETTINGS);
         // A client may submit the settings that it has read.
         values.retain(|name, input| *input != HIDDEN_VALUE || value(name).as_deref() != Some(HIDDEN_VALUE));
         let mut module = before.clone();
-        let changed = apply_changes(MODULE_SETTINGS, &mut module, &values)
+        let changed = apply_changes(module_settings(), &mut module, &values)
             .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+        if module.check != before.check {
+            module.validate_check().map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+        }
         let agent_overrides = locked.overrides.entry(agent.id).or_default();
         let override_count = agent_overrides.pinned.len();
         agent_overrides.pinned.retain(|(of, name)| *of != before.id || !cleared.contains(name));

@@ -1,6 +1,6 @@
 //! Finds the references to credentials in a check, and resolves them for the prober. Performs no I/O.
 //!
-//! The encoding of a [`Check`] between services is fixed, so the result travels in its texts, between NUL characters,
+//! Earlier versions know no other fields of a [`Check`], so the result travels in its texts, between NUL characters,
 //! which users cannot enter. `elpis-probe` (`credentials.rs`) decodes it:
 //!
 //! ```text
@@ -54,7 +54,7 @@ fn parse(text: &str) -> Result<Vec<Part<'_>>, String> {
 
 /// Returns whether a check refers to a credential, or tries to.
 pub(super) fn has_references(check: &Check) -> bool {
-    check.send.contains(PREFIX) || check.community.contains(PREFIX)
+    check.credential_texts().any(|text| text.contains(PREFIX))
 }
 
 /// Returns whether a text consists of references, and may therefore be shown in place of a secret.
@@ -64,7 +64,7 @@ pub fn is_only_references(text: &str) -> bool {
 
 /// Returns the names of the credentials that a check refers to, in lower case. A malformed text has none.
 pub fn referenced_names(check: &Check) -> BTreeSet<String> {
-    let parts = [&check.send, &check.community].into_iter().flat_map(|text| parse(text).unwrap_or_default());
+    let parts = check.credential_texts().flat_map(|text| parse(text).unwrap_or_default());
     let name = |part: Part<'_>| match part {
         Part::Secret(name) | Part::User(name) => Some(name.to_ascii_lowercase()),
         Part::Literal(_) => None,
@@ -78,6 +78,11 @@ pub(super) fn effective_target<'a>(check: &'a Check, address: &'a str) -> &'a st
         "" | "auto" => address.trim(),
         target => target,
     }
+}
+
+/// Returns every host that may receive the check's credentials.
+fn recipients(check: &Check, target: &str) -> Vec<String> {
+    std::iter::once(target.to_owned()).chain(check.other_hosts()).collect()
 }
 
 fn embed(kind: char, text: &str) -> String {
@@ -107,38 +112,47 @@ impl CredentialSet {
             return check.clone();
         }
         let target = effective_target(check, address);
-        let substitute = |text| self.substitute(text, Some(target));
-        let (send, community) = substitute(&check.send)
-            .and_then(|send| Ok((send, substitute(&check.community)?)))
-            .unwrap_or_else(|reason| (String::new(), format!("\0e{reason}")));
-        Check { target: target.to_owned(), send, community, ..check.clone() }
+        let hosts = recipients(check, target);
+        let mut resolved = Check { target: target.to_owned(), ..check.clone() };
+        let result = [&mut resolved.send, &mut resolved.community]
+            .into_iter()
+            .chain(resolved.parameters.values_mut())
+            .try_for_each(|text| self.substitute(text, &hosts).map(|substituted| *text = substituted));
+        match result {
+            Ok(()) => resolved,
+            Err(reason) => Check {
+                send: String::new(),
+                community: format!("\0e{reason}"),
+                parameters: BTreeMap::new(),
+                ..resolved
+            },
+        }
     }
 
     /// Fails with the reason if the check cannot use its credentials. A check that has no target yet may be saved.
     pub(super) fn verify(&self, check: &Check, address: &str) -> Result<(), String> {
-        let target = Some(effective_target(check, address)).filter(|target| !target.is_empty());
-        [&check.send, &check.community]
-            .into_iter()
-            .try_for_each(|text| self.substitute(text, target).map(drop))
+        let mut hosts = recipients(check, effective_target(check, address));
+        hosts.retain(|host| !host.is_empty());
+        check.credential_texts().try_for_each(|text| self.substitute(text, &hosts).map(drop))
     }
 
-    fn substitute(&self, text: &str, target: Option<&str>) -> Result<String, String> {
+    fn substitute(&self, text: &str, hosts: &[String]) -> Result<String, String> {
         if is_unreadable(text) {
             return Err(
-                "the check's community or text to send cannot be decrypted; see `elpis secret status`, or \
+                "the check's community, text to send or settings cannot be decrypted; see `elpis secret status`, or \
                 enter it again"
                     .to_owned(),
             );
         }
         let resolve = |part: Part<'_>| match part {
             Part::Literal(text) => Ok(text.to_owned()),
-            Part::Secret(name) => match &self.usable(name, target)?.secret {
+            Part::Secret(name) => match &self.usable(name, hosts)?.secret {
                 Some(secret) => Ok(embed('s', secret.expose())),
                 None => Err(format!(
                     "the secret of the credential {name} cannot be decrypted; see `elpis secret status`, or enter it again"
                 )),
             },
-            Part::User(name) => match self.usable(name, target)?.user.as_str() {
+            Part::User(name) => match self.usable(name, hosts)?.user.as_str() {
                 "" => Err(format!("the credential {name} has no user name; set one, or remove :user")),
                 user => Ok(embed('u', user)),
             },
@@ -146,16 +160,16 @@ impl CredentialSet {
         parse(text)?.into_iter().map(resolve).collect()
     }
 
-    fn usable(&self, name: &str, target: Option<&str>) -> Result<&Credential, String> {
+    fn usable(&self, name: &str, hosts: &[String]) -> Result<&Credential, String> {
         let credential = self
             .get(name)
             .ok_or_else(|| format!("there is no credential {name}; `elpis credential list` shows them"))?;
-        match target {
-            Some(target) if !credential.targets.allows(target) => Err(format!(
+        match hosts.iter().find(|host| !credential.targets.allows(host)) {
+            Some(target) => Err(format!(
                 "the credential {name} may not be sent to {target:?}; change the target, or add it to the \
                  credential's allowed targets"
             )),
-            _ => Ok(credential),
+            None => Ok(credential),
         }
     }
 }

@@ -73,7 +73,8 @@ pub(crate) async fn record_changed(
         if (is_unreadable(&new.send) || is_unreadable(&new.community)) && !has_references(new) {
             continue;
         }
-        let are_texts_changed = (&old.send, &old.community) != (&new.send, &new.community);
+        let are_texts_changed =
+            (&old.send, &old.community, &old.parameters) != (&new.send, &new.community, &new.parameters);
         // A text that cannot be decrypted may contain references.
         let had_references = has_references(old) || is_unreadable(&old.send) || is_unreadable(&old.community);
         // Another port or OID would apply a credential that the caller may not own to something new.

@@ -1,10 +1,10 @@
-//! Encrypts and decrypts the credentials of checks.
+//! Encrypts and decrypts the credentials and parameters of checks.
 
 use super::columns::{CHECK_SEND, SNMP_COMMUNITY, SNMP_VERSIONS};
 use super::{Codec, is_unreadable};
-use crate::StoreError;
 use crate::bulk::truncate;
 use crate::columns::MAX_TEXT_CHARS;
+use crate::{StoreError, check_parameters};
 use elpis_monitor::Module;
 use sqlx::mysql::MySqlConnection;
 use std::mem::take;
@@ -22,6 +22,7 @@ pub(crate) async fn decrypt_modules(
         let row = format!("{}:{}", module.agent.0, module.position);
         check.community = codec.decrypt(c, &SNMP_COMMUNITY, &row, take(&mut check.community)).await?;
         check.send = codec.decrypt(c, &CHECK_SEND, &row, take(&mut check.send)).await?;
+        check_parameters::unpack(module);
     }
     Ok(())
 }
@@ -35,6 +36,7 @@ pub(crate) async fn encrypt_modules(
     for module in modules {
         let Some(check) = module.check.as_mut() else { continue };
         let row = format!("{}:{}", module.agent.0, module.position);
+        check_parameters::pack(check);
         let community = limit(&check.community, MAX_COMMUNITY_CHARS);
         check.community = codec.encrypt(c, &SNMP_COMMUNITY, &row, community).await?;
         if !SNMP_VERSIONS.contains(&check.send.as_str()) {

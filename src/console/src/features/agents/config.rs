@@ -4,7 +4,7 @@ mod export;
 mod plan;
 
 use crate::config::{Section, schema};
-use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, MODULE_SETTINGS};
+use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, module_settings};
 use elpis_monitor::{AgentId, Check, Module};
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
 
 fn agents_schema() -> Value {
     let module_type = ("type", FieldType::Text, "Module type, such as generic_data");
-    let mut module = schema::object(schema::keys(MODULE_SETTINGS).chain([module_type]));
+    let mut module = schema::object(schema::keys(module_settings()).chain([module_type]));
     module["properties"]["check"] = json!({
         "type": ["string", "boolean"],
         "description": "Check definition, such as ping 10.0.0.1; or true if the other keys define the check",

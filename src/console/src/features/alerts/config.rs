@@ -5,7 +5,7 @@ use crate::config::{Exporter, Object, Plan, Section, schema};
 use crate::features::agents::config::default_module;
 use crate::http::error::ApiError;
 use elpis_monitor::alert::{Rotation, parse_elements};
-use elpis_monitor::setting::MODULE_SETTINGS;
+use elpis_monitor::setting::module_settings;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::{
     CHANNEL_SETTINGS, COMPOUND_SETTINGS, ChannelSettings, ConfigCompound, DELIVERY_SETTINGS, PutChannel,
@@ -35,7 +35,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "compounds",
         help: "Compound alerts, with the settings of their modules",
         position: 45,
-        schema: || schema::named_list(schema::keys(MODULE_SETTINGS).chain(schema::keys(COMPOUND_SETTINGS))),
+        schema: || schema::named_list(schema::keys(module_settings()).chain(schema::keys(COMPOUND_SETTINGS))),
         export: |exporter| Box::pin(export_compounds(exporter)),
         plan: |plan, value| Box::pin(plan_compounds(plan, value)),
     },
@@ -158,7 +158,7 @@ async fn export_compounds(exporter: &mut Exporter) -> Result<Value, ApiError> {
         if let Some(module) =
             modules.iter().map(|row| &row.module).find(|module| module.id == compound.module)
         {
-            item.extend(exporter.settings(&path, MODULE_SETTINGS, module, &default_module(module)));
+            item.extend(exporter.settings(&path, module_settings(), module, &default_module(module)));
         }
         items.push(named(&compound.name, item));
     }

@@ -1,8 +1,8 @@
 //! Chooses the names of unnamed checks that send a text. Such names omit the text, because it may contain a password, so
 //! checks that differ only in their text are numbered.
 
-use super::parse::OMITTED_TEXT;
 use crate::http::error::ApiError;
+use elpis_monitor::check::definition::OMITTED_TEXT;
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{AgentId, Module, normalize_name};
 use elpis_store::{ModuleFilter, ScopedStore, ServerKind};
@@ -90,7 +90,7 @@ impl DefaultNames {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::checks::parse::parse;
+    use elpis_monitor::check::definition::parse;
 
     #[test]
     fn equal_definitions_share_a_name_and_others_are_numbered() {

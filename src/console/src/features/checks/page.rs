@@ -1,8 +1,8 @@
 //! The form for adding a network check, with a test run.
 
 use super::agent::AgentIndex;
-use super::service::add_one;
-use super::{TEST, parse, test_run};
+use super::service::{add_one, parse_request};
+use super::{TEST, test_run};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
@@ -16,6 +16,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use elpis_api::checks::{AddCheckRequest, CheckTest, TestCheckRequest};
 use elpis_monitor::SettingValues;
+use elpis_monitor::check::{CHECK_TYPES, definition};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -70,7 +71,8 @@ pub(crate) async fn submit(
         return respond(StatusCode::BAD_REQUEST, &form, html! {});
     };
     if view.caller.performs(&TEST) {
-        let request = TestCheckRequest { check: request.check, agent: request.agent };
+        let AddCheckRequest { check, agent, script, ca, .. } = request;
+        let request = TestCheckRequest { check, agent, script, ca };
         return match test_run::run(&view.caller, &app, request).await {
             Ok(test) => respond(StatusCode::OK, &form, test_result(&test)),
             Err(error) => respond(error.status, &form.with_errors(&error.message), html! {}),
@@ -86,7 +88,7 @@ pub(crate) async fn submit(
         return respond(StatusCode::CONFLICT, &form, html! {});
     }
     match add_one(&view.caller, &app, request).await {
-        Ok(added) if added.new => {
+        Ok(added) if added.new || !added.also_added.is_empty() => {
             Ok(Redirect::to(&format!("/agents/{}", url_encode(&added.agent))).into_response())
         }
         Ok(added) => {
@@ -101,25 +103,32 @@ fn optional(form: &FormState, name: &str) -> Option<String> {
     Some(form.get(name).to_owned()).filter(|value| !value.is_empty())
 }
 
+/// Returns a request with the fields that define the check. Its name is a placeholder, so that it causes no error.
+fn definition_fields(form: &FormState) -> AddCheckRequest {
+    AddCheckRequest {
+        check: form.get("check").to_owned(),
+        name: optional(form, "name").map(|_| "name".to_owned()),
+        script: optional(form, "script"),
+        ca: optional(form, "ca"),
+        ..AddCheckRequest::default()
+    }
+}
+
 /// Validates all fields. Returns `None` after recording the errors.
 fn read_request(form: &mut FormState) -> Option<AddCheckRequest> {
-    let (check, name) = (form.get("check").to_owned(), optional(form, "name"));
-    // With a placeholder as the name, an error can only be in the definition.
-    let parsed = parse::parse(&check, name.as_ref().map(|_| "name"), 0);
-    form.check("check", parsed.map_err(|error| error.to_string()));
+    let (request, name) = (definition_fields(form), optional(form, "name"));
+    if let Err(why) = parse_request(&request, 0) {
+        let in_field = |field: &'static str| Some((field, why.strip_prefix(field)?.strip_prefix(": ")?));
+        let (field, why) = ["script", "ca"].into_iter().find_map(in_field).unwrap_or(("check", &why));
+        form.add_error(field, why);
+    }
     if let Some(name) = &name {
-        form.check("name", parse::check_name(name).map_err(|error| error.to_string()));
+        form.check("name", definition::check_name(name));
     }
     let interval_s =
-        optional(form, "interval").and_then(|_| form.duration("interval", 1..=parse::MAX_INTERVAL_S));
+        optional(form, "interval").and_then(|_| form.duration("interval", 1..=definition::MAX_INTERVAL_S));
     let agent = optional(form, "agent");
-    form.is_valid().then(|| AddCheckRequest {
-        check,
-        agent,
-        name,
-        interval_s: interval_s.into(),
-        existing_agent: false,
-    })
+    form.is_valid().then(|| AddCheckRequest { agent, name, interval_s: interval_s.into(), ..request })
 }
 
 /// Resolves the agent field, or the check's target if the field is empty. Returns `None` if neither is valid.
@@ -128,7 +137,7 @@ async fn find_destination(
     app: &App,
     form: &mut FormState,
 ) -> Result<Option<Destination>, ApiError> {
-    let (key, module) = (optional(form, "agent"), parse::parse(form.get("check"), None, 0).ok());
+    let (key, module) = (optional(form, "agent"), parse_request(&definition_fields(form), 0).ok());
     if key.is_none() && module.is_none() {
         return Ok(None);
     }
@@ -143,24 +152,6 @@ async fn find_destination(
     }))
 }
 
-/// Example checks, each with a description of what it measures.
-const EXAMPLES: [(&str, &str); 8] = [
-    ("ping 10.0.0.1", "whether the host is reachable; latency 10.0.0.1: its round-trip time in ms"),
-    ("ping 10.0.0.1 packets 5", "down only if all 5 packets are lost (default: 2 packets)"),
-    ("tcp mail:25 retries 3", "down only if 4 consecutive connection attempts fail (default: 2 attempts)"),
-    ("tcp mail:25", "whether the port accepts connections"),
-    (
-        "tcp web:80 send \"GET / HTTP/1.0^M^M\" expect \"200 OK\"",
-        "whether the response contains the expected text",
-    ),
-    ("udp 10.0.0.1:53 send x", "whether there is any response"),
-    (
-        "snmp 10.0.0.1 1.3.6.1.2.1.1.3.0 public",
-        "a numeric value; snmp-rate: its increase per second; snmp-text: a text value",
-    ),
-    ("tcp-number 10.0.0.1:7000 send \"GET temperature^M\"", "the response as a number; tcp-text: as text"),
-];
-
 fn render(
     view: &View,
     form: &FormState,
@@ -169,8 +160,8 @@ fn render(
 ) -> Response {
     let fields = html! {
         (view.csrf())
-        (form.field("check", "Check").placeholder("ping 10.0.0.1").required()
-            .hint("The type and the target, as in the examples. For a stored password or SNMP community, write ${credential:NAME}.").text())
+        (form.field("check", "Check").placeholder("https://shop.example/").required()
+            .hint("A URL, or a type and a target, as in the examples. For a stored password or SNMP community, write ${credential:NAME}.").text())
         (form.field("agent", "Agent (optional)").hint("Defaults to an agent named after the target.").picker(Picker::Agent))
         (preview_region("check-agent", &html! { @match destination {
             Some(Destination { name, notice: Some(notice) }) => {
@@ -182,6 +173,13 @@ fn render(
         } }))
         (form.field("name", "Name (optional)").hint("Defaults to the check itself, without the text to send.").text())
         (form.field("interval", "Interval").hint("How often the check runs. Leave empty for the agent's interval.").duration())
+        details open[!(form.get("script").is_empty() && form.get("ca").is_empty())] {
+            summary { "Script and certificate authorities" }
+            (form.field("script", "Script (optional)")
+                .hint("The steps of a web transaction, each between task_begin and task_end. As the check, write: http script").multiline())
+            (form.field("ca", "Certificate authorities (optional)")
+                .hint("PEM certificates that a web or certificate check trusts in addition to the system's.").multiline())
+        }
         div.tools {
             button.button.main disabled[!view.writable] { "Add check" }
             button.button name=(ACTION_FIELD) value="test" data-test-check { "Test now" }
@@ -196,7 +194,7 @@ fn render(
             section.panel { form.pad method="post" action="/checks/add" data-live-preview { (form.with_summary(&fields)) } }
             section.panel.check-examples {
                 header { h2 { "Examples" } }
-                dl.pad.stack { @for (text, description) in EXAMPLES { div { dt.mono { (text) } dd.muted.small { (description) } } } }
+                dl.pad.stack { @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono { (text) } dd.muted.small { (description) } } } }
                 p.pad.muted.small { "To add many checks at once, run " code { "elpis check add --from FILE" } "." }
             }
         }
@@ -212,18 +210,6 @@ fn test_result(test: &CheckTest) -> Markup {
             span.under-line {
                 "The test took " (test.duration_ms) " ms" @if !test.node.is_empty() { " on node " (test.node) } ". Nothing was saved."
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn all_examples_parse() {
-        for (text, _) in EXAMPLES {
-            assert!(crate::features::checks::parse::parse(text, None, 0).is_ok(), "{text}");
         }
     }
 }

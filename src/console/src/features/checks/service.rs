@@ -2,16 +2,17 @@
 
 use super::agent::{AgentIndex, MissingAgent};
 use super::default_names::{DefaultNames, omits_text, stored_checks};
-use super::parse;
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use crate::http::time_input::ParseDuration;
 use elpis_api::checks::{AddCheckRequest, AddedCheck};
-use elpis_monitor::Module;
+use elpis_monitor::check::definition;
+use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::time::Unit;
+use elpis_monitor::{Module, SettingValues, normalize_name};
 use elpis_store::{AddChecks, ModuleRow, NewCheck, ScopedStore};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// Returns the check's target as `host`, or `host:port` if it has a port.
 pub(crate) fn target(row: &ModuleRow) -> String {
@@ -23,7 +24,19 @@ pub(crate) fn target(row: &ModuleRow) -> String {
     }
 }
 
-/// Parses check requests and resolves their agents. Also returns the agents that do not exist, by name.
+/// Parses the definition of a request, and applies its script and certificate authorities.
+pub(super) fn parse_request(request: &AddCheckRequest, interval_s: u32) -> Result<Module, String> {
+    let mut module = definition::parse(&request.check, request.name.as_deref(), interval_s)?;
+    let documents = [("script", &request.script), ("ca", &request.ca)];
+    let values: SettingValues =
+        documents.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text.clone()?))).collect();
+    apply_changes(module_settings(), &mut module, &values)?;
+    module.validate_check()?;
+    Ok(module)
+}
+
+/// Parses check requests and resolves their agents. The companions of URLs follow all requested checks, unless the agent already
+/// has a check of their name. Also returns the agents that do not exist, by name.
 pub(super) async fn parse_requests(
     store: &ScopedStore,
     requests: Vec<AddCheckRequest>,
@@ -31,13 +44,13 @@ pub(super) async fn parse_requests(
     let is_bulk = requests.len() > 1;
     let (agents, mut missing) = (AgentIndex::new(store.agent_names().await?), BTreeMap::new());
     let (mut checks, mut unnamed) = (Vec::with_capacity(requests.len()), Vec::new());
+    let mut companions = Vec::new();
     for (number, request) in (1..).zip(requests) {
         let interval_s =
-            request.interval_s.duration("interval_s", Unit::Seconds, 0..=parse::MAX_INTERVAL_S)?;
-        let module =
-            parse::parse(&request.check, request.name.as_deref(), interval_s.unwrap_or(0)).map_err(|e| {
-                ApiError::bad_request(if is_bulk { format!("check {number}: {e}") } else { e.to_string() })
-            })?;
+            request.interval_s.duration("interval_s", Unit::Seconds, 0..=definition::MAX_INTERVAL_S)?;
+        let module = parse_request(&request, interval_s.unwrap_or(0)).map_err(|why| {
+            ApiError::bad_request(if is_bulk { format!("check {number}: {why}") } else { why })
+        })?;
         let is_named = request.agent.is_some();
         let agent = agents.resolve_for(request.agent, &module)?;
         if !agents.contains(&agent) {
@@ -51,13 +64,22 @@ pub(super) async fn parse_requests(
         if request.name.is_none() && omits_text(&module) {
             unnamed.push((checks.len(), agent.clone()));
         }
+        companions.extend(
+            definition::companions(&request.check, &module).into_iter().map(|one| (agent.clone(), one)),
+        );
         checks.push(NewCheck { agent: Some(agent), module });
     }
-    if !unnamed.is_empty() {
-        let mut names = DefaultNames::new(&stored_checks(store).await?);
+    if !(unnamed.is_empty() && companions.is_empty()) {
+        let stored = stored_checks(store).await?;
+        let mut names = DefaultNames::new(&stored);
         for (index, agent) in unnamed {
             names.assign(&agent, &mut checks[index].module);
         }
+        let requested =
+            checks.iter().filter_map(|new| Some((new.agent.clone()?, normalize_name(&new.module.name))));
+        let mut used: HashSet<_> = requested.chain(stored.into_keys()).collect();
+        companions.retain(|(agent, module)| used.insert((agent.clone(), normalize_name(&module.name))));
+        checks.extend(companions.into_iter().map(|(agent, module)| NewCheck { agent: Some(agent), module }));
     }
     Ok((checks, missing))
 }
@@ -81,6 +103,7 @@ pub(crate) async fn add_one(
         agent,
         name: module.name.clone(),
         new: *new,
+        also_added: added.iter().skip(1).map(|(module, _)| module.name.clone()).collect(),
         agent_created: !missing.is_empty(),
         notice,
     })

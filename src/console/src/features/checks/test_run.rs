@@ -30,8 +30,8 @@ pub(super) async fn run(
     app: &App,
     request: TestCheckRequest,
 ) -> Result<CheckTest, ApiError> {
-    let request =
-        AddCheckRequest { check: request.check, agent: request.agent, ..AddCheckRequest::default() };
+    let TestCheckRequest { check, agent, script, ca } = request;
+    let request = AddCheckRequest { check, agent, script, ca, ..AddCheckRequest::default() };
     let (checks, missing) = parse_requests(&caller.store(app)?, vec![request]).await?;
     let parsed = checks.first().and_then(|new| Some((new, new.module.check.as_ref()?)));
     let (new, check) = parsed.ok_or_else(|| ApiError::bad_request("only network checks can be tested"))?;

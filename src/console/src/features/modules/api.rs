@@ -19,7 +19,7 @@ use elpis_api::modules::{
     AgentQuery, BulkSetRequest, DeletedModule, HistoryQuery, Module, ModuleDetail, ModuleRun, Sample,
     SampleValue, ThresholdPreview,
 };
-use elpis_monitor::setting::{FieldType, MODULE_SETTINGS};
+use elpis_monitor::setting::{FieldType, module_settings};
 use elpis_monitor::{ModuleId, SettingValues};
 use elpis_store::credentials::is_only_references;
 use elpis_store::{
@@ -61,7 +61,7 @@ fn to_module(row: &ModuleRow) -> Module {
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let row = find_by_id(&caller.store(&app)?, parse_module_id(&id)?).await?;
-    let readable = MODULE_SETTINGS.iter().filter(|one| {
+    let readable = module_settings().iter().filter(|one| {
         let is_readable = one.field_type != FieldType::Secret || is_only_references(&(one.get)(&row.module));
         (one.applies_to)(&row.module) && is_readable
     });

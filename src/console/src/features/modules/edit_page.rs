@@ -15,11 +15,11 @@ use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, flash, form, url_encode};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::setting::MODULE_SETTINGS;
+use elpis_monitor::setting::module_settings;
 use elpis_monitor::{Module, ModuleId, SettingValues};
 use elpis_store::{DeleteModule, ModulePattern, ModuleSearch, ScopedStore, SetModules, SettingsUpdate};
 use maud::html;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The settings that are not folded away.
 const BASIC_SETTINGS: &[&str] = &[
@@ -31,6 +31,10 @@ const BASIC_SETTINGS: &[&str] = &[
     "warning",
     "critical",
     "disabled",
+    "url",
+    "query",
+    "record_type",
+    "expect",
     "target",
     "port",
     "snmp_version",
@@ -38,12 +42,12 @@ const BASIC_SETTINGS: &[&str] = &[
     "community",
 ];
 
-static BULK_EDIT: BulkEdit<Module> = BulkEdit {
+static BULK_EDIT: LazyLock<BulkEdit<Module>> = LazyLock::new(|| BulkEdit {
     noun: "module",
     list: ("/modules", "Modules"),
-    settings: MODULE_SETTINGS,
+    settings: module_settings(),
     basic: &["module_group", "interval", "warning", "critical", "values_in_a_row", "disabled", "quiet"],
-};
+});
 
 async fn render_page(
     view: &View,
@@ -63,7 +67,7 @@ async fn render_page(
     };
     let delete = delete_form(view, &format!("/modules/{id}/delete"), &row.module.name, consequences);
     let form = FormState::new(input.clone()).with_errors(error);
-    let body = html! { (page::page_header(view, &row, "settings")) (settings_form(view, (MODULE_SETTINGS, BASIC_SETTINGS), &row.module, &form, &delete)) };
+    let body = html! { (page::page_header(view, &row, "settings")) (settings_form(view, (module_settings(), BASIC_SETTINGS), &row.module, &form, &delete)) };
     Ok(view.render(&format!("{} settings", row.module.name), "Agents", &LiveUpdate::Refresh(0), &body))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::http::error::ApiError;
 use axum::http::HeaderName;
-use elpis_monitor::setting::{MODULE_SETTINGS, apply_changes};
+use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{ModuleId, SettingValues, ThresholdPreview, preview_counts};
 use elpis_store::{ModuleRow, ScopedStore};
 
@@ -30,7 +30,7 @@ pub(crate) async fn preview_thresholds(
     now: i64,
 ) -> Result<ThresholdPreview, ApiError> {
     let mut module = row.module.clone();
-    apply_changes(MODULE_SETTINGS, &mut module, settings).map_err(ApiError::bad_request)?;
+    apply_changes(module_settings(), &mut module, settings).map_err(ApiError::bad_request)?;
     let agent = store.resolve_agent(&format!("id:{}", module.agent), now).await?;
     let agent = agent.map(|row| row.agent).unwrap_or_default();
     let stored = store.samples(&module, now - PREVIEW_RANGE_S, now, MAX_PREVIEW_SAMPLES).await?;

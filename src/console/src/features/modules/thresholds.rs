@@ -13,7 +13,7 @@ use crate::ui::{ErrorPage, View, count_of, flash, url_encode};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use elpis_monitor::setting::{MODULE_SETTINGS, apply_changes};
+use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Module, SettingValues};
 use elpis_store::{ModulePattern, ModuleRow, ScopedStore, SetModules, SettingsUpdate};
 use maud::{Markup, html};
@@ -30,7 +30,7 @@ fn entered_thresholds(form: &FormState) -> SettingValues {
 
 /// Returns the errors of the entered thresholds, one per line.
 fn validate(module: &Module, form: &FormState) -> String {
-    let error = |setting| apply_changes(MODULE_SETTINGS, &mut module.clone(), &[setting].into()).err();
+    let error = |setting| apply_changes(module_settings(), &mut module.clone(), &[setting].into()).err();
     entered_thresholds(form).into_iter().filter_map(error).collect::<Vec<_>>().join("\n")
 }
 
@@ -117,7 +117,7 @@ pub(super) fn panel(
     graph_query: &str,
 ) -> Markup {
     let settings =
-        SETTINGS.into_iter().filter_map(|name| MODULE_SETTINGS.iter().find(|one| one.name == name));
+        SETTINGS.into_iter().filter_map(|name| module_settings().iter().find(|one| one.name == name));
     let fields = html! {
         (view.csrf())
         div.cols.even { @for setting in settings { (form.setting(setting, module)) } }

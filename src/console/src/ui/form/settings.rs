@@ -77,7 +77,7 @@ pub(crate) fn default_input<T>(setting: &Setting<T>, field: Field<'_>) -> Markup
     match (setting.field_type, setting.name) {
         (FieldType::Boolean, _) => field.checkbox(),
         (FieldType::Choice(choices), _) => field.select(choices.iter().map(|choice| (choice, choice))),
-        (FieldType::Multiline, _) => field.multiline(),
+        (FieldType::Multiline | FieldType::SensitiveMultiline, _) => field.multiline(),
         (FieldType::Number, _) => field.number(),
         (FieldType::Secret, _) => field.secret(),
         (FieldType::Sensitive, _) => field.text(),

@@ -5,7 +5,7 @@ use crate::config::{Exporter, Object};
 use crate::http::error::ApiError;
 use elpis_monitor::self_monitoring::{AGENT_ALIAS, is_built_in};
 use elpis_monitor::setting::compat::released_key;
-use elpis_monitor::setting::{AGENT_SETTINGS, MODULE_SETTINGS};
+use elpis_monitor::setting::{AGENT_SETTINGS, module_settings};
 use elpis_monitor::{Agent, AgentId, AgentSettings, ModuleId, normalize_name};
 use elpis_store::{AgentFilter, ModuleFilter, ModuleRow};
 use serde_json::Value;
@@ -111,7 +111,7 @@ fn export_modules(
             continue;
         }
         let mut item =
-            with_released_keys(exporter.settings(&path, MODULE_SETTINGS, module, &default_module(module)));
+            with_released_keys(exporter.settings(&path, module_settings(), module, &default_module(module)));
         let is_overridden = || agent.overrides.pinned.iter().any(|(id, _)| *id == module.id);
         if only_changes && !module.is_check() && has_only_reported_settings(&item) && !is_overridden() {
             continue;

@@ -2,11 +2,11 @@
 
 use super::default_module;
 use crate::config::{Object, Plan, take_text};
-use crate::features::checks;
 use crate::features::checks::default_names::{DefaultNames, StoredChecks, omits_text, stored_checks};
 use crate::http::error::ApiError;
+use elpis_monitor::check::definition;
 use elpis_monitor::setting::compat::released_key;
-use elpis_monitor::setting::{AGENT_SETTINGS, MODULE_SETTINGS};
+use elpis_monitor::setting::{AGENT_SETTINGS, apply_changes, module_settings};
 use elpis_monitor::{AgentId, Check, Module, ModuleType, SettingValues, normalize_name};
 use elpis_store::{Config, ConfigAgent, ConfigModule, ConfigStep};
 use serde_json::Value;
@@ -28,14 +28,20 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         let mut object = Plan::object(item)?;
         let name = take_text(&mut object, "name").filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| ApiError::bad_request(format!("item {number} needs a name")))?;
-        let (subject, mut modules) = (format!("agent {name}"), Vec::new());
+        let (subject, mut modules, mut companions) = (format!("agent {name}"), Vec::new(), Vec::new());
         for key in MODULE_LISTS {
             let list = Plan::list(object.remove(key).unwrap_or_default());
             for item in plan.check(&format!("{subject}: {key}"), list).unwrap_or_default() {
+                let text = definition_text(&item).to_owned();
                 let module = parse_module(plan, &name, item, &stored, &mut default_names);
-                modules.extend(plan.check(&subject, module));
+                let Some(module) = plan.check(&subject, module) else { continue };
+                companions.extend(companions_of(&text, &module));
+                modules.push(module);
             }
         }
+        // A module that the file lists takes precedence over a companion of the same name.
+        let mut names: HashSet<String> = modules.iter().map(|one| normalize_name(&one.base.name)).collect();
+        modules.extend(companions.into_iter().filter(|one| names.insert(normalize_name(&one.base.name))));
         // A setting that names the module of a compound alert has to wait for that alert.
         let (mut late_values, values): (SettingValues, SettingValues) =
             plan.values(&subject, AGENT_SETTINGS, None, object).into_iter().partition(|(setting, value)| {
@@ -58,13 +64,32 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
     Ok(())
 }
 
+/// Returns a module's check definition; empty if it has none.
+fn definition_text(module: &Value) -> &str {
+    module.as_str().or(module["check"].as_str()).unwrap_or_default()
+}
+
+/// Returns the further modules that a URL stands for. They keep thresholds that an operator has changed.
+fn companions_of(text: &str, module: &ConfigModule) -> Vec<ConfigModule> {
+    let mut configured = module.base.clone();
+    // The store reports invalid settings when it applies the module itself.
+    if text.is_empty() || apply_changes(module_settings(), &mut configured, &module.values).is_err() {
+        return Vec::new();
+    }
+    let mut companions: Vec<_> =
+        definition::companions(text, &configured).into_iter().map(with_implied_values).collect();
+    for companion in &mut companions {
+        companion.values.retain(|name, _| !matches!(name.as_str(), "warning" | "critical"));
+    }
+    companions
+}
+
 /// Returns whether a module has a reference to a secret, or a default name that depends on the existing checks.
 fn needs_stored_checks(agents: &[Value]) -> bool {
     let has_reference =
         |module: &Value| module.as_object().is_some_and(|keys| keys.values().any(Value::is_object));
     let sends_text = |module: &Value| {
-        let definition = module.as_str().or(module["check"].as_str()).unwrap_or_default();
-        checks::parse::parse(definition, None, 0).is_ok_and(|check| omits_text(&check))
+        definition::parse(definition_text(module), None, 0).is_ok_and(|check| omits_text(&check))
     };
     let lists =
         agents.iter().flat_map(|agent| MODULE_LISTS.map(|key| &agent[key])).filter_map(Value::as_array);
@@ -102,25 +127,29 @@ fn parse_module(
     module.values.retain(|name, _| object.keys().all(|key| released_key(key) != name));
     let subject = format!("agent {agent}, module {}", module.base.name);
     let stored = stored.get(&(agent.to_owned(), normalize_name(&module.base.name)));
-    module.values.extend(plan.values(&subject, MODULE_SETTINGS, stored, object));
+    module.values.extend(plan.values(&subject, module_settings(), stored, object));
     Ok(module)
 }
 
 fn from_definition(
-    definition: &str,
+    text: &str,
     name: Option<&str>,
     assign_name: impl FnOnce(&mut Module),
 ) -> Result<ConfigModule, ApiError> {
-    let mut base = checks::parse::parse(definition, name, 0)
-        .map_err(|error| ApiError::bad_request(format!("{definition}: {error}")))?;
+    let mut base = definition::parse(text, name, 0)
+        .map_err(|error| ApiError::bad_request(format!("{text}: {error}")))?;
     assign_name(&mut base);
-    // Settings implied by the check definition also apply to an existing module.
+    Ok(with_implied_values(base))
+}
+
+/// Returns a module whose settings that differ from the defaults also apply to an existing module.
+fn with_implied_values(base: Module) -> ConfigModule {
     let defaults = default_module(&base);
-    let implied = MODULE_SETTINGS
+    let implied = module_settings()
         .iter()
         .filter(|one| (one.applies_to)(&base) && (one.get)(&base) != (one.get)(&defaults));
     let values = implied.map(|one| (one.name.to_owned(), (one.get)(&base))).collect();
-    Ok(ConfigModule { base, has_explicit_type: true, values })
+    ConfigModule { base, has_explicit_type: true, values }
 }
 
 fn from_type(name: &str, type_name: Option<String>, is_check: bool) -> Result<ConfigModule, ApiError> {

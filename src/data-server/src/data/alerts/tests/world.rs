@@ -3,7 +3,7 @@
 use crate::agent_cache::AgentCache;
 use crate::batch::BatchBuilder;
 use crate::data::alerts::Alerts;
-use crate::unknown_detection::UnknownDetector;
+use crate::unknown_detection::{Coverage, UnknownDetector};
 use elpis_monitor::alert::*;
 use elpis_monitor::*;
 use elpis_store::{LoadedAgent, NewNotification, Writer};
@@ -189,7 +189,8 @@ impl World {
         }
         alerts.tick(&ctx);
         let write = |agent: &Agent, module: &Module, outcome| builder.add_outcome(agent, module, outcome);
-        let findings = self.detector.scan_next(cache, |_| true, |_, _| Some(0), &ctx, write);
+        let findings =
+            self.detector.scan_next(cache, |_| true, |_, _| Some(Coverage::Monitored(0)), &ctx, write);
         alerts.apply_findings(cache, findings, eval, builder);
         for step in 0.. {
             if !alerts.has_work(self.now) {

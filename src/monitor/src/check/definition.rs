@@ -1,145 +1,164 @@
-//! Parses a check definition into a network module. Performs no I/O.
+//! Parses a check definition, such as `tcp mail:25 expect ^220`, into a module.
 //!
-//! ```text
-//! ping HOST                                        reachability
-//! latency HOST                                     round-trip time in ms
-//! tcp HOST:PORT [send TEXT] [expect REGEX]         connects (and responds)
-//! tcp-number, tcp-text HOST:PORT …                 the response is the value
-//! udp HOST:PORT send TEXT [expect REGEX]           responds
-//! udp-number, udp-text HOST:PORT …
-//! snmp HOST[:PORT] OID [COMMUNITY] [v1|v2c]        numeric value
-//! snmp-rate, snmp-text, snmp-bool HOST OID …
-//! ```
-//! `ping` and `latency` accept a trailing `packets N`, the others `retries N`. Keywords are case-insensitive.
-//! Text with spaces must be quoted; `\"` is a literal quote, `^M` ends a line, and `|` separates exchanges
-//! when several texts are sent.
+//! A definition is a keyword, a target, and arguments that the [check type](super::CheckType) interprets. A URL alone
+//! stands for `http URL`. Keywords are case-insensitive. Text with spaces must be quoted, and `\"` is a literal quote.
 
-use elpis_monitor::setting::may_contain_secret;
-use elpis_monitor::{AgentId, Check, Module, ModuleType};
+use super::{CHECK_TYPES, CheckType, http};
+use crate::setting::{apply_changes, module_settings};
+use crate::{AgentId, Check, Module, ModuleType, SettingValues};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Maximum length of a check definition, in bytes.
 pub const MAX_CHECK_BYTES: usize = 2_000;
 /// Maximum interval, in seconds: one week.
-pub(crate) const MAX_INTERVAL_S: u32 = 7 * 86_400;
-
-/// Replaces the text to send in a default name.
-pub(super) const OMITTED_TEXT: &str = "…";
+pub const MAX_INTERVAL_S: u32 = 7 * 86_400;
+/// Replaces a text that may be a secret in a default name.
+pub const OMITTED_TEXT: &str = "…";
 
 /// Default ports of the URL schemes that users commonly paste.
 const DEFAULT_PORTS: [(&str, u16); 5] =
     [("http", 80), ("https", 443), ("ssh", 22), ("smtp", 25), ("ftp", 21)];
 
-/// An invalid check definition. The message says what to write instead.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct CheckError(String);
-
-fn invalid<T>(text: impl Into<String>) -> Result<T, CheckError> {
-    Err(CheckError(text.into()))
+/// The words of a definition.
+#[derive(Debug)]
+pub struct Definition<'a> {
+    /// The first word, in lower case.
+    pub keyword: &'a str,
+    /// The module type that the keyword selects.
+    pub module_type: ModuleType,
+    /// The second word.
+    pub target: &'a str,
+    /// The remaining words.
+    pub arguments: &'a [&'a str],
 }
 
-/// Parses a check definition into a module. An `interval_s` of 0 means the agent's interval. The name
-/// defaults to the definition, with whitespace normalized and without the SNMP community or the text to send.
+impl Definition<'_> {
+    /// Returns a module with this definition's type.
+    pub(super) fn module(&self, name: &str, check: Check) -> Module {
+        Module { check: Some(check), ..Module::with_defaults(AgentId(0), name, self.module_type) }
+    }
+
+    /// Parses `HOST[:PORT]`, followed by pairs of a setting's name and its value.
+    pub(super) fn parse_settings(&self) -> Result<Module, String> {
+        let plain = plain_target(self.keyword, self.target)?;
+        let (target, port) = parse_host_port(&plain)?;
+        let check = Check { target, port: port.unwrap_or(0), ..Check::default() };
+        let mut module = self.module(&format!("{} {plain}", self.keyword), check);
+        apply_arguments(&mut module, self.arguments)?;
+        Ok(module)
+    }
+}
+
+/// Applies pairs of a setting's name and its value. `retries N` sets the attempts, and `header LINE` may be repeated.
+pub(super) fn apply_arguments(module: &mut Module, arguments: &[&str]) -> Result<(), String> {
+    let own = module.check_type().map_or(&[][..], |check_type| check_type.settings);
+    let names = || own.iter().map(|setting| setting.name).chain(["warning", "critical", "unit"]);
+    let mut values = SettingValues::new();
+    for (number, pair) in (1..).zip(arguments.chunks(2)) {
+        let word = pair[0].to_lowercase().replace('-', "_");
+        let name = match word.as_str() {
+            "retries" => "tries",
+            "header" => "headers",
+            name => name,
+        };
+        if names().all(|known| known != name) {
+            // After a missing quote, the word may be part of a password.
+            let subject = if number == 1 {
+                format!("unknown keyword {word:?}")
+            } else {
+                format!("keyword {number} is unknown")
+            };
+            let known = names().collect::<Vec<_>>().join(", ");
+            return invalid(format!("{subject}; quote text that contains spaces, and use one of {known}"));
+        }
+        let [_, value] = pair else { return invalid(format!("{word} needs a value; write {word} \"TEXT\"")) };
+        let value = match (word.as_str(), values.get(name)) {
+            ("header", Some(earlier)) => format!("{earlier}\n{value}"),
+            (_, Some(_)) => return invalid(format!("{word} appears twice")),
+            ("retries", None) => parse_attempts(&mut pair.to_vec(), false)?.to_string(),
+            _ => (*value).to_owned(),
+        };
+        values.insert(name.to_owned(), value);
+    }
+    apply_changes(module_settings(), module, &values).map(drop)
+}
+
+pub(super) fn invalid<T>(text: impl Into<String>) -> Result<T, String> {
+    Err(text.into())
+}
+
+/// Parses a check definition into a module. An `interval_s` of 0 means the agent's interval. The default name describes
+/// the definition without its secrets. The module's settings may still be incomplete: see [`Module::validate_check`].
 ///
 /// # Errors
-/// If the definition, the name or the interval is invalid.
-pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, CheckError> {
+/// If the definition, the name or the interval is invalid. The message says what to write instead.
+pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, String> {
     if text.len() > MAX_CHECK_BYTES {
         return invalid(format!("the check is longer than {MAX_CHECK_BYTES} bytes"));
     }
     if interval_s > MAX_INTERVAL_S {
         return invalid(format!("the interval {interval_s} is longer than a week; specify it in seconds"));
     }
-    let mut words = split_words(text)?;
-    normalize(&mut words)?;
-    let mut rest = words.iter().map(String::as_str);
-    let kind = rest.next().unwrap_or("");
-    let (family, flavour) = kind.split_once('-').unwrap_or((kind, ""));
-    let type_name = match (family, flavour) {
-        ("ping", "") => "remote_icmp_proc",
-        ("latency", "") => "remote_icmp",
-        ("tcp", "") => "remote_tcp_proc",
-        ("tcp", "number") => "remote_tcp",
-        ("tcp", "text") => "remote_tcp_string",
-        ("tcp", "rate") => "remote_tcp_inc",
-        ("udp", "") => "remote_udp_proc",
-        ("udp", "number") => "remote_udp",
-        ("udp", "text") => "remote_udp_string",
-        ("snmp", "") => "remote_snmp",
-        ("snmp", "rate") => "remote_snmp_inc",
-        ("snmp", "text") => "remote_snmp_string",
-        ("snmp", "bool") => "remote_snmp_proc",
-        _ => {
-            return invalid(format!(
-                "unknown check type {kind:?}; write ping HOST, latency HOST, tcp HOST:PORT, udp \
-                 HOST:PORT send TEXT or snmp HOST OID"
-            ));
-        }
-    };
-    let Some(target) = rest.next() else {
-        return invalid(format!("{kind} needs a target; write {kind} HOST…"));
-    };
-    let mut rest: Vec<&str> = rest.collect();
-    let is_icmp = matches!(family, "ping" | "latency");
-    let attempts = parse_attempts(&mut rest, is_icmp)?;
-    let mut check = match family {
-        "ping" | "latency" => parse_icmp(kind, target, &rest)?,
-        "snmp" => parse_snmp(target, &rest)?,
-        _ => parse_tcp_udp(family, kind, target, &rest)?,
-    };
-    check.retries = attempts;
-    let default_name = match family {
-        // The community is a credential, so keep it out of the name.
-        "snmp" => format!("{kind} {target} {}", check.oid),
-        _ => without_send_text(&words).join(" "),
-    };
-    let name = name.map_or(default_name.as_str(), str::trim);
-    check_name(name)?;
-    let module_type = ModuleType::from_name(type_name).unwrap_or(ModuleType::GENERIC_DATA);
-    let mut module = Module::with_defaults(AgentId(0), name, module_type);
-    module.interval_s = interval_s;
-    if type_name == "remote_icmp" {
-        module.unit = "ms".to_owned();
-    }
-    module.check = Some(check);
-    Ok(module)
-}
-
-/// Returns the words of a valid definition without the text to send, which may contain a password.
-fn without_send_text(words: &[String]) -> Vec<&str> {
+    let words = split_words(text)?;
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-    // The type and the target are followed by pairs of a keyword and its value.
-    for pair in words.chunks_mut(2).skip(1) {
-        if let [keyword, text] = pair
-            && keyword.eq_ignore_ascii_case("send")
-            && may_contain_secret(text)
-        {
-            *text = OMITTED_TEXT;
-        }
+    if is_url(text) {
+        words.insert(0, "http");
     }
-    words
+    let keyword = words.first().map(|word| word.to_ascii_lowercase()).unwrap_or_default();
+    let (check_type, module_type) = find_keyword(&keyword)?;
+    let [_, target, arguments @ ..] = &words[..] else {
+        let example = check_type.examples.iter().find(|(text, _)| !is_url(text)).map_or("", |(text, _)| text);
+        return invalid(format!("{keyword} needs a target, as in {example}"));
+    };
+    let mut module = (check_type.parse)(&Definition { keyword: &keyword, module_type, target, arguments })?;
+    if let Some(name) = name {
+        name.trim().clone_into(&mut module.name);
+    }
+    check_name(&module.name)?;
+    Ok(Module { interval_s, ..module })
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), CheckError> {
+/// Returns the further modules that a definition stands for, given the one that [`parse`] returned for it. Only a URL without a
+/// keyword has any: its response time, and the expiry of its certificate.
+pub fn companions(text: &str, module: &Module) -> Vec<Module> {
+    if is_url(text) { http::companions(module) } else { Vec::new() }
+}
+
+/// Returns whether a definition starts with a web address instead of a keyword.
+fn is_url(text: &str) -> bool {
+    let scheme = text.trim_start().trim_start_matches(['"', '\'', '“', '‘']).split_once("://");
+    scheme.is_some_and(|(scheme, _)| ["http", "https"].iter().any(|web| web.eq_ignore_ascii_case(scheme)))
+}
+
+fn find_keyword(keyword: &str) -> Result<(&'static CheckType, ModuleType), String> {
+    let found = CHECK_TYPES.iter().find_map(|check_type| {
+        let variant = check_type.variants.iter().find(|variant| variant.keyword == keyword)?;
+        Some((*check_type, ModuleType::from_id(variant.id)?))
+    });
+    found.ok_or_else(|| match keyword.contains("://") {
+        true => "only http and https URLs can be requested; for another service, write tcp HOST:PORT".to_owned(),
+        false => {
+            let known = CHECK_TYPES.iter().filter_map(|one| Some(one.variants.first()?.keyword));
+            let known = known.collect::<Vec<_>>().join(", ");
+            format!("unknown check type {keyword:?}; write a URL that starts with https://, or start with one of {known}")
+        }
+    })
+}
+
+/// Verifies the name of a check.
+///
+/// # Errors
+/// If it is empty, too long or has several lines.
+pub fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() || name.chars().count() > 600 || name.chars().any(char::is_control) {
         return invalid("a check name must have 1 to 600 characters and no line breaks");
     }
     Ok(())
 }
 
-/// Converts the type to lower case, and a target that was pasted as a URL to `HOST` or `HOST:PORT`.
-fn normalize(words: &mut [String]) -> Result<(), CheckError> {
-    let [kind, rest @ ..] = words else { return Ok(()) };
-    if kind.contains("://") {
-        return invalid(
-            "a check starts with its type, and cannot request a URL; to test that the server accepts connections, write \
-             tcp HOST:PORT, such as tcp example.org:443",
-        );
-    }
-    kind.make_ascii_lowercase();
-    let Some(target) = rest.first_mut() else { return Ok(()) };
-    let Some((scheme, address)) = target.split_once("://") else { return Ok(()) };
+/// Converts a target that was pasted as a URL to `HOST` or `HOST:PORT`.
+pub(super) fn plain_target(kind: &str, target: &str) -> Result<String, String> {
+    let Some((scheme, address)) = target.split_once("://") else { return Ok(target.to_owned()) };
     let (authority, path) = address.split_at(address.find(['/', '?', '#']).unwrap_or(address.len()));
     if authority.contains('@') {
         return invalid(format!(
@@ -153,7 +172,7 @@ fn normalize(words: &mut [String]) -> Result<(), CheckError> {
         .or(default_port)
         .filter(|_| kind.starts_with("tcp") || !scheme.to_lowercase().starts_with("http"))
     {
-        _ if matches!(kind.as_str(), "ping" | "latency") => host,
+        _ if matches!(kind, "ping" | "latency") => host,
         Some(port) if host.contains(':') => format!("[{host}]:{port}"),
         Some(port) => format!("{host}:{port}"),
         None => host,
@@ -163,13 +182,12 @@ fn normalize(words: &mut [String]) -> Result<(), CheckError> {
             "a {kind} check does not request a page, so it would not check the URL's path; write {kind} {plain}"
         ));
     }
-    *target = plain;
-    Ok(())
+    Ok(plain)
 }
 
 /// Removes a trailing `packets N` or `retries N` and returns the total number of attempts; 0 means the
 /// default.
-fn parse_attempts(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
+pub(super) fn parse_attempts(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, String> {
     let word = if is_icmp { "packets" } else { "retries" };
     let [.., name, number] = rest[..] else { return Ok(0) };
     if !name.eq_ignore_ascii_case(word) {
@@ -187,84 +205,8 @@ fn parse_attempts(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError
     Ok(if is_icmp { number } else { number + 1 })
 }
 
-fn parse_icmp(kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
-    if let Some(extra) = rest.first() {
-        return invalid(format!("unexpected argument {extra:?}; {kind} takes only a host"));
-    }
-    Ok(Check {
-        target: parse_host(target.trim_start_matches('[').trim_end_matches(']'))?,
-        ..Check::default()
-    })
-}
-
-fn parse_tcp_udp(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
-    let (target, port) = parse_host_port(target)?;
-    let Some(port) = port else { return invalid(format!("{kind} needs a port: {kind} {target}:PORT")) };
-    let mut check = Check { target, port, ..Check::default() };
-    let mut rest = rest.iter();
-    while let Some(word) = rest.next() {
-        let field = match word.to_lowercase().as_str() {
-            "send" => &mut check.send,
-            "expect" => &mut check.expect,
-            other => return invalid(format!("unknown keyword {other:?}; write send TEXT or expect REGEX")),
-        };
-        let Some(text) = rest.next() else {
-            return invalid(format!("{word} needs a value; write {word} \"TEXT\""));
-        };
-        if !field.is_empty() {
-            return invalid(format!("{word} appears twice; separate exchanges with | inside one text"));
-        }
-        (*text).clone_into(field);
-    }
-    if family == "udp" && check.send.is_empty() {
-        return invalid(format!(
-            "{kind} needs something to send in order to get a response: {kind} {}:{port} send TEXT",
-            check.target
-        ));
-    }
-    Ok(check)
-}
-
-fn parse_snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
-    let (target, port) = parse_host_port(target)?;
-    let Some((oid, rest)) = rest.split_first() else {
-        return invalid(format!("snmp needs an OID; write snmp {target} 1.3.6.1…"));
-    };
-    let digits = oid.trim_start_matches('.');
-    let number = |part: &str| !part.is_empty() && part.parse::<u32>().is_ok();
-    if digits.split('.').count() < 2 || digits.len() > 250 || !digits.split('.').all(number) {
-        return invalid(format!("{oid:?} is not a numeric OID; write it as 1.3.6.1…"));
-    }
-    let mut check = Check {
-        target,
-        port: port.unwrap_or(0),
-        oid: digits.to_owned(),
-        send: "2c".to_owned(),
-        community: "public".to_owned(),
-        ..Check::default()
-    };
-    let mut has_community = false;
-    for word in rest {
-        match word.to_lowercase().as_str() {
-            "v1" | "1" => "1".clone_into(&mut check.send),
-            "v2c" | "2c" => "2c".clone_into(&mut check.send),
-            "v3" | "3" => return invalid("SNMP version 3 is not supported yet; write v1 or v2c"),
-            _ if !has_community && word.len() <= 255 => {
-                has_community = true;
-                (*word).clone_into(&mut check.community);
-            }
-            _ => {
-                return invalid(format!(
-                    "unexpected argument {word:?}; write snmp HOST OID [COMMUNITY] [v1|v2c]"
-                ));
-            }
-        }
-    }
-    Ok(check)
-}
-
 /// Validates a host name or an IP address.
-fn parse_host(text: &str) -> Result<String, CheckError> {
+pub(super) fn parse_host(text: &str) -> Result<String, String> {
     let name = text.len() <= 253
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
         && text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
@@ -275,7 +217,10 @@ fn parse_host(text: &str) -> Result<String, CheckError> {
 }
 
 /// Parses `host`, `host:port`, `[IPv6]:port` or a bare IPv6 address.
-pub(crate) fn parse_host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
+///
+/// # Errors
+/// If the host or the port is invalid.
+pub fn parse_host_port(text: &str) -> Result<(String, Option<u16>), String> {
     if text.parse::<Ipv6Addr>().is_ok() {
         return Ok((text.to_owned(), None));
     }
@@ -309,7 +254,7 @@ fn quoted_word(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Splits a check definition into words. Quoted text, including its spaces, is one word.
-fn split_words(text: &str) -> Result<Vec<String>, CheckError> {
+fn split_words(text: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quoted = false;
@@ -407,7 +352,7 @@ mod tests {
             ("tcp mail", "needs a port"),
             ("tcp https://example.org/health", "write tcp example.org:443"),
             ("tcp https://kim:secret@example.org/", "without user and password"),
-            ("https://example.org/", "write tcp HOST:PORT, such as"),
+            ("ssh://example.org/", "write tcp HOST:PORT"),
             ("tcp mail:0", "not a valid port"),
             ("tcp mail:99999", "not a valid port"),
             ("tcp mail:25 say hello", "unknown keyword"),

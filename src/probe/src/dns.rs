@@ -1,0 +1,122 @@
+//! DNS checks: asks a name server for the records of one name, and compares them with the expected answer.
+
+mod message;
+mod transport;
+
+use crate::{Failure, ProbeFuture, ProbeJob, ProbeValue};
+use elpis_monitor::ValueKind;
+use elpis_monitor::check::dns::record_type;
+use message::{Answer, Query};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use tokio::time::Instant;
+use transport::{Error, Exchange};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_ATTEMPTS: u32 = 2;
+const DEFAULT_PORT: u16 = 53;
+const RESOLV_CONF: &str = "/etc/resolv.conf";
+/// The number of name servers that the system's resolver uses.
+const MAX_SYSTEM_SERVERS: usize = 3;
+/// Maximum number of characters of an answer in a failure's reason.
+const MAX_EXCERPT_CHARS: usize = 200;
+
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        let query =
+            Query::new(job.check.parameter("query"), record_type(job.check)).map_err(Failure::Failed)?;
+        let (addresses, _permit) = if job.check.parameter("resolver") == "system" {
+            let addresses = read_system_servers()?;
+            let first = addresses.first().ok_or_else(|| {
+                Failure::failed("this node has no name server; configure one, or name a server in the check")
+            })?;
+            let permit = job.prober.target_limiter.acquire(*first, 1).await;
+            (addresses, permit)
+        } else {
+            job.resolve().await?
+        };
+        let answer = look_up(job, &query, &addresses).await?.and_then(|(records, elapsed)| {
+            verify_expected(&query, &records, &job.check.expect).map(|()| (records, elapsed))
+        });
+        match (answer, job.kind.kind()) {
+            (Ok(_), ValueKind::Boolean) => Ok("1".to_owned().into()),
+            (Ok((records, _)), ValueKind::Text) => Ok(records.join(", ").into()),
+            (Ok((_, elapsed)), _) => Ok(format!("{:.3}", elapsed.as_secs_f64() * 1000.0).into()),
+            (Err(reason), ValueKind::Boolean) => Ok(ProbeValue::down(reason)),
+            (Err(reason), _) => Err(Failure::Failed(reason)),
+        }
+    })
+}
+
+/// Asks the servers in turn until one has a definite answer. Returns the records and that server's response
+/// time. The inner error describes why there are no records.
+async fn look_up(
+    job: &ProbeJob<'_>,
+    query: &Query,
+    addresses: &[IpAddr],
+) -> Result<Result<(Vec<String>, Duration), String>, Failure> {
+    let port = if job.check.port == 0 { DEFAULT_PORT } else { job.check.port };
+    let timeout = job.timeout(DEFAULT_TIMEOUT) / u32::try_from(addresses.len()).unwrap_or(1).max(1);
+    let use_tcp = job.check.parameter("transport") == "tcp";
+    // Only a query that actually left this node says anything about the server.
+    let (mut reasons, mut left_node) = (Vec::new(), false);
+    for address in (0..job.attempts(DEFAULT_ATTEMPTS)).flat_map(|_| addresses) {
+        let (server, start) = (SocketAddr::new(*address, port), Instant::now());
+        let exchange = Exchange { query, server, use_tcp, timeout, guard: &job.prober.guard };
+        let result = exchange.run().await;
+        left_node |= !matches!(result, Err(Error::Local(_)));
+        let reason = match result {
+            Ok(Answer::Records(records)) => return Ok(Ok((records, start.elapsed()))),
+            Ok(Answer::Negative(reason)) => return Ok(Err(format!("{server} {reason}"))),
+            Ok(Answer::Failed(reason)) => format!("{server} {reason}"),
+            Ok(Answer::FormatError) => format!("{server} does not understand the query (FORMERR)"),
+            Ok(Answer::Truncated) => format!("{server} sent a truncated answer over TCP"),
+            Err(Error::Remote(reason) | Error::Local(reason)) => reason,
+            Err(Error::Cancelled) => return Err(Failure::Cancelled),
+        };
+        if !reasons.contains(&reason) {
+            reasons.push(reason);
+        }
+    }
+    if left_node { Ok(Err(reasons.join("; "))) } else { Err(Failure::Failed(reasons.join("; "))) }
+}
+
+fn verify_expected(query: &Query, records: &[String], expect: &str) -> Result<(), String> {
+    if expect.is_empty() || records.iter().any(|record| query.matches(record, expect)) {
+        return Ok(());
+    }
+    let answer = records.join(", ");
+    let excerpt: String = answer.chars().take(MAX_EXCERPT_CHARS).collect();
+    let ellipsis = if excerpt == answer { "" } else { "…" };
+    Err(format!("the answer was {excerpt}{ellipsis}, expected {expect:?}"))
+}
+
+fn read_system_servers() -> Result<Vec<IpAddr>, Failure> {
+    let bytes = std::fs::read(RESOLV_CONF).map_err(|error| {
+        Failure::failed(format!(
+            "cannot read {RESOLV_CONF} on this node: {error}; name a server in the check"
+        ))
+    })?;
+    Ok(parse_resolv_conf(&String::from_utf8_lossy(&bytes)))
+}
+
+fn parse_resolv_conf(text: &str) -> Vec<IpAddr> {
+    let servers = text.lines().filter_map(|line| {
+        let mut words = line.split(['#', ';']).next()?.split_whitespace();
+        words.next().filter(|word| *word == "nameserver")?;
+        words.next()?.parse().ok()
+    });
+    servers.take(MAX_SYSTEM_SERVERS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_name_servers_from_resolv_conf() {
+        let text =
+            "#nameserver 192.0.2.9\nsearch a\nnameserver\t192.0.2.1 # first\nnameserver x\nnameserver ::1\n";
+        assert_eq!(parse_resolv_conf(text), ["192.0.2.1", "::1"].map(|one| one.parse::<IpAddr>().unwrap()));
+    }
+}

@@ -1,0 +1,88 @@
+//! HTTP checks: runs the steps of a transaction and turns the result into the module's value.
+
+mod body;
+mod connection;
+mod content;
+mod cookies;
+mod error;
+mod exchange;
+mod redirect;
+mod request;
+mod session;
+mod timing;
+
+use crate::credentials::{self, Secrets};
+use crate::{Failure, ProbeFuture, ProbeJob, ProbeValue};
+use elpis_monitor::{ModuleType, check::http::Transaction};
+use error::Error;
+use session::Session;
+use std::{sync::Arc, time::Duration};
+
+/// Delay before a failed transaction is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// What a module records about the transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Measurement {
+    Availability,
+    Time,
+    Number,
+    Text,
+    StatusLine,
+}
+
+impl Measurement {
+    fn of(kind: ModuleType) -> Result<Measurement, Failure> {
+        match kind.name() {
+            "web_proc" => Ok(Measurement::Availability),
+            "web_data" => Ok(Measurement::Time),
+            "web_content_data" => Ok(Measurement::Number),
+            "web_content_string" => Ok(Measurement::Text),
+            "web_server_status_code_string" => Ok(Measurement::StatusLine),
+            name => Err(Failure::failed(format!(
+                "module type {name} is not an HTTP check; change the module to a type such as web_proc"
+            ))),
+        }
+    }
+}
+
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        let measurement = Measurement::of(job.kind)?;
+        let mut secrets = Secrets::of(job.check);
+        let transaction = Transaction::from_check(&credentials::decode_parameters(job.check))
+            .map_err(|why| Failure::Failed(secrets.redact_text(why)))?;
+        secrets.extend(request::authentication_secrets(&transaction));
+        match run_attempts(job, &Arc::new(transaction), measurement, &secrets).await {
+            Ok(value) => Ok(value.into()),
+            Err(Error::Target(reason)) if measurement == Measurement::Availability => {
+                Ok(ProbeValue::down(secrets.redact_text(reason)))
+            }
+            Err(Error::Target(reason) | Error::Local(Failure::Failed(reason))) => {
+                Err(Failure::Failed(secrets.redact_text(reason)))
+            }
+            Err(Error::Local(failure)) => Err(failure),
+        }
+    })
+}
+
+/// Runs the transaction until it succeeds, no attempt is left, or repeating it could change data on the server.
+async fn run_attempts(
+    job: &ProbeJob<'_>,
+    transaction: &Arc<Transaction>,
+    measurement: Measurement,
+    secrets: &Secrets,
+) -> Result<String, Error> {
+    let mut attempts_left = match transaction.attempts {
+        0 => job.attempts(job.prober.limits.tcp_checks),
+        attempts => attempts,
+    };
+    loop {
+        let mut session = Session::new(job, transaction, measurement, secrets);
+        match session.run().await {
+            Err(Error::Target(_)) if attempts_left > 1 && session.is_repeatable() => attempts_left -= 1,
+            result => return result,
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}

@@ -1,0 +1,84 @@
+//! Web, certificate and DNS checks in a cluster whose node is killed.
+
+use crate::support::dev::{DevCluster, all_shards_owned};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Enough agents that every node has some.
+const AGENT_COUNT: usize = 24;
+
+/// Starts a web server that responds with `welcome` to the password `hush`, and with 401 otherwise.
+fn start_web_server() -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let lines = BufReader::new(&client).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let status = if head.iter().any(|line| line.ends_with("Basic a2ltOmh1c2g=")) { 200 } else { 401 };
+            // A killed node does not read its response.
+            write!(client, "HTTP/1.1 {status} X\r\nContent-Length: 7\r\n\r\nwelcome").ok();
+        }
+    });
+    address
+}
+
+/// Starts a name server that answers every query for `a.test` with 192.0.2.7.
+fn start_name_server() -> SocketAddr {
+    const HEADER_AND_QUESTION_BYTES: usize = 24;
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let mut query = [0; 512];
+        while let Ok((_, client)) = socket.recv_from(&mut query) {
+            let header = [query[0], query[1], 0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0];
+            let answer = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 192, 0, 2, 7];
+            let response = [&header[..], &query[12..HEADER_AND_QUESTION_BYTES], &answer].concat();
+            socket.send_to(&response, client).unwrap();
+        }
+    });
+    address
+}
+
+#[test]
+fn new_check_types_fail_over_and_record_nothing_twice() {
+    let dev = DevCluster::up(&[]);
+    dev.wait_for_json("all shards have owners", TIMEOUT, &["cluster", "status"], all_shards_owned);
+    let secret = dev.dir().join("secret");
+    std::fs::write(&secret, "hush").unwrap();
+    let secret = secret.display().to_string();
+    dev.run(&["credential", "add", "shop", "--secret-file", &secret, "--targets", "127.0.0.1"]);
+    let checks = dev.dir().join("checks.txt");
+    let definitions = [
+        format!("http http://{}/ expect welcome user kim password ${{credential:shop}}", start_web_server()),
+        format!("certificate {} verify_tls no", dev.env("ELPIS_CONSOLE_3")),
+        format!("dns a.test server {} expect 192.0.2.7", start_name_server()),
+    ];
+    std::fs::write(&checks, definitions.join("\n")).unwrap();
+    for number in 0..AGENT_COUNT {
+        let (file, agent) = (checks.display().to_string(), format!("site-{number}"));
+        dev.run(&["check", "add", "--from", &file, "--agent", &agent, "--interval", "2"]);
+    }
+    let list = ["module", "list"];
+    let nodes_with_normal_checks = |modules: &Value| {
+        let is_site = |one: &&Value| one["agent"].as_str().is_some_and(|agent| agent.starts_with("site-"));
+        let modules: Vec<&Value> = modules.as_array().unwrap().iter().filter(is_site).collect();
+        let are_normal =
+            modules.len() == 3 * AGENT_COUNT && modules.iter().all(|one| one["status"] == "normal");
+        let nodes = modules.iter().filter_map(|one| Some(one["running_by"].as_str()?.to_owned()));
+        nodes.filter(|_| are_normal).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()
+    };
+    dev.wait_for_json("all nodes run checks", TIMEOUT, &list, |all| {
+        nodes_with_normal_checks(all) == ["n1", "n2", "n3"]
+    });
+    dev.run(&["dev", "kill", "n2"]);
+    dev.wait_for_json("the others take over", TIMEOUT, &list, |all| {
+        nodes_with_normal_checks(all) == ["n1", "n3"]
+    });
+    let history = dev.json(&["run-history", "check", "--to", "0s"]);
+    assert_eq!(history["recorded_twice"], 0, "{history}");
+}
