@@ -28,7 +28,10 @@ pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
         let (addresses, _permit) = if job.check.parameter("resolver") == "system" {
             let addresses = read_system_servers()?;
             let first = addresses.first().ok_or_else(|| {
-                Failure::failed("this node has no name server; configure one, or name a server in the check")
+                Failure::failed(
+                    "this node has no name server, or only link-local ones; configure one, or name a server in \
+                     the check",
+                )
             })?;
             let permit = job.prober.target_limiter.acquire(*first, 1).await;
             (addresses, permit)

@@ -8,17 +8,21 @@ use rustls::{AlertDescription, CertificateError, ClientConfig, Error};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use x509_parser::time::ASN1Time;
 
 /// Maximum number of cached clients. Each holds a copy of the system's authorities.
 const MAX_CLIENTS: usize = 256;
+/// Time after which a cached client is replaced, so that changes to the system's authorities take effect.
+const CLIENT_LIFETIME: Duration = Duration::from_secs(300);
 
 #[derive(Clone)]
 struct Client {
     verifier: Arc<dyn ServerCertVerifier>,
     config: Arc<ClientConfig>,
+    created: Instant,
 }
 
 /// Performs the client's handshake. If `verify` is set, the certificate must be valid for `server_name`, and
@@ -52,7 +56,7 @@ fn client(ca: Option<&str>) -> Result<Client, String> {
     static CLIENTS: LazyLock<Mutex<HashMap<Option<String>, Client>>> = LazyLock::new(Mutex::default);
     let key = ca.map(str::to_owned);
     let mut clients = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(client) = clients.get(&key) {
+    if let Some(client) = clients.get(&key).filter(|client| client.created.elapsed() < CLIENT_LIFETIME) {
         return Ok(client.clone());
     }
     let verifier: Arc<dyn ServerCertVerifier> = match ca {
@@ -72,7 +76,7 @@ fn client(ca: Option<&str>) -> Result<Client, String> {
     {
         clients.remove(&evicted);
     }
-    let client = Client { verifier, config: Arc::new(config) };
+    let client = Client { verifier, config: Arc::new(config), created: Instant::now() };
     clients.insert(key, client.clone());
     Ok(client)
 }

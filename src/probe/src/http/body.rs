@@ -11,6 +11,9 @@ pub(super) const MAX_BODY_BYTES: usize = 2 * 1024 * 1024;
 /// Larger bodies are not processed on the threads that run the probes.
 const MAX_SMALL_BYTES: usize = 32 * 1024;
 
+/// Number of bytes at the start of a document that may declare its character encoding.
+const MAX_DECLARATION_BYTES: usize = 1024;
+
 /// The body of a response as received.
 pub(super) struct Body {
     pub(super) bytes: Vec<u8>,
@@ -48,7 +51,8 @@ impl Body {
         let bytes = self.decompress()?;
         let is_truncated = self.is_truncated || bytes.len() > MAX_BODY_BYTES;
         let mut bytes = &bytes[..bytes.len().min(MAX_BODY_BYTES)];
-        let text = match self.charset.or_else(|| Encoding::for_bom(bytes).map(|(encoding, _)| encoding)) {
+        let charset = self.charset.or_else(|| Encoding::for_bom(bytes).map(|(encoding, _)| encoding));
+        let text = match charset.or_else(|| declared_charset(bytes)) {
             Some(charset) => charset.decode(bytes).0,
             None => {
                 // A character that the limit cut in half does not make the text Latin-1.
@@ -85,4 +89,23 @@ impl Body {
             _ => Ok(decompressed.into()),
         }
     }
+}
+
+/// Returns the encoding that an HTML `meta` element or an XML declaration names.
+fn declared_charset(bytes: &[u8]) -> Option<&'static Encoding> {
+    let start =
+        String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_DECLARATION_BYTES)]).to_ascii_lowercase();
+    let encoding = start.split('<').find_map(|tag| {
+        let tag = tag.split('>').next()?;
+        let attribute = match tag.split_whitespace().next()? {
+            "meta" => "charset",
+            "?xml" => "encoding",
+            _ => return None,
+        };
+        let value = tag.split_once(attribute)?.1.trim_start().strip_prefix('=')?;
+        let label = value.split(['"', '\'', ';', ' ', '/']).find(|part| !part.is_empty())?;
+        Encoding::for_label_no_replacement(label.as_bytes())
+    });
+    // A declaration that is readable as ASCII cannot be in UTF-16, whatever it says.
+    encoding.map(Encoding::output_encoding)
 }

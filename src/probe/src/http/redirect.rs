@@ -10,12 +10,12 @@ use url::Url;
 
 const MAX_LOCATION_BYTES: usize = 16 * 1024;
 
-/// Returns the location of a response that must be followed. A step that expects the redirect itself stops at it.
-pub(super) fn location<'a>(head: &'a Parts, step: &Step, max_redirects: u32) -> Option<&'a HeaderValue> {
+/// Returns whether a response is a redirect that must be followed. A step that expects the redirect itself stops
+/// at it.
+pub(super) fn is_followed(head: &Parts, step: &Step, max_redirects: u32) -> bool {
     let status = head.status.as_u16();
     let is_expected = step.status.contains(status) && !step.status.contains(200);
-    let is_followed = matches!(status, 301 | 302 | 303 | 307 | 308) && !is_expected && max_redirects > 0;
-    head.headers.get(header::LOCATION).filter(|_| is_followed)
+    matches!(status, 301 | 302 | 303 | 307 | 308) && !is_expected && max_redirects > 0
 }
 
 /// Returns the request that follows a redirect. Authentication, custom headers and the body stay with their origin.

@@ -116,15 +116,19 @@ impl<'a> Session<'a> {
     ) -> Result<(Parts, Body), Error> {
         let max_redirects = self.transaction.max_redirects;
         let body_use = move |head: &Parts| {
-            let is_final = redirect::location(head, step, max_redirects).is_none();
+            let is_final = !redirect::is_followed(head, step, max_redirects);
             if is_final && step.status.contains(head.status.as_u16()) { body_use } else { BodyUse::Skip }
         };
         for _ in 0..=max_redirects {
             let (head, body) = self.send(step, &request, body_use).await?;
-            match redirect::location(&head, step, max_redirects) {
-                Some(location) => request = redirect::follow(request, head.status, location)?,
-                None => return Ok((head, body)),
+            if !redirect::is_followed(&head, step, max_redirects) {
+                return Ok((head, body));
             }
+            let location = head.headers.get(hyper::header::LOCATION).ok_or_else(|| {
+                let status = exchange::describe_status(head.status);
+                Error::target("redirect", format!("{status} without a Location header"))
+            })?;
+            request = redirect::follow(request, head.status, location)?;
         }
         Err(Error::target("redirect", format!("more than {max_redirects} redirects")))
     }

@@ -166,6 +166,7 @@ async fn classifies_broken_servers() {
         ),
         ("HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\nx", "response: cannot decompress the body"),
         ("HTTP/1.1 302 Found\r\nLocation: ftp://127.0.0.1/\r\n\r\n", "redirect: the location is not a valid"),
+        ("HTTP/1.1 302 Found\r\n\r\n", "redirect: 302 Found without a Location header"),
     ] {
         let server = Server::responding(move |_| response).await;
         assert_starts(
@@ -189,6 +190,19 @@ async fn decodes_the_charset_and_keeps_the_servers_reason_phrase() {
     let server = Server::responding(|_| *response).await;
     assert_eq!(run(&format!("http-text {}", server.url), &[]).await, "5 €");
     assert_eq!(run(&format!("http-status {}", server.url), &[]).await, "HTTP/1.0 200 Fine");
+}
+
+#[tokio::test]
+async fn decodes_the_charset_that_the_document_declares() {
+    for declaration in [
+        "<html><META charset=windows-1251>",
+        r#"<meta http-equiv="Content-Type" content="text/html; charset=windows-1251">"#,
+        "<?xml version='1.0' encoding='windows-1251'?>",
+    ] {
+        let response = [OK.as_bytes(), declaration.as_bytes(), b"\xf1\xe1\xee\xe9"].concat();
+        let server = Server::responding(move |_| response.clone()).await;
+        assert_eq!(run(&format!("http {} expect сбой", server.url), &[]).await, "1", "{declaration}");
+    }
 }
 
 #[tokio::test]
