@@ -26,6 +26,8 @@ mod module_group;
 mod module_type;
 mod normalize;
 mod pattern;
+pub mod plugin;
+pub mod pinning;
 mod process;
 mod reevaluate;
 mod rollup;
@@ -39,6 +41,8 @@ mod threshold_parse;
 mod threshold_preview;
 mod threshold_range;
 pub mod time;
+pub mod trap;
+pub mod usm;
 
 pub use agent_info::{AgentInfo, Remark, normalize_name};
 pub use auto_disable::auto_disable;

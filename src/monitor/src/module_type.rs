@@ -56,6 +56,8 @@ const OTHER_TYPES: &[(u16, &str, &str)] = &[
 impl ModuleType {
     /// `generic_data`, the default type.
     pub const GENERIC_DATA: ModuleType = ModuleType(1);
+    /// `async_string`: text that arrives at any time.
+    pub const ASYNC_STRING: ModuleType = ModuleType(23);
     /// `generic_proc`: 0 is critical.
     pub const GENERIC_PROC: ModuleType = ModuleType(2);
     /// `keep_alive`, whose values the server generates.

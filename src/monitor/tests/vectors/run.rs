@@ -5,6 +5,7 @@
 mod alert_harness;
 mod input;
 mod objects;
+mod traps;
 mod world;
 
 use elpis_monitor::*;
@@ -95,6 +96,39 @@ fn web_script(inputs: &Input<'_>) -> Result<Json, String> {
     Ok(json!({"retries": retries, "agent": transaction.user_agent, "tasks": tasks.collect::<Vec<_>>()}))
 }
 
+fn plugin_result(inputs: &Input<'_>) -> Result<Json, String> {
+    use plugin::OutputFormat::{Nagios, Value};
+    if inputs.has("plugin_max_timeout") {
+        let other_s = inputs.object("config").int("plugin_timeout", 0);
+        return Ok(json!({"timeout": plugin::effective_timeout_s(inputs.int("plugin_max_timeout", 0), other_s)}));
+    }
+    let exit = plugin::protocol::PluginExit {
+        format: if inputs.flag("plugin_type") { Nagios } else { Value },
+        code: inputs.int("exit_code", 0),
+        stdout: inputs.text("output"),
+        ..Default::default()
+    };
+    let module_type = ModuleType::from_name(&inputs.text("type")).ok_or("unknown module type")?;
+    let result = plugin::output::interpret(&exit, module_type).map(|found| found.value);
+    Ok(data_or_error(result, module_type.kind() == ValueKind::Boolean))
+}
+
+fn wmi_result(inputs: &Input<'_>) -> Json {
+    let exit = plugin::protocol::PluginExit { stdout: inputs.text("output"), ..Default::default() };
+    let filter = inputs.text("filter");
+    let result = plugin::wmi::interpret(&exit, &inputs.text("query"), inputs.int("column", 0), &filter);
+    data_or_error(result, !filter.is_empty())
+}
+
+/// The vectors write boolean values as numbers, and all others as text.
+fn data_or_error(result: Result<String, String>, is_boolean: bool) -> Json {
+    match result {
+        Ok(value) if is_boolean => json!({"result": "data", "value": parse_number(&value)}),
+        Ok(value) => json!({"result": "data", "value": value}),
+        Err(_) => json!({"result": "error"}),
+    }
+}
+
 /// Computes a vector's result. Returns `None` if this crate does not implement its kind.
 fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
     Ok(Some(match kind {
@@ -120,7 +154,12 @@ fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
             json!({"steps": steps?})
         }
         "graph" => graph_of(inputs)?,
+        "trap_line" => traps::line(inputs)?,
+        "snmp_filter" => traps::filter(inputs)?,
+        "snmp_alert" => traps::alerts(inputs)?,
         "goliat" => web_script(inputs)?,
+        "plugin_result" => plugin_result(inputs)?,
+        "wmi_result" => wmi_result(inputs),
         _ => return Ok(None),
     }))
 }
@@ -142,6 +181,7 @@ pub(crate) fn run(case: &Json) -> Result<bool, String> {
     for task in expected.get_mut("tasks").and_then(Json::as_array_mut).into_iter().flatten() {
         task.as_object_mut().unwrap().remove("resource");
     }
+    traps::adjust(id, &mut expected);
     find_difference(&expected, &computed, id).map_or(Ok(true), Err)
 }
 

@@ -1,0 +1,245 @@
+//! Evaluates trap rules. Each alert is an asynchronous module, whose status the alert rules then evaluate.
+
+use super::rule::single_line;
+use super::{OidNames, Trap, TrapRule, TrapSeverity};
+use crate::{AgentId, Status, normalize_name};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// Maximum number of modules of one rule on one agent. Further instances share one module.
+pub(super) const MAX_INSTANCES: usize = 500;
+/// The number of alerts in the cluster from which all new instances share one module per rule and agent.
+const MAX_ALERTS: usize = 100_000;
+const SHARED_INSTANCE: &str = "other";
+const MAX_INSTANCE_CHARS: usize = 100;
+
+/// The counters with which a rule limits the firings of an alert. Stored as JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TrapCounters {
+    /// Matching traps in the window (`internal_counter`).
+    pub matches: u32,
+    /// Firings in the window (`times_fired`).
+    pub fired: u32,
+    /// Start of the window, in Unix seconds (`last_fired`).
+    pub since: i64,
+}
+
+impl TrapCounters {
+    /// Counts a matching trap, and returns whether the rule fires.
+    fn count(&mut self, rule: &TrapRule, time: i64) -> bool {
+        if time >= self.since + i64::from(rule.window_s) {
+            (self.matches, self.fired) = (0, 0);
+        }
+        self.matches = self.matches.saturating_add(1);
+        let fires = self.matches >= rule.min_traps && self.fired < rule.max_firings;
+        self.fired += u32::from(fires);
+        if fires || self.matches < rule.min_traps {
+            self.since = time;
+        }
+        fires
+    }
+}
+
+/// Identifies an alert.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AlertKey {
+    /// The agent of the trap's source; 0 = the catch-all agent.
+    pub agent: AgentId,
+    /// The module's [normalized](normalize_name) name.
+    pub module: String,
+}
+
+/// The state of a rule for one agent and instance. Stored as JSON: fields may be added, but never changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TrapAlert {
+    /// The rule's ID.
+    pub rule: u32,
+    /// The module's name.
+    pub module: String,
+    /// Whether the alert has fired and is not cleared.
+    pub is_open: bool,
+    /// Time of the last matching trap, in Unix seconds.
+    pub last_trap: i64,
+    /// The rule's counters.
+    pub counters: TrapCounters,
+}
+
+/// A new status and text for an alert's module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlertUpdate {
+    /// The module's agent; 0 = the catch-all agent.
+    pub agent: AgentId,
+    /// The module's name.
+    pub module: String,
+    /// The new status.
+    pub status: Status,
+    /// The new value.
+    pub text: String,
+}
+
+/// The results of evaluations, which must be stored in one transaction.
+#[derive(Debug, Default)]
+pub struct AlertChanges {
+    /// The alerts whose state has changed.
+    pub alerts: BTreeMap<AlertKey, TrapAlert>,
+    /// The updates of modules, in order.
+    pub updates: Vec<AlertUpdate>,
+}
+
+/// A trap, with the agent of its source.
+#[derive(Clone, Copy, Debug)]
+pub struct TrapOrigin<'a> {
+    /// The trap.
+    pub trap: &'a Trap,
+    /// The source's agent; 0 = it has none.
+    pub agent: AgentId,
+}
+
+/// The enabled rules and the states of all their alerts.
+#[derive(Debug, Default)]
+pub struct TrapAlerts {
+    /// Sorted by position.
+    rules: Vec<TrapRule>,
+    alerts: BTreeMap<AlertKey, TrapAlert>,
+    open: BTreeSet<AlertKey>,
+    /// The number of alerts of each rule and agent.
+    counts: HashMap<(u32, AgentId), usize>,
+}
+
+impl TrapAlerts {
+    /// Continues from stored alerts.
+    pub fn new(rules: Vec<TrapRule>, stored: impl IntoIterator<Item = (AlertKey, TrapAlert)>) -> TrapAlerts {
+        let mut all = TrapAlerts { alerts: stored.into_iter().collect(), ..TrapAlerts::default() };
+        for (key, alert) in &all.alerts {
+            *all.counts.entry((alert.rule, key.agent)).or_default() += 1;
+            all.open.extend(alert.is_open.then(|| key.clone()));
+        }
+        all.set_rules(rules);
+        all
+    }
+
+    /// Replaces the rules. [`TrapAlerts::expire`] clears the alerts of those that are missing or disabled.
+    pub fn set_rules(&mut self, mut rules: Vec<TrapRule>) {
+        rules.retain(|rule| !rule.disabled);
+        rules.sort_by_key(|rule| (rule.position, rule.id));
+        self.rules = rules;
+    }
+
+    /// Returns whether any alert is open.
+    pub fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Evaluates all rules for a trap. Returns the most severe rule whose alert the trap has raised or kept open.
+    pub fn evaluate(
+        &mut self,
+        origin: TrapOrigin<'_>,
+        names: &dyn OidNames,
+        changes: &mut AlertChanges,
+    ) -> Option<(u32, TrapSeverity)> {
+        let (trap, rules) = (origin.trap, std::mem::take(&mut self.rules));
+        let name = names.name_of(&trap.oid).unwrap_or_default();
+        let (mut position, mut alerted) = (None, None::<(u32, TrapSeverity)>);
+        for rule in &rules {
+            if rule.is_cleared_by(trap, &name, names) {
+                let (key, _) = self.locate(rule, origin, names);
+                let text = single_line(&format!("Cleared by {}", trap.describe(names)), 1000);
+                self.clear(&key, text, changes);
+            } else if position.is_none_or(|first| first == rule.position)
+                && rule.is_raised_by(trap, &name, names)
+            {
+                position = Some(rule.position);
+                let is_open = self.raise(rule, origin, names, changes);
+                if is_open && alerted.is_none_or(|(_, severity)| severity < rule.severity) {
+                    alerted = Some((rule.id, rule.severity));
+                }
+            }
+        }
+        self.rules = rules;
+        alerted
+    }
+
+    /// Clears the alerts whose time has passed at `now`, and those whose rule was disabled or deleted.
+    pub fn expire(&mut self, now: i64, changes: &mut AlertChanges) {
+        let lifetimes: HashMap<u32, Option<u32>> =
+            self.rules.iter().map(|rule| (rule.id, rule.lifetime_s())).collect();
+        let reason = |alert: &TrapAlert| match lifetimes.get(&alert.rule) {
+            None => Some("Cleared because the trap rule was disabled or deleted".to_owned()),
+            Some(lifetime) => {
+                lifetime.filter(|seconds| alert.last_trap + i64::from(*seconds) <= now).map(|seconds| {
+                    format!("Cleared after {} without a matching trap", crate::time::format_duration(seconds))
+                })
+            }
+        };
+        let expired: Vec<(AlertKey, String)> = self
+            .open
+            .iter()
+            .filter_map(|key| reason(self.alerts.get(key)?).map(|text| (key.clone(), text)))
+            .collect();
+        for (key, text) in expired {
+            self.clear(&key, text, changes);
+        }
+    }
+
+    /// Returns the key and the module name of the alert to which a trap belongs.
+    fn locate(&self, rule: &TrapRule, origin: TrapOrigin<'_>, names: &dyn OidNames) -> (AlertKey, String) {
+        let TrapOrigin { trap, agent } = origin;
+        let variable = rule.instance.as_ref().and_then(|selector| selector.select(trap, names).next());
+        let value =
+            variable.map_or_else(String::new, |variable| single_line(&variable.value, MAX_INSTANCE_CHARS));
+        let source = if agent.0 == 0 { trap.source.as_str() } else { "" };
+        let locate = |instance: &str| {
+            let module = match instance {
+                "" => rule.module_name(),
+                _ => format!("{} [{instance}]", rule.module_name()),
+            };
+            (AlertKey { agent, module: normalize_name(&module) }, module)
+        };
+        let own = locate(format!("{source} {value}").trim());
+        let is_full = self.alerts.len() >= MAX_ALERTS
+            || self.counts.get(&(rule.id, agent)).is_some_and(|count| *count >= MAX_INSTANCES);
+        if is_full && !self.alerts.contains_key(&own.0) { locate(SHARED_INSTANCE) } else { own }
+    }
+
+    /// Counts a matching trap. Returns whether its alert is open afterwards.
+    fn raise(
+        &mut self,
+        rule: &TrapRule,
+        origin: TrapOrigin<'_>,
+        names: &dyn OidNames,
+        changes: &mut AlertChanges,
+    ) -> bool {
+        let (key, module) = self.locate(rule, origin, names);
+        let time = origin.trap.received_ms.div_euclid(1000);
+        let alert = self.alerts.entry(key.clone()).or_insert_with(|| {
+            *self.counts.entry((rule.id, key.agent)).or_default() += 1;
+            TrapAlert { module, ..TrapAlert::default() }
+        });
+        (alert.rule, alert.last_trap) = (rule.id, alert.last_trap.max(time));
+        if alert.counters.count(rule, time) {
+            alert.is_open = true;
+            self.open.insert(key.clone());
+            let (module, text) = (alert.module.clone(), rule.alert_text(origin.trap, names));
+            changes.updates.push(AlertUpdate {
+                agent: key.agent,
+                module,
+                status: rule.severity.status(),
+                text,
+            });
+        }
+        changes.alerts.insert(key, alert.clone());
+        alert.is_open
+    }
+
+    /// Closes an alert and resets its counters, so that the next occurrence fires again.
+    fn clear(&mut self, key: &AlertKey, text: String, changes: &mut AlertChanges) {
+        let Some(alert) = self.alerts.get_mut(key).filter(|alert| alert.is_open) else { return };
+        (alert.is_open, alert.counters) = (false, TrapCounters::default());
+        self.open.remove(key);
+        let module = alert.module.clone();
+        changes.updates.push(AlertUpdate { agent: key.agent, module, status: Status::Normal, text });
+        changes.alerts.insert(key.clone(), alert.clone());
+    }
+}
