@@ -105,6 +105,7 @@ pub use notifications::ReviewNotification;
 pub use on_call::{AddOverride, DeleteOverride, SaveRotation};
 pub use problems::{Acknowledge, Unacknowledge};
 pub use restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
+pub(crate) use rules::lock_rule_settings;
 pub use rules::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, SetUpAlerts};
 pub use scope::GroupTargets;
 pub(crate) use scope::{CommandScope, denied, name_unavailable};

@@ -48,9 +48,12 @@ mod intake;
 mod jobs;
 mod late_samples;
 mod load;
+pub mod mibs;
 mod migrate;
 mod module_events;
 mod owner;
+pub mod pinning;
+pub mod plugins;
 mod pool;
 mod purge;
 mod read;
@@ -72,6 +75,7 @@ mod sync;
 #[cfg(feature = "testdb")]
 pub mod testdb;
 mod timezone;
+pub mod traps;
 mod unknown_periods;
 mod users;
 
@@ -178,4 +182,6 @@ pub struct LoadedAgent {
     pub alerts: elpis_monitor::alert::StoredAlerts,
     /// The named credentials that the agent's checks refer to.
     pub credentials: credentials::CredentialSet,
+    /// The only nodes that may run the agent's checks, by its own pin or a group's; empty = any node.
+    pub pinned_nodes: Vec<String>,
 }

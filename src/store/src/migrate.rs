@@ -50,6 +50,10 @@ const MAIN_MIGRATIONS: &[(i64, &str, &str)] = &[
     (26, "identity providers", include_str!("../../../migrations/main/0026_identity_providers.sql")),
     (27, "audit chain", include_str!("../../../migrations/main/0027_audit_chain.sql")),
     (28, "check types", include_str!("../../../migrations/main/0028_check_types.sql")),
+    (29, "plugins", include_str!("../../../migrations/main/0029_plugins.sql")),
+    (30, "mibs", include_str!("../../../migrations/main/0030_mibs.sql")),
+    (31, "traps", include_str!("../../../migrations/main/0031_traps.sql")),
+    (32, "pinning", include_str!("../../../migrations/main/0032_pinning.sql")),
 ];
 
 const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[
@@ -213,6 +217,10 @@ mod tests {
         (26, "ff0780c54c4a7c90f7450ddb"),
         (27, "a52b1622087be572fbdecbb0"),
         (28, "5e76e9d66a7c502abf6860b0"),
+        (29, "94e0b6e21d8fadb93ba0b564"),
+        (30, "f394ffb3dfcec0f3fd8de9c8"),
+        (31, "56ff0e1fe40770873704c50e"),
+        (32, "72f97ab8f3d013d07f346355"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -24,7 +24,7 @@ const NOTIFICATION_RETENTION_DAYS: u32 = 90;
 /// Retention of the audit log, in days.
 pub(crate) const AUDIT_RETENTION_DAYS: u32 = 400;
 /// Tables added by later schema versions. During a rolling update, the master may not have created them yet.
-const OPTIONAL_TABLES: [&str; 13] = [
+const OPTIONAL_TABLES: [&str; 16] = [
     "tagent_address_change",
     "tagent_info",
     "tagent_inventory",
@@ -38,6 +38,9 @@ const OPTIONAL_TABLES: [&str; 13] = [
     "tmessage",
     "tproblem",
     "treport_held",
+    "ttrap",
+    "ttrap_alert",
+    "ttrap_node",
 ];
 const DAY: i64 = 86_400;
 /// Seconds after a deletion before the agent's counters are recomputed. By then, shard owners have applied
@@ -172,6 +175,7 @@ impl Store {
         for (table, sql) in orphans.into_iter().chain(expiry::ORPHANS) {
             self.delete(w, table, sql, &[], &mut purged).await?;
         }
+        Box::pin(self.purge_traps(w, now, &mut purged)).await?;
         purged.recounted = self.recount(w, now).await?;
         let expired = expired(numbers_start, retention.samples);
         // List the partitions under the fence, like any write, because dropping one cannot be undone.
@@ -185,7 +189,7 @@ impl Store {
     }
 
     /// Deletes rows in small batches. Returns `false` if rows remain for the next call.
-    async fn delete(
+    pub(crate) async fn delete(
         &self,
         w: &Writer,
         table: &'static str,

@@ -171,9 +171,13 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
         crate::credentials::statements_for,
         crate::enrollment::statements_for,
         crate::identity_providers::statements_for,
+        crate::pinning::statements_for,
+        crate::mibs::statements_for,
+        crate::plugins::statements_for,
         crate::secrets::statements_for,
         crate::sign_in::statements_for,
         crate::sso_requests::statements_for,
+        crate::traps::statements_for,
     ];
     fixed.chain(built).chain(entities.into_iter().flat_map(|statements_for| statements_for(role))).collect()
 }

@@ -297,6 +297,12 @@ async fn alerting(c: &mut MySqlConnection) -> Result<AlertingConfig, TxAbort> {
     Ok(crate::alerts::load_alerting(c, None).await?.unwrap_or_default())
 }
 
+/// Locks the rules against changes, and returns their settings without the names of their groups.
+pub(crate) async fn lock_rule_settings(c: &mut MySqlConnection) -> Result<Vec<RuleSettings>, TxAbort> {
+    let channels = channels::lock_channels(c).await?;
+    Ok(alerting(c).await?.rules.iter().map(|rule| RuleSettings::from_rule(rule, &channels, &[])).collect())
+}
+
 /// Returns the rule with this name, ignoring case. A rule outside the caller's view is found only if `is_known` says so.
 pub(super) async fn find_rule(
     c: &mut MySqlConnection,

@@ -19,9 +19,13 @@ const ALL_PRIVILEGES: &[TablePrivileges] = &[
     crate::credentials::PRIVILEGES,
     crate::enrollment::PRIVILEGES,
     crate::identity_providers::PRIVILEGES,
+    crate::pinning::PRIVILEGES,
+    crate::mibs::PRIVILEGES,
+    crate::plugins::PRIVILEGES,
     crate::secrets::PRIVILEGES,
     crate::sign_in::PRIVILEGES,
     crate::sso_requests::PRIVILEGES,
+    crate::traps::PRIVILEGES,
 ];
 
 const TABLE_PRIVILEGES: TablePrivileges = &[

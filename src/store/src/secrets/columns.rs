@@ -50,6 +50,8 @@ pub(crate) const ALL: &[&SecretColumn] = &[
     &UPLOADED_CONFIG,
     &PROVIDER_SECRET,
     &HELD_REPORT,
+    &TRAP_COMMUNITIES,
+    &TRAP_PASSWORDS,
 ];
 
 /// A module's ID is unknown until its row is inserted, but its position is known, and is never reused.
@@ -104,6 +106,20 @@ pub(crate) const PROVIDER_SECRET: SecretColumn = SecretColumn {
     table: "tidentity_provider",
     label: "CONCAT('secret of sign-in provider ', t.name)",
     ..CREDENTIAL_SECRET
+};
+
+pub(crate) const TRAP_COMMUNITIES: SecretColumn = SecretColumn {
+    kind: "Trap communities and passwords",
+    table: "ttrap_receiver",
+    label: "'communities of the trap receiver'",
+    max_bytes: MEDIUM_TEXT_BYTES,
+    ..CREDENTIAL_SECRET
+};
+
+pub(crate) const TRAP_PASSWORDS: SecretColumn = SecretColumn {
+    table: "ttrap_user",
+    label: "CONCAT('passwords of trap user ', t.name)",
+    ..TRAP_COMMUNITIES
 };
 
 pub(crate) const CHANNEL_TARGET: SecretColumn = SecretColumn {

@@ -1,0 +1,91 @@
+-- SNMP traps, their rules and filters, and the settings of the trap servers. Every statement is idempotent.
+
+CREATE TABLE IF NOT EXISTS ttrap (
+  id_trap BIGINT UNSIGNED NOT NULL AUTO_INCREMENT,
+  trap_key BINARY(16) NOT NULL,
+  received_ms BIGINT NOT NULL,
+  node VARCHAR(100) NOT NULL,
+  source VARCHAR(64) NOT NULL,
+  id_agent INT UNSIGNED NOT NULL,
+  version VARCHAR(2) NOT NULL,
+  is_inform TINYINT UNSIGNED NOT NULL,
+  oid VARCHAR(1500) CHARACTER SET ascii NOT NULL,
+  enterprise VARCHAR(1500) CHARACTER SET ascii NOT NULL,
+  type TINYINT UNSIGNED NOT NULL,
+  specific_type BIGINT NOT NULL,
+  uptime INT UNSIGNED NOT NULL,
+  variables MEDIUMTEXT NOT NULL,
+  pending TINYINT UNSIGNED NOT NULL,
+  id_alert_snmp INT UNSIGNED NOT NULL DEFAULT 0,
+  severity TINYINT UNSIGNED NOT NULL DEFAULT 0,
+  id_user VARCHAR(255) NOT NULL DEFAULT '',
+  ack_utimestamp BIGINT NOT NULL DEFAULT 0,
+  PRIMARY KEY (id_trap),
+  UNIQUE KEY trap_key (trap_key),
+  KEY received_ms (received_ms),
+  KEY source (source),
+  KEY id_agent (id_agent),
+  KEY pending (pending)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS talert_snmp (
+  id INT UNSIGNED NOT NULL AUTO_INCREMENT,
+  name VARCHAR(100) NOT NULL,
+  settings MEDIUMTEXT NOT NULL,
+  PRIMARY KEY (id),
+  UNIQUE KEY name (name)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS tsnmp_filter (
+  id INT UNSIGNED NOT NULL AUTO_INCREMENT,
+  name VARCHAR(100) NOT NULL,
+  settings MEDIUMTEXT NOT NULL,
+  PRIMARY KEY (id),
+  UNIQUE KEY name (name)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS ttrap_user (
+  id INT UNSIGNED NOT NULL AUTO_INCREMENT,
+  name VARCHAR(100) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  settings MEDIUMTEXT NOT NULL,
+  secret MEDIUMTEXT NOT NULL DEFAULT (''),
+  PRIMARY KEY (id),
+  UNIQUE KEY name (name)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS ttrap_receiver (
+  id INT UNSIGNED NOT NULL AUTO_INCREMENT,
+  name VARCHAR(100) NOT NULL,
+  settings MEDIUMTEXT NOT NULL,
+  secret MEDIUMTEXT NOT NULL DEFAULT (''),
+  PRIMARY KEY (id),
+  UNIQUE KEY name (name)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS ttrap_node (
+  node VARCHAR(100) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  utimestamp BIGINT NOT NULL,
+  statistics TEXT NOT NULL,
+  PRIMARY KEY (node)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS ttrap_alert (
+  id_agent INT UNSIGNED NOT NULL,
+  module VARCHAR(600) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,
+  is_open TINYINT UNSIGNED NOT NULL,
+  utimestamp BIGINT NOT NULL,
+  state TEXT NOT NULL,
+  PRIMARY KEY (id_agent, module)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS ttrap_update (
+  id BIGINT UNSIGNED NOT NULL AUTO_INCREMENT,
+  created_ms BIGINT NOT NULL,
+  id_agent INT UNSIGNED NOT NULL,
+  module VARCHAR(600) NOT NULL,
+  status TINYINT UNSIGNED NOT NULL,
+  text TEXT NOT NULL,
+  PRIMARY KEY (id)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+ALTER TABLE tagent ADD INDEX IF NOT EXISTS address (address);
