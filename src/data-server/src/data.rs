@@ -23,6 +23,7 @@ mod lane;
 mod late_samples;
 mod limits;
 mod lookups;
+mod metrics;
 mod open_batch;
 mod poison;
 mod rejections;
@@ -34,6 +35,7 @@ mod sources;
 mod spool_reader;
 mod storage_format;
 mod subscriptions;
+mod trap_alerts;
 mod writer;
 
 use crate::context::{ServerContext, SessionEnd};

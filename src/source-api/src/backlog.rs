@@ -205,8 +205,8 @@ mod tests {
         backlog.push(reading(7, 3));
         let slots = |readings: &[Reading]| -> Vec<i64> {
             let slot = |reading: &Reading| match reading {
-                Reading::Check(checked) => checked.slot,
-                Reading::Report(_) | Reading::Cluster(_) => 0,
+                Reading::Check(checked) | Reading::DetailedCheck(checked, _) => checked.slot,
+                Reading::Report(_) | Reading::Cluster(_) | Reading::TrapAlert(_) => 0,
             };
             readings.iter().map(slot).collect()
         };

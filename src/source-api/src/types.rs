@@ -1,5 +1,6 @@
 //! The messages exchanged between a source and the data server.
 
+use elpis_monitor::plugin::output::CheckDetails;
 use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement};
 use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,14 @@ pub enum ToDataServer<'a> {
     /// Declares the names of the check types that this source runs. It must precede [`Self::Subscribe`]. Unknown
     /// names are ignored. Added in version 2.
     CheckTypes(Vec<Cow<'a, str>>),
+    /// Like [`Self::Subscribe`], and also offers to run checks that are pinned to the source's node. The source must
+    /// then send [`Self::InProgress`] every second, which serves as its heartbeat. Added in version 2.
+    SubscribeWithPins {
+        /// The shards whose unpinned checks this source runs.
+        shards: Cow<'a, [u16]>,
+        /// The shards whose pinned checks this source offers to run.
+        pinned: Cow<'a, [u16]>,
+    },
 }
 
 /// A message from the data server to a source.
@@ -110,14 +119,20 @@ pub enum Reading {
     /// Self-monitoring data. A data server of an earlier version closes the connection when it receives this
     /// variant.
     Cluster(ClusterReport),
+    /// The result of a check, with a plugin's status and performance data. Added in version 2.
+    DetailedCheck(CheckResult, Box<CheckDetails>),
+    /// The result of a trap rule. Traps are stored only after an update has finished, so no data server of an earlier
+    /// version receives this variant.
+    TrapAlert(TrapAlertUpdate),
 }
 
 impl Reading {
     /// Returns the shard that the reading belongs to.
     pub fn shard(&self) -> u16 {
         match self {
-            Reading::Check(result) => result.shard,
+            Reading::Check(result) | Reading::DetailedCheck(result, _) => result.shard,
             Reading::Report(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),
+            Reading::TrapAlert(update) => elpis_monitor::Shard::of_agent(&update.agent).number(),
             Reading::Cluster(_) => elpis_monitor::Shard::of_agent(AGENT_NAME).number(),
         }
     }
@@ -163,6 +178,21 @@ pub struct ClusterReport {
     pub time: i64,
     /// One entry for each module that currently applies.
     pub measurements: Vec<Measurement>,
+}
+
+/// A new status and text for the module of a trap alert, which is created if necessary.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TrapAlertUpdate {
+    /// Identifies the update in the whole cluster, for deduplication.
+    pub key: (u64, i64),
+    /// The agent's name.
+    pub agent: String,
+    /// The module's name.
+    pub module: String,
+    /// The module's new status.
+    pub status: elpis_monitor::Status,
+    /// The module's new value.
+    pub text: String,
 }
 
 /// A value for a module that is identified by name.

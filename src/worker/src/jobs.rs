@@ -10,6 +10,7 @@ mod history;
 mod purge;
 mod self_monitoring;
 mod sync;
+mod traps;
 
 pub use sync::is_complete_report;
 
@@ -28,6 +29,7 @@ pub fn all(runner: Option<Runner>) -> Vec<Arc<dyn Job>> {
         Arc::new(heartbeat::Heartbeat),
         Arc::new(history::History),
         Arc::new(purge::Purge),
+        Arc::new(traps::Traps),
     ];
     jobs.push(Arc::new(self_monitoring::SelfMonitoring::new(&jobs, runner)));
     // Each remote has its own self-monitoring module, which becomes unknown if this job fails.

@@ -1,7 +1,8 @@
-//! Reads every manifest and fails if a crate has a dependency that it is not allowed to have.
+//! Enforces the structure that `docs/ARCHITECTURE.md` describes: dependencies between crates, and check types.
 
 use crate::support::root;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 /// Each crate, and the workspace crates that it may depend on.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -10,6 +11,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-access", &[]),
     ("elpis-identity", &["elpis-tls"]),
     ("elpis-age", &[]),
+    ("elpis-mib", &[]),
     ("elpis-secrets", &["elpis-age"]),
     ("elpis-monitor", &["elpis-regex"]),
     ("elpis-api", &["elpis-monitor"]),
@@ -29,10 +31,14 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-source-api", &["elpis-monitor"]),
     ("elpis-sources", &["elpis-node-api", "elpis-monitor", "elpis-source-api", "elpis-probe"]),
     ("elpis-command-runner", &[]),
+    ("elpis-trap-server", &["elpis-monitor"]),
+    ("elpis-plugin-server", &["elpis-monitor"]),
     ("elpis-notify", &["elpis-monitor", "elpis-tls", "elpis-command-runner"]),
     (
         "elpis-worker",
         &[
+            "elpis-mib",
+            "elpis-trap-server",
             "elpis-log-forwarder",
             "elpis-node-api",
             "elpis-monitor",
@@ -60,6 +66,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-console",
         &[
+            "elpis-mib",
             "elpis-log-forwarder",
             "elpis-access",
             "elpis-identity",
@@ -81,6 +88,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis",
         &[
+            "elpis-mib",
             "elpis-api",
             "elpis-node-api",
             "elpis-monitor",
@@ -91,6 +99,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "elpis-agentxml",
             "elpis-tentacle",
             "elpis-tentacle-cli",
+            "elpis-trap-server",
+            "elpis-plugin-server",
             "elpis-store",
             "elpis-probe",
             "elpis-source-api",
@@ -120,7 +130,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("rtnetlink", &["elpis-vip"]),
     ("redb", &["elpis-cluster", "elpis-sim"]),
     ("sqlx", &["elpis-store", "elpis-database"]),
-    ("async-snmp", &["elpis-probe", "elpis-notify"]),
+    ("async-snmp", &["elpis-probe", "elpis-trap-server", "elpis-notify"]),
     ("quick-xml", &["elpis-agentxml", "elpis-agent-collector"]),
     ("axum", &["elpis-console"]),
     ("lettre", &["elpis-notify"]),
@@ -158,4 +168,33 @@ fn crates_use_only_allowed_dependencies() {
             }
         }
     }
+}
+
+fn rust_files(path: &Path) -> Vec<PathBuf> {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flat_map(|entry| rust_files(&entry.unwrap().path())).collect(),
+        Err(_) if path.extension().is_some_and(|extension| extension == "rs") => vec![path.to_owned()],
+        Err(_) => Vec::new(),
+    }
+}
+
+/// DNS checks stand for any further type: they work everywhere, although only two registries refer to them.
+#[test]
+fn a_check_type_needs_only_its_settings_its_probe_and_their_registration() {
+    let source = root().join("src");
+    let mut users = Vec::new();
+    for path in rust_files(&source) {
+        let name = path.strip_prefix(&source).unwrap().to_str().unwrap().to_owned();
+        let text = std::fs::read_to_string(&path).unwrap();
+        let code = text.split("#[cfg(test)]").next().unwrap();
+        let is_own = name.starts_with("monitor/src/check/dns") || name.starts_with("probe/src/dns");
+        if !is_own
+            && !name.contains("/tests")
+            && ["dns::", "remote_dns"].iter().any(|word| code.contains(word))
+        {
+            users.push((name, code.matches("dns::").count()));
+        }
+    }
+    users.sort();
+    assert_eq!(users, [("monitor/src/check.rs".to_owned(), 1), ("probe/src/lib.rs".to_owned(), 1)]);
 }

@@ -10,7 +10,7 @@ use elpis_agentxml::{AgentReport, Limits, PackedReport, ReportItem, ReportModule
 use elpis_monitor::Shard;
 use elpis_monitor::self_monitoring::Measurement;
 use elpis_regex::Budget;
-use elpis_source_api::{ClusterReport, Report};
+use elpis_source_api::{ClusterReport, Report, TrapAlertUpdate};
 use elpis_store::admission::HeldReport;
 use elpis_tentacle::spool::{Entry, Header};
 use std::sync::Arc;
@@ -42,6 +42,8 @@ pub(super) struct IncomingReport {
     pub(super) permit: Option<Permit>,
     /// Present only in a genuine report of the built-in agent.
     pub(super) measurements: Option<Vec<Measurement>>,
+    /// Present only if this is an update from a trap rule. The content then names only the agent.
+    pub(super) trap_alert: Option<Box<TrapAlertUpdate>>,
 }
 
 /// The origin of a report, which determines how it is acknowledged.
@@ -131,6 +133,7 @@ impl IncomingReport {
             budget: Budget::default(),
             permit: None,
             measurements: None,
+            trap_alert: None,
         }
     }
 
@@ -156,6 +159,7 @@ impl IncomingReport {
             budget: Budget::default(),
             permit: None,
             measurements: None,
+            trap_alert: None,
         }
     }
 
@@ -177,6 +181,7 @@ impl IncomingReport {
             budget: Budget::default(),
             permit: None,
             measurements: None,
+            trap_alert: None,
         }
     }
 
@@ -189,6 +194,22 @@ impl IncomingReport {
     ) -> IncomingReport {
         match input {
             SourceReport::Agent(report) => IncomingReport::from_named_values(receipt, run, report, now_ms),
+            SourceReport::TrapAlert(update) => {
+                let header = Report {
+                    agent: update.agent.clone(),
+                    time: now_ms.div_euclid(1000),
+                    ..Report::default()
+                };
+                // The key does not depend on the run, because another node may repeat the update.
+                let unique =
+                    sha256(&[b"\0trap alert", &update.key.0.to_be_bytes(), &update.key.1.to_be_bytes()]);
+                IncomingReport {
+                    key: ReportKeys { unique, content: None },
+                    bytes: update.module.len() + update.text.len(),
+                    trap_alert: Some(Box::new(update)),
+                    ..IncomingReport::from_named_values(receipt, run, header, now_ms)
+                }
+            }
             SourceReport::Cluster(ClusterReport { number, time, measurements }) => {
                 let mut parsed = IncomingReport::from_named_values(
                     receipt,
@@ -236,6 +257,7 @@ impl IncomingReport {
             budget: Budget::default(),
             permit: None,
             measurements: None,
+            trap_alert: None,
         }
     }
 

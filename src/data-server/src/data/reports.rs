@@ -120,7 +120,7 @@ fn leave_to_new_owner(origin: Origin) {
 }
 
 /// The result of processing a report.
-enum ReportOutcome {
+pub(super) enum ReportOutcome {
     /// The report was added to the open batch, as accepted or rejected.
     Done,
     /// The whole report was added to the open batch with its key, as held or as beyond the limits on held reports.
@@ -362,6 +362,9 @@ impl Lane {
                 return Ok(ReportOutcome::Waiting);
             }
         };
+        if let Some(update) = parsed.trap_alert.clone() {
+            return Ok(self.process_trap_alert(parsed, &update, (&header, placement.group)));
+        }
         if let Some(mut request) = self.create_request_for(&header, report, parsed.key.unique) {
             if request.existing_agent.is_none() {
                 (request.header.agent.group, parsed.group_notice) = (placement.group, placement.notice);
@@ -421,9 +424,12 @@ impl Lane {
         ReportOutcome::Done
     }
 
-    fn evaluate(&mut self, mut parsed: IncomingReport, mut resolved: ResolvedReport, time: i64) {
+    pub(super) fn evaluate(&mut self, mut parsed: IncomingReport, mut resolved: ResolvedReport, time: i64) {
         let over_limit = resolved.over_limit.take();
-        parsed.budget.run(|| self.evaluate_values(resolved, time, parsed.measurements.as_deref()));
+        let is_from_agent = parsed.trap_alert.is_none();
+        parsed
+            .budget
+            .run(|| self.evaluate_values(resolved, time, parsed.measurements.as_deref(), is_from_agent));
         self.complete(parsed, over_limit);
     }
 
@@ -588,14 +594,20 @@ impl Lane {
         }
     }
 
-    fn evaluate_values(&mut self, resolved: ResolvedReport, time: i64, measurements: Option<&[Measurement]>) {
+    fn evaluate_values(
+        &mut self,
+        resolved: ResolvedReport,
+        time: i64,
+        measurements: Option<&[Measurement]>,
+        is_from_agent: bool,
+    ) {
         let ResolvedReport { agent: id, mut values, update, attachments, .. } = resolved;
         let now_ms = self.server.link.cluster_now_ms();
         let now = now_ms.div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let Some(agent) = self.cache.get_mut(id) else { return };
         let batch = &mut self.open_batch.builder;
-        if let Some(event) = agent.record_report(&ctx) {
+        if is_from_agent && let Some(event) = agent.record_report(&ctx) {
             batch.add_event(event);
         }
         let observations = measurements.map(|all| built_in::observations(agent, all, time, &mut values));
@@ -607,7 +619,8 @@ impl Lane {
         }
         for (module, reading) in values {
             let Some(index) = agent.module_index(module) else { continue };
-            if agent.safe_mode_trigger().is_some_and(|safe| safe != module) {
+            // A trap rule does not repeat its updates, so safe mode must not drop them.
+            if is_from_agent && agent.safe_mode_trigger().is_some_and(|safe| safe != module) {
                 continue;
             }
             let Some(cached) = agent.modules.get(index) else { continue };

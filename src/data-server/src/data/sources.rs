@@ -4,6 +4,7 @@
 use super::LANES;
 use crate::session::run_in_session;
 use elpis_monitor::check::CHECK_TYPES;
+use elpis_monitor::plugin::output::CheckDetails;
 use elpis_source_api::{
     CheckResult, ClusterReport, FrameReader, Reading, Report, ToDataServer, ToSource, VERSION, WireError,
     encode_frame, v1,
@@ -20,8 +21,8 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of concurrent source connections.
-const MAX_SOURCES: usize = 64;
+/// Maximum number of concurrent source connections. The network server of each of up to 64 nodes has one.
+const MAX_SOURCES: usize = 256;
 /// Maximum time for a source to send its hello message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Capacity of the outgoing queue per source. A source that stops reading is disconnected and must reconnect.
@@ -33,8 +34,8 @@ pub(super) enum SourceMessage {
     Connected(u64, SourceSender),
     /// The names of the check types that the source runs.
     CheckTypes(u64, Vec<&'static str>),
-    /// The complete set of shards whose checks the source runs.
-    Subscribe(u64, Vec<u16>),
+    /// The complete sets of shards whose unpinned checks the source runs, and whose pinned checks it offers to run.
+    Subscribe(u64, Vec<u16>, Vec<u16>),
     Readings(Delivery),
     /// The source's long-running checks.
     Running(u64, Vec<elpis_monitor::ModuleId>),
@@ -48,14 +49,18 @@ pub(super) enum SourceMessage {
 pub(super) struct Delivery {
     pub(super) receipt: Receipt,
     pub(super) run: [u8; 16],
-    pub(super) checks: Vec<CheckResult>,
+    pub(super) checks: Vec<DeliveredCheck>,
     pub(super) reports: Vec<SourceReport>,
 }
+
+/// A check's result, with its details if a Nagios plugin reported any.
+pub(super) type DeliveredCheck = (CheckResult, Option<Box<CheckDetails>>);
 
 #[derive(Debug)]
 pub(super) enum SourceReport {
     Agent(Report),
     Cluster(ClusterReport),
+    TrapAlert(elpis_source_api::TrapAlertUpdate),
 }
 
 /// The sending half of a source's connection.
@@ -66,7 +71,7 @@ pub(super) struct SourceSender {
     closed: CancellationToken,
     pub(super) source: Arc<str>,
     /// Name of the node on which the source runs.
-    node: Arc<str>,
+    pub(super) node: Arc<str>,
     /// The protocol version of the connection.
     pub(super) version: u16,
 }
@@ -87,7 +92,11 @@ impl SourceSender {
             Err(error) => error.to_string(),
             Ok(_) => return,
         };
-        tracing::warn!(source = %self.source, %why, "closing a source connection");
+        self.close(&why);
+    }
+
+    pub(super) fn close(&self, why: &str) {
+        tracing::warn!(source = %self.source, node = %self.node, why, "closing a source connection");
         self.closed.cancel();
     }
 }
@@ -259,9 +268,12 @@ fn split_by_lane(
             let declared: Vec<_> = known.filter(|known| names.iter().any(|name| name == known)).collect();
             std::array::from_fn(|_| Some(SourceMessage::CheckTypes(id, declared.clone())))
         }
-        ToDataServer::Subscribe(shards) => {
-            std::array::from_fn(|number| Some(SourceMessage::Subscribe(id, for_lane(&shards, number))))
-        }
+        ToDataServer::Subscribe(shards) => std::array::from_fn(|number| {
+            Some(SourceMessage::Subscribe(id, for_lane(&shards, number), Vec::new()))
+        }),
+        ToDataServer::SubscribeWithPins { shards, pinned } => std::array::from_fn(|number| {
+            Some(SourceMessage::Subscribe(id, for_lane(&shards, number), for_lane(&pinned, number)))
+        }),
         ToDataServer::Finished(shards) => {
             std::array::from_fn(|number| Some(SourceMessage::Drained(id, for_lane(&shards, number))))
         }
@@ -270,12 +282,14 @@ fn split_by_lane(
             Some(SourceMessage::Running(id, for_lane.map(|(_, module)| *module).collect()))
         }),
         ToDataServer::Readings { number, readings } => {
-            let mut parts: [(Vec<CheckResult>, Vec<SourceReport>); LANES as usize] = Default::default();
+            let mut parts: [(Vec<DeliveredCheck>, Vec<SourceReport>); LANES as usize] = Default::default();
             for reading in readings.into_owned() {
                 let (checks, reports) = &mut parts[lane(reading.shard())];
                 match reading {
-                    Reading::Check(checked) => checks.push(checked),
+                    Reading::Check(checked) => checks.push((checked, None)),
+                    Reading::DetailedCheck(checked, details) => checks.push((checked, Some(details))),
                     Reading::Report(report) => reports.push(SourceReport::Agent(report)),
+                    Reading::TrapAlert(update) => reports.push(SourceReport::TrapAlert(update)),
                     Reading::Cluster(report) => reports.push(SourceReport::Cluster(report)),
                 }
             }

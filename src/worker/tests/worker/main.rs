@@ -7,10 +7,14 @@ mod fake;
 #[allow(dead_code)] // the system tests use more of this module
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
 mod recorder;
+#[path = "../../../../tests/tests/system/support/snmptrap.rs"]
+mod snmptrap;
 
 mod audit;
 mod delivery;
 mod secrets;
+mod trap_rules;
+mod trap_intake;
 
 use elpis_command_runner::{RunPolicy, Runner, serve};
 use elpis_monitor::alert::AlertPayload;
