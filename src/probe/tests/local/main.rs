@@ -5,6 +5,8 @@ mod certificate;
 mod dns;
 mod http;
 mod snmp;
+mod snmp_agent;
+mod snmpd;
 
 use elpis_monitor::{Check, ModuleType};
 use elpis_probe::{Limits, Outcome, Prober};

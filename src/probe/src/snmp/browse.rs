@@ -1,0 +1,83 @@
+//! Reads several tables of a device, so that a user can choose what to monitor.
+
+use super::query::parse_oid;
+use super::walk::{SnmpColumn, WalkError, walk};
+use super::{Connection, Job};
+use crate::credentials::{self, Secrets};
+use crate::{Failure, ProbeJob, ProbeRequest, Prober};
+use elpis_monitor::parse_number;
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Number of concurrent walks of one device.
+const CONCURRENT_WALKS: usize = 3;
+
+/// The result of walking a device.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SnmpWalk {
+    /// The objects below each OID that was read completely.
+    pub columns: BTreeMap<String, SnmpColumn>,
+    /// Why the other OIDs are missing.
+    pub errors: Vec<String>,
+}
+
+impl Prober {
+    /// Reads the objects below each of `roots` with the address and credentials of an SNMP check, within `time_limit`.
+    ///
+    /// # Errors
+    /// If the first root cannot be read. The others are then not requested.
+    pub async fn walk_snmp(
+        &self,
+        request: ProbeRequest<'_>,
+        roots: &[String],
+        time_limit: Duration,
+    ) -> Result<SnmpWalk, String> {
+        if let Some(reason) = credentials::refusal(request.check) {
+            return Err(reason.to_owned());
+        }
+        let (deadline, probe_job) = (Instant::now() + time_limit, ProbeJob::new(self, request));
+        let text = |failure: Failure| failure.to_string();
+        let (addresses, _permit) = probe_job.resolve_for(CONCURRENT_WALKS).await.map_err(text)?;
+        let job = Job {
+            checks: &[request.check],
+            addresses: &addresses,
+            timeout: probe_job.timeout(self.limits.snmp_timeout),
+            attempts: probe_job.attempts(self.limits.snmp_checks),
+        };
+        let connection = Connection::new(&self.snmp, &job, request.check, &self.guard).map_err(text)?;
+        let secrets = Secrets::of(request.check);
+        let mut result = SnmpWalk::default();
+        let Some((first, others)) = roots.split_first() else { return Ok(result) };
+        let column = read_column(&connection, first, &secrets, deadline).await?;
+        result.columns.insert(first.clone(), column);
+        let walks: Vec<_> =
+            others.iter().map(|root| read_column(&connection, root, &secrets, deadline)).collect();
+        let columns: Vec<_> = stream::iter(walks).buffered(CONCURRENT_WALKS).collect().await;
+        for (root, column) in others.iter().zip(columns) {
+            match column {
+                Ok(column) => drop(result.columns.insert(root.clone(), column)),
+                Err(why) => result.errors.push(why),
+            }
+        }
+        Ok(result)
+    }
+}
+
+async fn read_column(
+    connection: &Connection<'_>,
+    root: &str,
+    secrets: &Secrets,
+    deadline: Instant,
+) -> Result<SnmpColumn, String> {
+    let root = parse_oid(root).map_err(|failure| failure.to_string())?;
+    let mut column = walk(connection, &root, deadline).await.map_err(|error| match error {
+        WalkError::NoResponse(why) => format!("{why}; check the address, the SNMP version and the community"),
+        WalkError::Failed(failure) => failure.to_string(),
+    })?;
+    for value in column.values_mut().filter(|value| parse_number(value).is_none()) {
+        *value = secrets.redact_text(std::mem::take(value));
+    }
+    Ok(column)
+}
