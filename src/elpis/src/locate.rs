@@ -77,7 +77,7 @@ fn is_permission_denied(path: &Path) -> bool {
 fn long_timeout(path: &str) -> Option<Duration> {
     match path {
         "/api/v1/config" | "/api/v1/audit/accept" => Some(APPLY_CONFIG_TIMEOUT),
-        "/api/v1/checks/test" => Some(TEST_CHECK_TIMEOUT),
+        "/api/v1/checks/test" | "/api/v1/snmp/browse" | "/api/v1/snmp/checks" => Some(TEST_CHECK_TIMEOUT),
         _ => None,
     }
 }

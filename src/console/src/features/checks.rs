@@ -5,7 +5,7 @@ pub(crate) mod api;
 pub(crate) mod default_names;
 pub(crate) mod page;
 pub(crate) mod service;
-mod test_run;
+pub(crate) mod test_run;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};

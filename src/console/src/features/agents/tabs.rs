@@ -18,7 +18,7 @@ pub(crate) fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
             h1 { (row.agent.alias) } (emphasized_badge(row.severity.as_str(), state_label(row.severity.as_str())))
             @if row.counts.fired > 0 { (badge("alert_fired")) }
             @if row.agent.disabled { span.sub { "disabled" } }
-            @if view.may_in(&checks::ADD, row.agent.group) { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
+            @if view.may_in(&checks::ADD, row.agent.group) { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } a.button href={"/snmp/browse?agent=id:" (row.agent.id)} { "Browse device" } } }
         }
         nav.tabs.wrapping aria-label="Agent pages" {
             a href=(agent_url) aria-current=[current("modules")] { "Modules" }
