@@ -19,6 +19,7 @@ mod job;
 pub mod jobs;
 mod runner;
 mod schedule;
+mod trap_intake;
 
 pub use job::{Job, JobResult, NodeContext, Requirements, RunContext};
 pub use schedule::Schedule;
@@ -58,9 +59,11 @@ pub async fn run(
     progress.set_stall_timeout(STALL_TIMEOUT);
     let health = Arc::new(WorkerHealth::new(progress.clone()));
     // Each job needs one extra connection to record its runs.
-    let connections = jobs.iter().map(|job| job.requirements().connections + 1).sum();
+    let job_connections: u32 = jobs.iter().map(|job| job.requirements().connections + 1).sum();
+    let connections = job_connections + trap_intake::DATABASE_CONNECTIONS;
     let database = Database::follow(link.clone(), health.clone(), connections);
     let mut node_tasks = JoinSet::new();
+    node_tasks.spawn(trap_intake::run(link.clone(), database.store()));
     for job in &jobs {
         let (job, context) = (job.clone(), NodeContext { link: link.clone(), store: database.store() });
         node_tasks.spawn(async move { job.on_every_node(context).await });

@@ -12,6 +12,7 @@ pub(crate) mod free_port;
 #[path = "../../../src/database/src/backup/minio.rs"]
 pub(crate) mod minio;
 pub(crate) mod recorder;
+pub(crate) mod snmptrap;
 #[path = "../../../src/database/src/backup/sshd.rs"]
 pub(crate) mod sshd;
 #[path = "../../../src/console/tests/console/support/trust.rs"]

@@ -32,7 +32,9 @@ mod scoped_pages;
 #[path = "../../tests/data_server/fake_snmp_agent.rs"]
 mod snmp;
 mod tentacle;
+mod traps;
 mod versus_zabbix;
+mod web;
 mod zabbix;
 
 use anyhow::{Context, Result, ensure};
@@ -65,6 +67,10 @@ enum Part {
     Past,
     /// Rate of stored TCP, ICMP and SNMP results
     Network,
+    /// Rate of stored web checks beside the Prometheus blackbox exporter, and their delay while some hang
+    Web,
+    /// Lost traps at 5,000 a second, with and without a flooding device
+    Traps,
     /// Overhead of the run history
     Ledger,
     /// Memory usage of the Tentacle, data and network servers with 100,000 modules
@@ -190,6 +196,12 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
     }
     if selected(Part::Network) {
         network::run(program, options.seconds, report).await?;
+    }
+    if selected(Part::Web) {
+        web::run(program, options.seconds, report).await?;
+    }
+    if selected(Part::Traps) {
+        traps::run(program, report).await?;
     }
     if selected(Part::Ledger) {
         network::run_history_overhead(program, options.seconds, report).await?;

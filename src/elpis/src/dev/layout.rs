@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
@@ -44,6 +44,9 @@ pub(crate) struct NodePorts {
     /// Port of the database proxy, or 0 in a directory created by an older version.
     #[serde(default)]
     pub(crate) gate: u16,
+    /// UDP port of the trap server, or 0 in a directory created by an older version.
+    #[serde(default)]
+    pub(crate) trap: u16,
 }
 
 /// Returns the address `127.0.0.1:port`.
@@ -219,6 +222,9 @@ impl Layout {
         for node in ports.nodes.iter_mut().filter(|node| node.gate == 0) {
             node.gate = allocator.allocate()?;
         }
+        for node in ports.nodes.iter_mut().filter(|node| node.trap == 0) {
+            node.trap = allocator.allocate()?;
+        }
         if ports.sink == 0 {
             ports.sink = allocator.allocate()?;
         }
@@ -230,6 +236,7 @@ impl Layout {
                 tentacle: allocator.allocate()?,
                 console: allocator.allocate()?,
                 gate: allocator.allocate()?,
+                trap: allocator.allocate()?,
             });
         }
         for node in &ports.nodes {
@@ -281,7 +288,7 @@ impl PortAllocator {
         let taken = ports
             .nodes
             .iter()
-            .flat_map(|n| [n.cluster, n.spool, n.tentacle, n.console, n.gate])
+            .flat_map(|n| [n.cluster, n.spool, n.tentacle, n.console, n.gate, n.trap])
             .chain([ports.sink])
             .collect();
         // Start at a different port in each process, so that two clusters created at the same time do not
@@ -294,12 +301,14 @@ impl PortAllocator {
         for _ in PORT_RANGE {
             let port = self.next;
             self.next = if port + 1 == PORT_RANGE.end { PORT_RANGE.start } else { port + 1 };
-            if !self.taken.contains(&port) && TcpListener::bind(localhost(port)).is_ok() {
+            let is_free =
+                || TcpListener::bind(localhost(port)).is_ok() && UdpSocket::bind(localhost(port)).is_ok();
+            if !self.taken.contains(&port) && is_free() {
                 self.taken.insert(port);
                 return Ok(port);
             }
         }
-        bail!("no free TCP port between {} and {} on 127.0.0.1", PORT_RANGE.start, PORT_RANGE.end)
+        bail!("no free port between {} and {} on 127.0.0.1", PORT_RANGE.start, PORT_RANGE.end)
     }
 }
 
@@ -317,6 +326,21 @@ mod tests {
         assert_eq!(four.nodes[..3], three.nodes[..]);
         assert_eq!(four.nodes[3].name, "n4");
         assert_eq!(layout.database_password().unwrap(), layout.database_password().unwrap());
+    }
+
+    #[test]
+    fn adds_trap_ports_to_an_older_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = r#"{"name": "n1", "cluster": 1, "spool": 2, "tentacle": 3, "console": 4, "gate": 5}"#;
+        fs::write(
+            dir.path().join("ports.json"),
+            format!(r#"{{"version": 1, "sink": 6, "nodes": [{node}]}}"#),
+        )
+        .unwrap();
+        let layout = Layout::open(dir.path()).unwrap();
+        layout.allocate_ports(0).unwrap();
+        let node = layout.ports().unwrap().nodes.remove(0);
+        assert!(node.gate == 5 && PORT_RANGE.contains(&node.trap), "{node:?}");
     }
 
     #[test]

@@ -77,6 +77,9 @@ pub(crate) fn print_env(layout: &Layout) -> Result<()> {
         let mut line = |name: &str, value: String| lines.push((format!("ELPIS_{name}_{number}"), value));
         line("CONSOLE", localhost(node.console).to_string());
         line("TENTACLE", localhost(node.tentacle).to_string());
+        if node.trap != 0 {
+            line("TRAP", localhost(node.trap).to_string());
+        }
         line("CLUSTER", localhost(node.cluster).to_string());
         line("DATA", layout.node_dir(&node.name).display().to_string());
         for (file, dir) in control::pid_files(layout, &node.name)? {

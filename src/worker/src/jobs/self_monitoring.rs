@@ -18,6 +18,7 @@ mod status;
 mod sync_remotes;
 #[cfg(test)]
 mod tests;
+mod trap_servers;
 
 use crate::{Job, JobResult, NodeContext, Requirements, RunContext, Schedule};
 use elpis_command_runner::Runner;
@@ -114,6 +115,7 @@ impl SelfMonitoring {
         sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
         audit::measure(&mut report, run.store.audit_job_state().await?.as_ref());
         identity_providers::measure(&mut report, &run.store.provider_states().await?);
+        trap_servers::measure(&mut report, &status, run.link.welcome().node, &run.store.trap_nodes().await?);
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;
 

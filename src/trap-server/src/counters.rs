@@ -1,0 +1,95 @@
+//! The server's statistics, and what it has yet to report. Performs no I/O.
+
+use crate::protocol::Report;
+use crate::rejection::Rejection;
+use elpis_monitor::trap::{ReceiverStatistics, StormNotice};
+use std::net::IpAddr;
+
+/// Maximum number of storms that wait to be reported. Further ones are only counted in the statistics.
+const MAX_PENDING_STORMS: usize = 100;
+/// Minimum interval between two events about lost traps, and between two log entries about rejections.
+const NOTICE_INTERVAL_MS: i64 = 60_000;
+
+pub(crate) struct Counters {
+    pub(crate) statistics: ReceiverStatistics,
+    storms: Vec<StormNotice>,
+    /// The value of `statistics.lost` in the last event, and the time of that event.
+    reported_loss: (u64, i64),
+    last_logged_rejection_ms: i64,
+}
+
+impl Counters {
+    pub(crate) fn new(started_ms: i64) -> Counters {
+        Counters {
+            statistics: ReceiverStatistics { started_ms, ..ReceiverStatistics::default() },
+            storms: Vec::new(),
+            reported_loss: (0, 0),
+            last_logged_rejection_ms: 0,
+        }
+    }
+
+    /// Counts a rejected datagram, and returns whether to log it.
+    pub(crate) fn reject(&mut self, source: IpAddr, reason: Rejection, now_ms: i64) -> bool {
+        let statistics = &mut self.statistics;
+        match reason {
+            Rejection::Malformed | Rejection::NotNotification => statistics.malformed += 1,
+            _ => statistics.rejected += 1,
+        }
+        *statistics.rejections.entry(reason.name().to_owned()).or_default() += 1;
+        statistics.last_rejection = format!("{source}: {}", reason.name());
+        let is_due = now_ms - self.last_logged_rejection_ms >= NOTICE_INTERVAL_MS;
+        if is_due {
+            self.last_logged_rejection_ms = now_ms;
+        }
+        is_due
+    }
+
+    pub(crate) fn add_storms(&mut self, storms: Vec<StormNotice>) {
+        self.storms.extend(storms.into_iter().take(MAX_PENDING_STORMS - self.storms.len()));
+    }
+
+    pub(crate) fn report(&self, now_ms: i64) -> Report {
+        let (reported, reported_ms) = self.reported_loss;
+        let is_due = now_ms - reported_ms >= NOTICE_INTERVAL_MS;
+        Report {
+            statistics: self.statistics.clone(),
+            storms: self.storms.clone(),
+            newly_lost: if is_due { self.statistics.lost - reported } else { 0 },
+        }
+    }
+
+    /// Records that the worker has stored the latest report.
+    pub(crate) fn confirm(&mut self, report: &Report, now_ms: i64) {
+        self.storms.drain(..report.storms.len());
+        if report.newly_lost > 0 {
+            self.reported_loss = (report.statistics.lost, now_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START_MS: i64 = 1_800_000_000_000;
+
+    #[test]
+    fn every_loss_is_reported_once_and_at_most_every_minute() {
+        let mut counters = Counters::new(START_MS);
+        counters.statistics.lost = 5;
+        assert_eq!(counters.report(START_MS).newly_lost, 5);
+        let repeated = counters.report(START_MS);
+        counters.statistics.lost = 7;
+        counters.confirm(&repeated, START_MS);
+        assert_eq!((repeated.newly_lost, counters.report(START_MS + 59_999).newly_lost), (5, 0));
+        assert_eq!(counters.report(START_MS + 60_000).newly_lost, 2);
+    }
+
+    #[test]
+    fn rejections_are_logged_at_most_every_minute() {
+        let mut counters = Counters::new(START_MS);
+        let logged = [0, 1, 59_999, 60_000]
+            .map(|ms| counters.reject([10, 0, 0, 1].into(), Rejection::Community, START_MS + ms));
+        assert_eq!((logged, counters.statistics.rejected), ([true, false, false, true], 4));
+    }
+}

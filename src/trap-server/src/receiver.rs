@@ -1,0 +1,159 @@
+//! The thread that reads datagrams and queues the accepted traps. It never waits for the worker or the disk.
+
+use crate::Config;
+use crate::decoder::{Decoder, Notification};
+use crate::queue::FairQueue;
+use crate::socket::{Datagram, MAX_DATAGRAM_BYTES, TrapSocket};
+use crate::state::{Acknowledgement, PendingTrap, SharedState};
+use crate::storm::StormGuard;
+use crate::usm::Refusal;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
+/// Estimated memory of a queued trap and of each of its variables, without their texts.
+const TRAP_OVERHEAD_BYTES: usize = 400;
+const VARIABLE_OVERHEAD_BYTES: usize = 100;
+/// Size of the waiting datagrams that are processed between two reads of the socket.
+const CATCH_UP_BYTES: usize = 256 << 10;
+
+pub(crate) struct Receiver {
+    listen: SocketAddr,
+    socket: Option<Arc<TrapSocket>>,
+    state: Arc<SharedState>,
+    decoder: Decoder,
+    storms: StormGuard,
+    has_settings: bool,
+    /// Datagrams that arrived before the first settings, with their receive times. They stay in memory, because they
+    /// contain communities.
+    unchecked: FairQueue<(Datagram, i64)>,
+    kernel_drops: u32,
+}
+
+impl Receiver {
+    /// Creates the receiver and tries to bind its socket, so that the first report shows whether that works.
+    pub(crate) fn new(config: &Config, state: Arc<SharedState>) -> io::Result<Receiver> {
+        let mut receiver = Receiver {
+            listen: config.listen,
+            socket: None,
+            state,
+            decoder: Decoder::new().map_err(io::Error::other)?,
+            storms: StormGuard::default(),
+            has_settings: false,
+            unchecked: FairQueue::new(config.queue_bytes / 2),
+            kernel_drops: 0,
+        };
+        receiver.bind();
+        Ok(receiver)
+    }
+
+    pub(crate) fn run(mut self, stop: &CancellationToken) -> io::Result<()> {
+        let (mut buffer, mut last_sweep) = (vec![0; MAX_DATAGRAM_BYTES], Instant::now());
+        while !stop.is_cancelled() {
+            let Some(socket) = self.socket.clone() else {
+                std::thread::sleep(BIND_RETRY_INTERVAL);
+                self.bind();
+                continue;
+            };
+            let datagram = socket.receive(&mut buffer)?;
+            self.apply_settings();
+            if let Some(datagram) = datagram {
+                self.accept(&socket, datagram);
+            }
+            if self.has_settings {
+                for (datagram, received_ms) in self.unchecked.pop_batch(CATCH_UP_BYTES) {
+                    self.process(&socket, &datagram, received_ms);
+                }
+            }
+            if last_sweep.elapsed() >= SWEEP_INTERVAL {
+                last_sweep = Instant::now();
+                let storms = self.storms.sweep(self.state.now_ms());
+                self.state.counters().add_storms(storms);
+            }
+        }
+        if !self.unchecked.is_empty() {
+            let count = self.unchecked.pop_batch(usize::MAX).len();
+            tracing::warn!(count, "discarding datagrams that arrived before the worker sent the settings");
+        }
+        Ok(())
+    }
+
+    fn bind(&mut self) {
+        let error = match TrapSocket::bind(self.listen) {
+            Ok(socket) => {
+                tracing::info!(address = %self.listen, "listening for traps");
+                self.socket = Some(Arc::new(socket));
+                String::new()
+            }
+            Err(error) => format!(
+                "cannot listen on UDP address {}: {error}; stop any other trap receiver, such as snmptrapd",
+                self.listen
+            ),
+        };
+        let previous = std::mem::replace(&mut self.state.counters().statistics.error, error.clone());
+        if !error.is_empty() && error != previous {
+            tracing::error!("{error}");
+        }
+    }
+
+    fn apply_settings(&mut self) {
+        let Some(policy) = self.state.new_policy().take() else { return };
+        self.storms.configure(policy.settings.storm_limit, policy.settings.storm_window_s);
+        self.decoder.configure(policy);
+        self.has_settings = true;
+    }
+
+    fn accept(&mut self, socket: &Arc<TrapSocket>, datagram: Datagram) {
+        let mut lost = u64::from(datagram.kernel_drops.wrapping_sub(self.kernel_drops));
+        self.kernel_drops = datagram.kernel_drops;
+        let now_ms = self.state.now_ms();
+        if self.has_settings && self.unchecked.is_empty() {
+            self.process(socket, &datagram, now_ms);
+        } else {
+            let (source, bytes) = (datagram.route.source(), datagram.data.len() + TRAP_OVERHEAD_BYTES);
+            lost += self.unchecked.push(source, (datagram, now_ms), bytes);
+        }
+        if lost > 0 {
+            self.state.counters().statistics.lost += lost;
+        }
+    }
+
+    fn process(&mut self, socket: &Arc<TrapSocket>, datagram: &Datagram, received_ms: i64) {
+        let (route, source) = (datagram.route, datagram.route.source());
+        let Notification { trap, response } = match self.decoder.decode(&datagram.data, source, received_ms) {
+            Ok(notification) => notification,
+            Err(Refusal { reason, report }) => {
+                if let Some(report) = report {
+                    socket.reply(&route, &report);
+                }
+                if let Some(reason) = reason {
+                    let should_log = self.state.counters().reject(source, reason, received_ms);
+                    if should_log {
+                        let reason = reason.name();
+                        tracing::warn!(%source, reason, "rejected a datagram; others are only counted for a minute");
+                    }
+                }
+                return;
+            }
+        };
+        // Only valid traps count, so that forged datagrams cannot silence a device.
+        if !self.storms.admit(source, received_ms) {
+            self.state.counters().statistics.storm_dropped += 1;
+            return;
+        }
+        let texts =
+            trap.variables.iter().map(|one| VARIABLE_OVERHEAD_BYTES + one.oid.len() + one.value.len());
+        let bytes = TRAP_OVERHEAD_BYTES + trap.oid.len() + texts.sum::<usize>();
+        let bytes = bytes + response.as_ref().map_or(0, |data| data.len());
+        let acknowledgement = response.map(|data| Acknowledgement { socket: socket.clone(), route, data });
+        let lost = self.state.queue().push(source, PendingTrap { trap, acknowledgement }, bytes);
+        self.state.arrival.notify_one();
+        let statistics = &mut self.state.counters().statistics;
+        statistics.received += 1;
+        statistics.lost += lost;
+    }
+}
