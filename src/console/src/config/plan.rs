@@ -36,12 +36,14 @@ pub(crate) struct Plan {
     pub(crate) dry_run: bool,
     /// The sections that have not been planned yet.
     pub(crate) remaining: Object,
-    /// The credentials, groups and agents. They are applied before the steps, in batches if there are many.
+    /// The credentials, plugins, groups and agents. They are applied before the steps, in batches if there are many.
     pub(crate) inventory: Config,
     /// The time zone that the file sets for the cluster.
     pub(crate) zone: Option<TimeZone>,
     /// The password policy that the file sets.
     pub(crate) password_policy: Option<elpis_access::PasswordPolicy>,
+    /// The OID names after the file is applied; `None` = it changes no MIB file.
+    pub(crate) mib_index: Option<Arc<elpis_mib::MibIndex>>,
     pub(crate) steps: Vec<ConfigStep>,
     /// Steps that refer to objects of later sections.
     pub(crate) late_steps: Vec<ConfigStep>,
@@ -70,6 +72,7 @@ impl Plan {
             inventory: Config::default(),
             zone: None,
             password_policy: None,
+            mib_index: None,
             steps: Vec::new(),
             late_steps: Vec::new(),
             follow_ups: Vec::new(),

@@ -99,12 +99,12 @@ impl<T> BulkEdit<T> {
     }
 
     /// Applies the submitted changes and redirects to the list, or renders the form with a preview or with errors.
-    pub(crate) async fn submit<C: Command>(
+    pub(crate) async fn submit<C: Command + Send>(
         &self,
         (view, app): (&View, &App),
         ids: &[u32],
         pairs: FormPairs,
-        command: impl FnOnce(&SettingValues) -> C,
+        command: impl FnOnce(&SettingValues) -> Result<C, ApiError>,
     ) -> Result<Response, ApiError> {
         self.check_selection(ids)?;
         let mut form = FormState::new(pairs.into_iter().collect());
@@ -115,12 +115,16 @@ impl<T> BulkEdit<T> {
         }
         let values = selected_values(&form);
         let is_dry_run = form.is_preview() || form.get(form::ACTION_FIELD) == "try";
-        let outcome = match (values.is_empty(), is_dry_run) {
-            (true, _) => Err(ApiError::bad_request("Select at least one setting to change.")),
-            (false, true) => {
-                view.caller.dry_run(app, &command(&values)).await.map(|applied| applied.affected)
+        let command = match values.is_empty() {
+            true => Err(ApiError::bad_request("Select at least one setting to change.")),
+            false => command(&values),
+        };
+        let outcome = match command {
+            Err(error) => Err(error),
+            Ok(command) if is_dry_run => {
+                view.caller.dry_run(app, &command).await.map(|applied| applied.affected)
             }
-            (false, false) => match view.caller.execute(app, &command(&values)).await {
+            Ok(command) => match view.caller.execute(app, &command).await {
                 Ok(result) => return Ok(flash::redirect_with_undo(view, self.list.0, &result)),
                 Err(error) => Err(error),
             },

@@ -129,6 +129,6 @@ pub(crate) async fn submit_bulk(
 ) -> Result<Response, ErrorPage> {
     let ids = selected_ids(&view.caller.store(&app)?, &pairs, view.now).await?;
     let command =
-        |values: &SettingValues| SetAgents(service::changes(ids.iter().copied().map(AgentId), values));
+        |values: &SettingValues| Ok(SetAgents(service::changes(ids.iter().copied().map(AgentId), values)));
     Ok(BULK_EDIT.submit((&view, &app), &ids, pairs, command).await?)
 }

@@ -5,6 +5,7 @@ use super::service::{add_one, parse_request};
 use super::{TEST, test_run};
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::features::mibs::names::OidResolver;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::{ACTION_FIELD, FormState, Picker, preview_region};
@@ -15,8 +16,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use elpis_api::checks::{AddCheckRequest, CheckTest, TestCheckRequest};
-use elpis_monitor::SettingValues;
 use elpis_monitor::check::{CHECK_TYPES, definition};
+use elpis_monitor::{Module, SettingValues};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -47,7 +48,7 @@ pub(crate) async fn show(
     form.set("agent", query.agent);
     form.set("interval", DEFAULT_INTERVAL_S);
     form.set("interval.unit", "s");
-    let destination = find_destination(&view, &app, &mut form).await?;
+    let destination = find_destination(&view, &app, &mut form, None).await?;
     if let Some(destination) = &destination {
         form.set("agent", destination.name.clone());
     }
@@ -60,14 +61,15 @@ pub(crate) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(input);
-    let destination = find_destination(&view, &app, &mut form).await?;
+    let parsed = parse_definition(&view, &app, &form).await?;
+    let destination = find_destination(&view, &app, &mut form, parsed.as_ref().ok()).await?;
     let respond = |status: StatusCode, form: &FormState, outcome: Markup| {
         Ok((status, render(&view, form, destination.as_ref(), &outcome)).into_response())
     };
     if form.is_preview() {
         return respond(StatusCode::OK, &form, html! {});
     }
-    let Some(request) = read_request(&mut form) else {
+    let Some(request) = read_request(&mut form, parsed.err()) else {
         return respond(StatusCode::BAD_REQUEST, &form, html! {});
     };
     if view.caller.performs(&TEST) {
@@ -114,10 +116,21 @@ fn definition_fields(form: &FormState) -> AddCheckRequest {
     }
 }
 
+/// Parses the fields that define the check. The inner error is a mistake in them.
+async fn parse_definition(
+    view: &View,
+    app: &App,
+    form: &FormState,
+) -> Result<Result<Module, String>, ApiError> {
+    let (mut request, mut oids) = (definition_fields(form), OidResolver::new(&view.caller.store(app)?));
+    let resolved = oids.resolve_definition(&mut request.check).await?;
+    Ok(resolved.and_then(|()| parse_request(&request, 0)))
+}
+
 /// Validates all fields. Returns `None` after recording the errors.
-fn read_request(form: &mut FormState) -> Option<AddCheckRequest> {
+fn read_request(form: &mut FormState, definition_error: Option<String>) -> Option<AddCheckRequest> {
     let (request, name) = (definition_fields(form), optional(form, "name"));
-    if let Err(why) = parse_request(&request, 0) {
+    if let Some(why) = definition_error {
         let in_field = |field: &'static str| Some((field, why.strip_prefix(field)?.strip_prefix(": ")?));
         let (field, why) = ["script", "ca"].into_iter().find_map(in_field).unwrap_or(("check", &why));
         form.add_error(field, why);
@@ -136,14 +149,15 @@ async fn find_destination(
     view: &View,
     app: &App,
     form: &mut FormState,
+    module: Option<&Module>,
 ) -> Result<Option<Destination>, ApiError> {
-    let (key, module) = (optional(form, "agent"), parse_request(&definition_fields(form), 0).ok());
+    let key = optional(form, "agent");
     if key.is_none() && module.is_none() {
         return Ok(None);
     }
     let (agents, is_named) = (AgentIndex::new(view.caller.store(app)?.agent_names().await?), key.is_some());
     let name = match module {
-        Some(module) => agents.resolve_for(key, &module),
+        Some(module) => agents.resolve_for(key, module),
         None => agents.resolve(key.unwrap_or_default()),
     };
     Ok(form.check("agent", name.map_err(|error| error.message)).map(|name| {
@@ -195,6 +209,7 @@ fn render(
             section.panel.check-examples {
                 header { h2 { "Examples" } }
                 dl.pad.stack { @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono { (text) } dd.muted.small { (description) } } } }
+                p.pad { "To choose from the interfaces, storage and sensors of an SNMP device, " a href={"/snmp/browse?agent=" (url_encode(form.get("agent")))} { "browse the device" } "." }
                 p.pad.muted.small { "To add many checks at once, run " code { "elpis check add --from FILE" } "." }
             }
         }
@@ -210,6 +225,7 @@ fn test_result(test: &CheckTest) -> Markup {
             span.under-line {
                 "The test took " (test.duration_ms) " ms" @if !test.node.is_empty() { " on node " (test.node) } ". Nothing was saved."
             }
+            @if !test.pin_warning.is_empty() { span.under-line { strong { (test.pin_warning) } } }
         }
     }
 }

@@ -4,6 +4,7 @@ use super::agent::{AgentIndex, MissingAgent};
 use super::default_names::{DefaultNames, omits_text, stored_checks};
 use crate::app::App;
 use crate::auth::Caller;
+use crate::features::mibs::names::OidResolver;
 use crate::http::error::ApiError;
 use crate::http::time_input::ParseDuration;
 use elpis_api::checks::{AddCheckRequest, AddedCheck};
@@ -45,12 +46,15 @@ pub(super) async fn parse_requests(
     let (agents, mut missing) = (AgentIndex::new(store.agent_names().await?), BTreeMap::new());
     let (mut checks, mut unnamed) = (Vec::with_capacity(requests.len()), Vec::new());
     let mut companions = Vec::new();
-    for (number, request) in (1..).zip(requests) {
+    let mut oids = OidResolver::new(store);
+    for (number, mut request) in (1..).zip(requests) {
         let interval_s =
             request.interval_s.duration("interval_s", Unit::Seconds, 0..=definition::MAX_INTERVAL_S)?;
-        let module = parse_request(&request, interval_s.unwrap_or(0)).map_err(|why| {
-            ApiError::bad_request(if is_bulk { format!("check {number}: {why}") } else { why })
-        })?;
+        let resolved = oids.resolve_definition(&mut request.check).await?;
+        let module =
+            resolved.and_then(|()| parse_request(&request, interval_s.unwrap_or(0))).map_err(|why| {
+                ApiError::bad_request(if is_bulk { format!("check {number}: {why}") } else { why })
+            })?;
         let is_named = request.agent.is_some();
         let agent = agents.resolve_for(request.agent, &module)?;
         if !agents.contains(&agent) {
@@ -82,6 +86,18 @@ pub(super) async fn parse_requests(
         checks.extend(companions.into_iter().map(|(agent, module)| NewCheck { agent: Some(agent), module }));
     }
     Ok((checks, missing))
+}
+
+/// Returns the name of the agent for a check, and the notice to show after creating that agent; empty if it exists.
+pub(crate) async fn resolve_agent(
+    store: &ScopedStore,
+    key: Option<String>,
+    module: &Module,
+) -> Result<(String, String), ApiError> {
+    let (agents, is_named) = (AgentIndex::new(store.agent_names().await?), key.is_some());
+    let name = agents.resolve_for(key, module)?;
+    let notice = (!agents.contains(&name)).then(|| agents.missing(&name, is_named).created_notice());
+    Ok((name, notice.unwrap_or_default()))
 }
 
 /// Adds a check. If the agent already has a check of that name, it is left unchanged.

@@ -4,6 +4,7 @@ use super::service::{HISTORY_UNREACHABLE_HEADER, find_by_id, parse_module_id, pr
 use crate::app::App;
 use crate::auth::Caller;
 use crate::features::agents;
+use crate::features::mibs::names::resolve_settings;
 use crate::http::error::ApiError;
 use crate::http::json::{
     ApiResult, MAX_ROWS, command_changes, json_response, list_changes, parse_body, parse_settings,
@@ -126,13 +127,14 @@ pub(crate) async fn set(
     Path(id): Path<String>,
     body: Bytes,
 ) -> ApiResult {
-    let change = SettingsUpdate::new(parse_module_id(&id)?, parse_settings(&parse_body(&body)?)?);
+    let (id, settings) = (parse_module_id(&id)?, parse_settings(&parse_body(&body)?)?);
+    let change = SettingsUpdate::new(id, resolve_settings(&caller, &app, settings).await?);
     Ok(json_response(&command_changes(&caller.execute(&app, &SetModules(vec![change])).await?)))
 }
 
 pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let request: BulkSetRequest = parse_body(&body)?;
-    let settings = parse_settings(&request.settings)?;
+    let settings = resolve_settings(&caller, &app, parse_settings(&request.settings)?).await?;
     let single_id = request.name.strip_prefix("id:").map(parse_module_id).transpose()?;
     let ids: Vec<ModuleId> = match request.ids.as_slice() {
         [] if let Some(id) = single_id => vec![id],

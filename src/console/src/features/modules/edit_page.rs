@@ -6,6 +6,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::{redirect, safe_redirect_path};
 use crate::features::agents;
+use crate::features::mibs::{self, names};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::bulk_edit::{BulkEdit, FormPairs, MAX_SELECTED, Selector, value};
@@ -40,6 +41,7 @@ const BASIC_SETTINGS: &[&str] = &[
     "snmp_version",
     "oid",
     "community",
+    "row",
 ];
 
 static BULK_EDIT: LazyLock<BulkEdit<Module>> = LazyLock::new(|| BulkEdit {
@@ -90,11 +92,15 @@ pub(crate) async fn submit(
         return Ok(redirect(&format!("/modules/{id}?{}#limits", threshold_preview_query(&input))));
     }
     let (values, expected) = form::changed_values(&input);
-    let change = SettingsUpdate { id, values: values.clone(), expected, clear_overrides: Vec::new() };
+    let save = async {
+        let values = names::resolve_settings(&view.caller, &app, values.clone()).await?;
+        let change = SettingsUpdate { id, values, expected, clear_overrides: Vec::new() };
+        view.caller.execute(&app, &SetModules(vec![change])).await
+    };
     // The module's main page has a threshold form that also posts here.
     let settings = format!("/modules/{id}/settings");
     let back = input.get("back").map_or(settings.as_str(), |back| safe_redirect_path(Some(back)));
-    Ok(match view.caller.execute(&app, &SetModules(vec![change])).await {
+    Ok(match Box::pin(save).await {
         Ok(result) => flash::redirect_with_undo(&view, back, &result),
         Err(error) => {
             (error.status, render_page(&view, &app, id, &values, &error.message).await?).into_response()
@@ -165,8 +171,10 @@ pub(crate) async fn submit_bulk(
     CsrfForm(pairs): CsrfForm<FormPairs>,
 ) -> Result<Response, ErrorPage> {
     let ids = selected_ids(&view.caller.store(&app)?, &pairs, view.now).await?;
+    let index = mibs::index(&view.caller, &app).await?;
     let command = |values: &SettingValues| {
-        SetModules(agents::service::changes(ids.iter().copied().map(ModuleId), values))
+        let values = names::resolve_settings_in(&index, values.clone())?;
+        Ok(SetModules(agents::service::changes(ids.iter().copied().map(ModuleId), &values)))
     };
     Ok(BULK_EDIT.submit((&view, &app), &ids, pairs, command).await?)
 }

@@ -3,6 +3,7 @@
 use super::default_module;
 use crate::config::{Object, Plan, take_text};
 use crate::features::checks::default_names::{DefaultNames, StoredChecks, omits_text, stored_checks};
+use crate::features::mibs::names::{OID_SETTINGS, OidResolver};
 use crate::http::error::ApiError;
 use elpis_monitor::check::definition;
 use elpis_monitor::setting::compat::released_key;
@@ -24,6 +25,7 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
     let compounds: HashSet<String> =
         compounds.filter_map(|one| one["name"].as_str()).map(normalize_name).collect();
     let mut late = Config::default();
+    let mut oids = OidResolver::with_index(&plan.store, plan.mib_index.clone());
     for (number, item) in (1..).zip(list) {
         let mut object = Plan::object(item)?;
         let name = take_text(&mut object, "name").filter(|name| !name.is_empty());
@@ -31,7 +33,11 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         let (subject, mut modules, mut companions) = (format!("agent {name}"), Vec::new(), Vec::new());
         for key in MODULE_LISTS {
             let list = Plan::list(object.remove(key).unwrap_or_default());
-            for item in plan.check(&format!("{subject}: {key}"), list).unwrap_or_default() {
+            for mut item in plan.check(&format!("{subject}: {key}"), list).unwrap_or_default() {
+                if let Err(why) = resolve_oid_names(&mut oids, &mut item).await? {
+                    plan.errors.push(format!("{subject}: {why}"));
+                    continue;
+                }
                 let text = definition_text(&item).to_owned();
                 let module = parse_module(plan, &name, item, &stored, &mut default_names);
                 let Some(module) = plan.check(&subject, module) else { continue };
@@ -62,6 +68,24 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         plan.late_steps.push(ConfigStep::new("", late));
     }
     Ok(())
+}
+
+/// Replaces the OID names in a module's definition and settings. The inner error is a mistake in a name.
+async fn resolve_oid_names(
+    oids: &mut OidResolver,
+    module: &mut Value,
+) -> Result<Result<(), String>, ApiError> {
+    for setting in OID_SETTINGS {
+        if let Some(Value::String(value)) = module.get_mut(setting)
+            && let Err(why) = oids.resolve_value(value).await?
+        {
+            return Ok(Err(format!("{setting}: {why}")));
+        }
+    }
+    match if module.is_string() { Some(module) } else { module.get_mut("check") } {
+        Some(Value::String(definition)) => oids.resolve_definition(definition).await,
+        _ => Ok(Ok(())),
+    }
 }
 
 /// Returns a module's check definition; empty if it has none.
