@@ -6,7 +6,8 @@
 use crate::appliance::update_requests::Appliance;
 use crate::cli::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
-    NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,
+    NetworkServerOptions, NodeDaemon, PluginServerOptions, Profile, RunCommandOptions, TentacleServerOptions,
+    TrapServerOptions, WorkerOptions,
 };
 use anyhow::{Context, Result};
 use elpis_appliance::boot_config::LogServer;
@@ -179,6 +180,31 @@ pub(crate) fn worker(options: WorkerOptions) -> ExitCode {
     })
 }
 
+/// Runs one plugin for the client connected to standard input, or starts such a process for each client of a socket.
+pub(crate) fn plugin_server(options: &PluginServerOptions) -> ExitCode {
+    let run = || -> Result<()> {
+        let Some(socket) = &options.socket else {
+            let client = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
+            client.local_addr().context("standard input is not a socket; without systemd, use --socket")?;
+            return Ok(elpis_plugin_server::serve(client, &options.plugins)?);
+        };
+        let program = crate::dev::current_executable()?;
+        let Err(error) = elpis_plugin_server::listen(socket, || {
+            let mut command = std::process::Command::new(&program);
+            command.args(["plugin-server", "--plugins"]).arg(&options.plugins);
+            command
+        });
+        Err(error).with_context(|| format!("cannot listen on {}", socket.display()))
+    };
+    match run() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("elpis: plugin server: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Runs one alert command for the client connected to standard input.
 pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
     let run = || -> Result<()> {
@@ -204,6 +230,11 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
     }
 }
 
+pub(crate) fn trap_server(options: TrapServerOptions) -> ExitCode {
+    let config = elpis_trap_server::Config::new(options.listen, options.worker_socket, &options.data);
+    serve(async move |stop| Ok(elpis_trap_server::run(config, stop).await?))
+}
+
 pub(crate) fn log_forwarder(options: LogForwarderOptions) -> ExitCode {
     let LogServer { host, port, sha256 } = options.to;
     let server = elpis_log_forwarder::Server { host, port, sha256 };
@@ -221,7 +252,10 @@ pub(crate) fn network_server(options: NetworkServerOptions) -> ExitCode {
     if options.no_run_list {
         eprintln!("elpis: --no-run-list no longer has any effect here; pass it to `elpis data-server`");
     }
-    let config = NetworkConfig::new(options.socket);
+    let mut config = NetworkConfig::new(options.socket);
+    if let Some(socket) = options.plugin_socket {
+        config.plugin_socket = socket;
+    }
     serve(async move |stop| Ok(network::run(config, stop).await?))
 }
 
@@ -242,6 +276,10 @@ pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
     if let Some(folder) = options.agent_packages {
         config.agent_packages = folder;
     }
+    if let Some(folder) = options.plugins {
+        config.plugin_dir = folder;
+    }
+    config.plugin_socket = options.plugin_socket;
     config.update_url = options.updates;
     config.viewer_socket = options.readers;
     config.has_screen = options.has_screen;

@@ -7,9 +7,11 @@ pub mod definition;
 pub mod dns;
 pub mod http;
 mod icmp;
-mod snmp;
+pub mod plugin;
+pub mod snmp;
 mod tcp;
 mod udp;
+pub mod wmi;
 
 use crate::setting::Setting;
 use crate::{Check, Module, ModuleType};
@@ -17,7 +19,7 @@ use definition::Definition;
 
 /// All check types.
 pub static CHECK_TYPES: &[&CheckType] =
-    &[&http::TYPE, &certificate::TYPE, &dns::TYPE, &icmp::TYPE, &tcp::TYPE, &udp::TYPE, &snmp::TYPE];
+    &[&http::TYPE, &certificate::TYPE, &dns::TYPE, &icmp::TYPE, &tcp::TYPE, &udp::TYPE, &snmp::TYPE, &plugin::TYPE, &wmi::TYPE];
 
 /// Maximum total size of a check's parameters, in bytes. Their JSON must fit the column that stores it.
 const MAX_PARAMETER_BYTES: usize = 7_500;

@@ -18,6 +18,7 @@ mod dns;
 mod http;
 mod icmp;
 mod pattern;
+mod plugin;
 mod resolve;
 mod snmp;
 mod tcp;
@@ -25,6 +26,7 @@ mod tls;
 mod udp;
 
 use concurrency::TargetPermit;
+use elpis_monitor::plugin::output::CheckDetails;
 use elpis_monitor::{Check, ModuleType};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, net::IpAddr, pin::Pin, sync::Arc, time::Duration};
@@ -32,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub use batching::{ProbeRequest, batch_requests};
+pub use snmp::{SnmpColumn, SnmpWalk};
 
 /// A running probe. Boxing keeps a waiting check as small as its own protocol needs.
 pub(crate) type ProbeFuture<'a> = Pin<Box<dyn Future<Output = Result<ProbeValue, Failure>> + Send + 'a>>;
@@ -45,6 +48,8 @@ const PROBES: &[(&str, Probe)] = &[
     ("http", http::run),
     ("certificate", certificate::run),
     ("dns", dns::run),
+    ("plugin", plugin::run),
+    ("wmi", plugin::run_wmi),
 ];
 
 /// Returns the names of the check types that a [`Prober`] can run.
@@ -178,8 +183,10 @@ pub enum Outcome {
 pub struct ProbeResult {
     /// The value or error.
     pub outcome: Outcome,
-    /// The reason why a boolean check is 0. Empty in all other cases.
+    /// The reason why a boolean check is 0, or a plugin's message about a problem. Empty in all other cases.
     pub note: String,
+    /// A Nagios plugin's status and performance data.
+    pub details: Option<Box<CheckDetails>>,
     /// Time from the first packet to the outcome, excluding the wait for a concurrency permit.
     pub elapsed: Duration,
 }
@@ -189,18 +196,19 @@ pub struct ProbeResult {
 pub(crate) struct ProbeValue {
     pub(crate) value: String,
     pub(crate) note: String,
+    pub(crate) details: Option<Box<CheckDetails>>,
 }
 
 impl ProbeValue {
     /// Returns the value 0, with `note` as the reason.
     pub(crate) fn down(note: impl Into<String>) -> ProbeValue {
-        ProbeValue { value: "0".to_owned(), note: note.into() }
+        ProbeValue { value: "0".to_owned(), note: note.into(), details: None }
     }
 }
 
 impl From<String> for ProbeValue {
     fn from(value: String) -> ProbeValue {
-        ProbeValue { value, note: String::new() }
+        ProbeValue { value, note: String::new(), details: None }
     }
 }
 
@@ -241,6 +249,7 @@ pub struct Prober {
     resolver: resolve::Resolver,
     icmp: icmp::Pinger,
     snmp: snmp::SnmpClient,
+    plugins: plugin::PluginClient,
 }
 
 impl fmt::Debug for Prober {
@@ -258,9 +267,17 @@ impl Prober {
             resolver: resolve::Resolver::default(),
             icmp: icmp::Pinger::default(),
             snmp: snmp::SnmpClient::default(),
+            plugins: plugin::PluginClient::default(),
             guard: LeaseGuard(lease_check),
             limits,
         }
+    }
+
+    /// Sets the socket of the plugin server, without which plugin and WMI checks fail.
+    #[must_use]
+    pub fn with_plugin_socket(mut self, socket: std::path::PathBuf) -> Prober {
+        self.plugins.socket = Some(socket);
+        self
     }
 
     /// Returns the limits that the prober was created with.
@@ -334,12 +351,12 @@ impl Prober {
 }
 
 fn make_result(probed: Result<ProbeValue, Failure>, elapsed: Duration) -> ProbeResult {
-    let (outcome, note) = match probed {
-        Ok(ProbeValue { value, note }) => (Outcome::Data(value), note),
-        Err(Failure::Failed(text) | Failure::Unresolved(text)) => (Outcome::Error(text), String::new()),
-        Err(Failure::Cancelled) => (Outcome::Cancelled, String::new()),
+    let (outcome, note, details) = match probed {
+        Ok(ProbeValue { value, note, details }) => (Outcome::Data(value), note, details),
+        Err(Failure::Failed(text) | Failure::Unresolved(text)) => (Outcome::Error(text), String::new(), None),
+        Err(Failure::Cancelled) => (Outcome::Cancelled, String::new(), None),
     };
-    ProbeResult { outcome, note, elapsed }
+    ProbeResult { outcome, note, details, elapsed }
 }
 
 #[cfg(test)]

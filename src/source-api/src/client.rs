@@ -102,8 +102,14 @@ pub struct DataServerClient {
     in_progress: Option<Vec<u8>>,
     check_types: Vec<Cow<'static, str>>,
     subscribed_shards: Vec<u16>,
+    /// The shards whose pinned checks this source offers to run.
+    pinned_shards: Vec<u16>,
+    /// Whether the data server of the latest connection assigns pinned checks.
+    supports_pins: bool,
     finished: Vec<u16>,
     last_report_number: u64,
+    /// The protocol version of the current connection.
+    version: u16,
     _cancel_guard: DropGuard,
 }
 
@@ -129,8 +135,11 @@ impl DataServerClient {
             in_progress: None,
             check_types: Vec::new(),
             subscribed_shards: Vec::new(),
+            pinned_shards: Vec::new(),
+            supports_pins: false,
             finished: Vec::new(),
             last_report_number: 0,
+            version: VERSION,
             _cancel_guard: cancel.drop_guard(),
         }
     }
@@ -153,7 +162,8 @@ impl DataServerClient {
             let Some(event) = ready!(self.events.poll_recv(context)) else { return Poll::Pending };
             let source_event = match event {
                 ConnectionEvent::Connected(outgoing, version) => {
-                    self.outgoing = Some(outgoing);
+                    (self.outgoing, self.version) = (Some(outgoing), version);
+                    self.supports_pins = version > v1::VERSION;
                     if version > v1::VERSION {
                         self.queue_control(&ToDataServer::CheckTypes(self.check_types.clone()));
                     }
@@ -191,10 +201,21 @@ impl DataServerClient {
 
     /// Sets the shards whose checks this source runs.
     pub fn subscribe(&mut self, shards: Vec<u16>) {
-        if self.subscribed_shards != shards {
-            self.subscribed_shards = shards;
+        self.subscribe_with_pins(shards, Vec::new());
+    }
+
+    /// Like [`subscribe`](Self::subscribe), and offers to run the checks of the `pinned` shards that are pinned to
+    /// this node. Call [`in_progress`](Self::in_progress) every second, or the data server assigns them elsewhere.
+    pub fn subscribe_with_pins(&mut self, shards: Vec<u16>, pinned: Vec<u16>) {
+        if self.subscribed_shards != shards || self.pinned_shards != pinned {
+            (self.subscribed_shards, self.pinned_shards) = (shards, pinned);
             self.send_subscription();
         }
+    }
+
+    /// Returns whether the data server assigns pinned checks. A version 1 data server does not.
+    pub fn supports_pins(&self) -> bool {
+        self.supports_pins
     }
 
     /// Queues a reading. Call [`send`](Self::send) to transmit it.
@@ -243,7 +264,11 @@ impl DataServerClient {
             if let Some(message) = self.control_messages.pop_front().or_else(|| self.in_progress.take()) {
                 permit.send(message);
             } else if let Some((number, readings)) = self.backlog.next_delivery() {
-                match encode_frame(&ToDataServer::Readings { number, readings: Cow::Borrowed(readings) }) {
+                let readings: Cow<'_, [Reading]> = match self.version {
+                    v1::VERSION => readings.iter().map(v1::downgrade_reading).collect(),
+                    _ => Cow::Borrowed(readings),
+                };
+                match encode_frame(&ToDataServer::Readings { number, readings }) {
                     Ok(message) => permit.send(message),
                     Err(error) => {
                         tracing::error!(%error, "cannot encode readings; dropping them");
@@ -276,9 +301,14 @@ impl DataServerClient {
     }
 
     fn send_subscription(&mut self) {
-        let subscribed_shards = std::mem::take(&mut self.subscribed_shards);
-        self.queue_control(&ToDataServer::Subscribe(Cow::Borrowed(&subscribed_shards)));
-        self.subscribed_shards = subscribed_shards;
+        let shards = Cow::Owned(self.subscribed_shards.clone());
+        let message = match self.supports_pins && !self.pinned_shards.is_empty() {
+            true => {
+                ToDataServer::SubscribeWithPins { shards, pinned: Cow::Owned(self.pinned_shards.clone()) }
+            }
+            false => ToDataServer::Subscribe(shards),
+        };
+        self.queue_control(&message);
         self.send();
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The types here are frozen copies of the messages that a version 1 data server sends. Never change them: the
 //! encoding depends on the order of variants and fields. Messages to the data server need no copy, because
-//! version 2 only appends a variant.
+//! version 2 only appends variants.
 
 use elpis_monitor::{AgentId, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,14 @@ const CHECK_TYPES: [&str; 4] = ["icmp", "tcp", "udp", "snmp"];
 /// Returns whether version 1 can describe the check completely.
 pub fn supports(module_type: ModuleType, check: &elpis_monitor::Check) -> bool {
     check.parameters.is_empty() && module_type.check_type().is_some_and(|one| CHECK_TYPES.contains(&one.name))
+}
+
+/// Returns a reading that a version 1 data server can decode. Without its status, a plugin's value could look healthy, so
+/// it becomes an error.
+pub(crate) fn downgrade_reading(reading: &crate::Reading) -> crate::Reading {
+    let crate::Reading::DetailedCheck(result, _) = reading else { return reading.clone() };
+    let found = Err("the data server does not support plugins yet; finish updating all nodes".to_owned());
+    crate::Reading::Check(crate::CheckResult { found, note: String::new(), ..result.clone() })
 }
 
 /// A [`crate::ToSource`] in the version 1 encoding.

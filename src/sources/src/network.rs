@@ -4,10 +4,7 @@
 //! A single loop owns the schedule. Probes run in separate tasks and return their results through a bounded
 //! channel. While a data server is unreachable, checks continue and their results are queued.
 
-mod checks;
-mod connections;
 mod engine;
-pub mod scheduler;
 
 use elpis_node_api::{NodeApiError, NodeClient, Role};
 use engine::Engine;
@@ -19,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 pub struct NetworkConfig {
     /// Path of `node.sock`.
     pub socket: PathBuf,
+    /// Path of the plugin server's socket.
+    pub plugin_socket: PathBuf,
     /// Timeouts, attempt counts and concurrency limits for probes.
     pub limits: elpis_probe::Limits,
     /// Maximum number of probes that have started but whose results have not been processed yet.
@@ -28,7 +27,8 @@ pub struct NetworkConfig {
 impl NetworkConfig {
     /// Creates a configuration with the default limits.
     pub fn new(socket: PathBuf) -> NetworkConfig {
-        NetworkConfig { socket, limits: elpis_probe::Limits::default(), in_flight: 8192 }
+        let plugin_socket = elpis_monitor::plugin::protocol::default_socket_path(&socket);
+        NetworkConfig { socket, plugin_socket, limits: elpis_probe::Limits::default(), in_flight: 8192 }
     }
 }
 

@@ -71,6 +71,11 @@ impl PendingCreates {
         !self.agents.is_empty() && report.agent().is_some_and(|agent| self.agents.contains(agent))
     }
 
+    /// Returns whether no creation is queued or in progress.
+    pub(super) fn is_idle(&self) -> bool {
+        self.queued.is_empty() && !self.is_creating && self.finished.is_none()
+    }
+
     pub(super) fn park(&mut self, report: IncomingReport) {
         self.agents.extend(report.agent().map(str::to_owned));
         self.bytes += report.bytes;

@@ -3,10 +3,8 @@
 use super::incoming::IncomingReport;
 use super::lane::Lane;
 use super::poison::{PoisonState, check_result_key};
-use super::sources::{Delivery, SourceMessage};
-use super::subscriptions::agent_checks;
+use super::sources::{DeliveredCheck, Delivery, SourceMessage};
 use elpis_monitor::{Context, ModuleState, Outcome, Reading, process, process_error};
-use elpis_source_api::CheckResult;
 use elpis_store::{AgentUpdate, ServerKind};
 use std::sync::Arc;
 
@@ -21,27 +19,18 @@ impl Lane {
                 self.subscriptions.add(id, sender, owned);
             }
             SourceMessage::CheckTypes(id, names) => self.subscriptions.set_check_types(id, names),
-            SourceMessage::Subscribe(id, shards) => {
+            SourceMessage::Subscribe(id, shards, pinned) => {
                 let now = self.server.link.cluster_now_ms().div_euclid(1000);
-                let new = self.subscriptions.subscribe(id, &shards, now);
+                let new = self.subscriptions.subscribe(id, &shards, &pinned, now);
                 let active: Vec<u16> =
                     new.into_iter().filter(|shard| self.shards.is_active(*shard)).collect();
-                self.send_checks(&active);
+                self.subscriptions.send_shard_checks_to(id, &active, &self.cache);
             }
             SourceMessage::Running(id, modules) => self.subscriptions.set_in_flight(id, modules),
             SourceMessage::Drained(id, shards) => self.subscriptions.finish_drain(id, &shards),
             SourceMessage::Disconnected(id) => self.subscriptions.remove(id),
             SourceMessage::Readings(delivery) => self.delivery = Some(delivery),
         }
-    }
-
-    /// Sends the checks of these shards to the subscribed sources.
-    pub(super) fn send_checks(&mut self, shards: &[u16]) {
-        let cache = &self.cache;
-        self.subscriptions.send_shard_checks(shards, |shard| {
-            let agents = cache.shard_agents(shard).iter().filter_map(|agent| cache.get(*agent));
-            agents.map(agent_checks).collect()
-        });
     }
 
     /// Adds the pending delivery to the open batch. A suspected poison result gets a batch of its own.
@@ -56,7 +45,8 @@ impl Lane {
             Some(receipt.node().clone()).filter(|node| **node != *self.server.link.welcome().name);
         let mut must_redirect = false;
         let mut processed = 0;
-        for result in &mut checks {
+        for delivered in &mut checks {
+            let (result, details) = &mut *delivered;
             let poison_state = self.poison.state(&check_result_key(result.module, result.slot));
             let is_suspect = poison_state == Some(PoisonState::Suspected);
             if !self.open_batch.has_room()
@@ -69,9 +59,9 @@ impl Lane {
             processed += 1;
             if let Some(PoisonState::Confirmed(why)) = poison_state {
                 let text = format!("the database rejected the check's value: {why}");
-                (result.found, result.note) = (Err(text), String::new());
+                (result.found, result.note, *details) = (Err(text), String::new(), None);
             }
-            must_redirect |= !self.process_result(result, remote_node.as_ref(), now.div_euclid(1000));
+            must_redirect |= !self.process_result(delivered, remote_node.as_ref(), now.div_euclid(1000));
             self.open_batch.is_isolated = is_suspect && !self.open_batch.is_empty();
         }
         checks.drain(..processed);
@@ -86,8 +76,13 @@ impl Lane {
     }
 
     /// Processes one check result. Returns `false` if this lane does not own the result's shard.
-    fn process_result(&mut self, result: &mut CheckResult, remote_node: Option<&Arc<str>>, now: i64) -> bool {
-        if !self.accepts_results(result.shard) {
+    fn process_result(
+        &mut self,
+        result: &mut DeliveredCheck,
+        remote_node: Option<&Arc<str>>,
+        now: i64,
+    ) -> bool {
+        if !self.accepts_results(result.0.shard) {
             return false;
         }
         // The result is dropped if its module no longer exists.
@@ -97,12 +92,17 @@ impl Lane {
 
     fn record_result(
         &mut self,
-        result: &mut CheckResult,
+        (result, details): &mut DeliveredCheck,
         remote_node: Option<&Arc<str>>,
         now: i64,
     ) -> Option<()> {
         let id = self.cache.agent_of(result.module)?;
         let agent = self.cache.get_mut(id)?;
+        // A node that has not learned of the pin yet may be unable to reach the target, so its result means nothing.
+        let node = remote_node.map_or(self.server.link.welcome().name.as_str(), |node| &**node);
+        if !agent.pinned_nodes.is_empty() && !agent.pinned_nodes.iter().any(|pinned| pinned == node) {
+            return None;
+        }
         let index = agent.module_index(result.module)?;
         let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != result.module);
         let cached = agent.modules.get_mut(index)?;
@@ -121,7 +121,8 @@ impl Lane {
             }
             _ if is_paused => return None,
             Ok(raw) => {
-                let reading = Reading { time: result.slot, raw, given_status: None };
+                let given_status = details.as_ref().and_then(|details| module.plugin_status(details.status));
+                let reading = Reading { time: result.slot, raw, given_status };
                 // `last_error` may hold an informational note, which must not affect the evaluation.
                 let before = std::mem::take(&mut cached.state.last_error);
                 let outcome = process(&agent.agent, &module, &cached.state, &reading, &ctx);
@@ -161,6 +162,9 @@ impl Lane {
                 from_check: true,
                 ..AgentUpdate::default()
             });
+        }
+        if let Some(details) = details.take().filter(|details| !is_paused && !details.metrics.is_empty()) {
+            self.record_metrics(result.module, result.slot, details.metrics);
         }
         Some(())
     }

@@ -114,6 +114,7 @@ pub(super) struct Lane {
     pub(super) admission: Admission,
     pub(super) log_quota: LogQuota,
     pub(super) pending_creates: PendingCreates,
+    pub(super) pending_metrics: super::metrics::PendingMetrics,
     pub(super) poison: Arc<PoisonTracker>,
     pub(super) intake: Arc<IntakeSync>,
     pub(super) alerts: Alerts,
@@ -197,6 +198,7 @@ impl Lane {
             admission: Admission::default(),
             log_quota: LogQuota::default(),
             pending_creates: PendingCreates::default(),
+            pending_metrics: super::metrics::PendingMetrics::default(),
             poison,
             intake: params.intake,
             alerts,
@@ -242,6 +244,7 @@ impl Lane {
                 changed = maps.changed() => {
                     changed.map_err(|_| LaneError::Restart)?;
                     self.map = maps.borrow_and_update().clone();
+                    self.subscriptions.set_nodes(&self.map, self.server.link.cluster_now_ms().div_euclid(1000));
                     self.apply_shard_map()?;
                 }
                 Some((job, outcome)) = self.write_results.recv() => self.handle_write_result(job, outcome)?,
@@ -254,8 +257,10 @@ impl Lane {
                 () = tokio::time::sleep_until(until) => {}
             }
             self.tick();
+            self.subscriptions.reassign_pinned(&self.cache, |shard| self.shards.is_active(shard));
             self.submit_batch();
             self.process_reports().await?;
+            self.process_pending_metrics();
             self.start_creates();
             self.request_late_series();
             self.process_delivery();
@@ -496,6 +501,7 @@ impl Lane {
         self.summarize_rejections();
         let now_s = self.server.link.cluster_now_ms().div_euclid(1000);
         self.admission.expire(now_s);
+        self.subscriptions.tick(!self.from_sources.is_empty(), now_s);
         self.offset_s = elpis_store::local_offset_s(&self.settings, now_s);
         self.alerts.tick(&Context {
             now: now_s,
@@ -518,9 +524,9 @@ impl Lane {
         let (shards, subscriptions, batch) =
             (&self.shards, &self.subscriptions, &mut self.open_batch.builder);
         // Missing data means nothing for a check whose shard has no source, or that is currently running.
-        let coverage = |shard, module: &Module| match &module.check {
+        let coverage = |shard, pinned_nodes: &[String], module: &Module| match &module.check {
             Some(_) if subscriptions.is_in_flight(module.id) => None,
-            Some(check) => subscriptions.coverage(shard, module.module_type, check),
+            Some(check) => subscriptions.coverage(shard, pinned_nodes, module, check),
             None => Some(Coverage::Monitored(0)),
         };
         let write = |agent: &Agent, module: &Module, outcome| batch.add_outcome(agent, module, outcome);
@@ -564,7 +570,7 @@ impl Lane {
                 self.update_revision();
                 let activated: Vec<u16> = activated.into_iter().collect();
                 self.subscriptions.announce_ownership(&activated);
-                self.send_checks(&activated);
+                self.subscriptions.send_shard_checks(&activated, &self.cache);
             }
             LoadResult::Agents { requested, agents } => {
                 let found: BTreeSet<AgentId> = agents.iter().map(|agent| agent.agent.id).collect();
@@ -602,8 +608,7 @@ impl Lane {
     pub(super) fn evict_agent(&mut self, agent: AgentId) {
         let Some(cached) = self.cache.get(agent) else { return };
         self.agent_ids.remove(cached.agent.name.trim_end());
-        let no_checks = elpis_source_api::AgentChecks { checks: Vec::new(), ..agent_checks(cached) };
-        self.subscriptions.send_agent_checks(&no_checks);
+        self.subscriptions.withdraw_agent_checks(cached);
         self.cache.remove(agent);
     }
 
@@ -611,11 +616,11 @@ impl Lane {
     pub(super) fn update_agent(&mut self, loaded: LoadedAgent) {
         let id = loaded.agent.id;
         let had_checks = self.cache.get(id).is_some_and(|cached| !agent_checks(cached).checks.is_empty());
+        let previous_nodes = self.cache.get(id).map(|cached| cached.pinned_nodes.clone()).unwrap_or_default();
         self.cache_agent(loaded);
         let Some(cached) = self.cache.get(id) else { return };
-        let checks = agent_checks(cached);
-        if had_checks || !checks.checks.is_empty() {
-            self.subscriptions.send_agent_checks(&checks);
+        if had_checks || !agent_checks(cached).checks.is_empty() {
+            self.subscriptions.send_agent_checks(cached, &previous_nodes);
         }
     }
 

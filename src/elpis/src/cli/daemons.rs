@@ -165,6 +165,19 @@ pub(crate) struct AddressKeeperOptions {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct TrapServerOptions {
+    /// The worker's socket: traps/intake.sock in the directory of node.sock
+    #[arg(long, value_name = "PATH")]
+    pub(crate) worker_socket: PathBuf,
+    /// Directory for traps that cannot be stored in the database yet
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: PathBuf,
+    /// UDP address to listen on. The default is every IPv4 and IPv6 address
+    #[arg(long, value_name = "ADDRESS", default_value = "[::]:162")]
+    pub(crate) listen: SocketAddr,
+}
+
+#[derive(Args, Debug)]
 pub(crate) struct WorkerOptions {
     /// The node daemon's socket, node.sock
     #[arg(long, value_name = "PATH")]
@@ -175,6 +188,16 @@ pub(crate) struct WorkerOptions {
     /// Directory of alert commands to run as the current user, for development
     #[arg(long, value_name = "DIR", conflicts_with = "command_socket")]
     pub(crate) commands: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PluginServerOptions {
+    /// Directory in which the console stores uploaded plugins
+    #[arg(long, value_name = "DIR")]
+    pub(crate) plugins: PathBuf,
+    /// Socket to listen on without systemd, for development. Plugins then run as the current user, without a sandbox
+    #[arg(long, value_name = "PATH")]
+    pub(crate) socket: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
@@ -219,6 +242,9 @@ pub(crate) struct NetworkServerOptions {
     /// The node daemon's socket, node.sock
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: PathBuf,
+    /// The plugin server's socket; by default plug.sock next to node.sock
+    #[arg(long, value_name = "PATH")]
+    pub(crate) plugin_socket: Option<PathBuf>,
     /// Ignored: the data server records the run history and has the same option
     #[arg(long, hide = true)]
     pub(crate) no_run_list: bool,
@@ -231,6 +257,12 @@ pub(crate) struct ConsoleOptions {
     /// Address to listen on for browsers and API clients (TLS)
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: SocketAddr,
+    /// Directory in which uploaded plugins are stored for the plugin server; by default `plugins` in the data directory
+    #[arg(long, value_name = "DIR")]
+    pub(crate) plugins: Option<PathBuf>,
+    /// The plugin server's socket; by default plug.sock next to node.sock
+    #[arg(long, value_name = "PATH")]
+    pub(crate) plugin_socket: Option<PathBuf>,
     /// Address on which to redirect plain HTTP to TLS, such as 0.0.0.0:80
     #[arg(long, value_name = "IP:PORT", env = "ELPIS_REDIRECT_LISTEN")]
     pub(crate) redirect_listen: Option<SocketAddr>,

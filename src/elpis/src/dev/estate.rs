@@ -3,6 +3,7 @@
 
 mod agents;
 mod report;
+mod traps;
 
 use super::feed;
 use super::layout::{Layout, localhost};
@@ -44,7 +45,9 @@ pub(super) async fn create(layout: &Layout, progress: &Progress, timeout: Durati
     let port = layout.ports()?.sink;
     add_checks(&cluster, &agents, port).await?;
     add_web_checks(&cluster, layout).await?;
+    add_plugin_check(&cluster, layout).await?;
     set_up_alerts(&cluster, port).await?;
+    traps::send(layout, &agents).await.context("cannot send the demo traps")?;
     std::fs::write(layout.demo_ready_marker(), "").context("cannot record that the demo is complete")?;
     progress.report("added checks, a downtime and an alert rule");
     Ok(())
@@ -104,6 +107,23 @@ async fn add_web_checks(cluster: &ClusterClient, layout: &Layout) -> Result<()> 
     let request = AddCheckRequest {
         check: format!("https://{console}/healthz verify_tls no"),
         agent: Some("console".to_owned()),
+        interval_s: Some(30).into(),
+        ..AddCheckRequest::default()
+    };
+    add_checks_in_bulk(cluster, vec![request]).await.map(drop)
+}
+
+/// Checks the first node's console with a Nagios plugin, if the Monitoring Plugins are installed.
+async fn add_plugin_check(cluster: &ClusterClient, layout: &Layout) -> Result<()> {
+    if !std::path::Path::new(elpis_monitor::plugin::BUILTIN_DIRECTORY).join("check_tcp").exists() {
+        eprintln!("elpis: the demo has no plugin check, because monitoring-plugins-basic is not installed");
+        return Ok(());
+    }
+    let port = layout.ports()?.nodes.first().context("the cluster has no nodes")?.console;
+    let request = AddCheckRequest {
+        check: format!("plugin check_tcp -H 127.0.0.1 -p {port} -w 1 -c 5"),
+        agent: Some("console".to_owned()),
+        name: Some("Console port".to_owned()),
         interval_s: Some(30).into(),
         ..AddCheckRequest::default()
     };

@@ -7,6 +7,7 @@
 use super::layout::{Layout, NodePorts, localhost};
 use super::{agent, mariadb, process};
 use anyhow::{Context, Result, bail};
+use elpis_monitor::plugin;
 use elpis_node_api::{DatabaseKind, Role};
 use nix::sys::signal::Signal;
 use nix::sys::socket::sockopt::BindToDevice;
@@ -26,7 +27,7 @@ use tokio_util::task::TaskTracker;
 /// machine has no spare IP addresses.
 pub(crate) fn process_names() -> impl Iterator<Item = &'static str> {
     let services = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
-    std::iter::once("node").chain(services.map(Role::as_str))
+    std::iter::once("node").chain(["plugin-server", "trap-server"]).chain(services.map(Role::as_str))
 }
 /// Process name of a node's database server, which the node daemon starts.
 pub(crate) const MARIADBD: &str = "mariadbd";
@@ -268,6 +269,19 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Result<Vec<String
             ("--listen", text(node.tentacle)),
             ("--spool-listen", text(node.spool)),
         ],
+        "plugin-server" => {
+            let socket = plugin::protocol::default_socket_path(&layout.node_socket(&node.name));
+            let directory = layout.node_dir(&node.name).join(plugin::DIRECTORY);
+            vec![("--socket", socket.display().to_string()), ("--plugins", directory.display().to_string())]
+        }
+        "trap-server" => {
+            let socket = elpis_trap_server::protocol::socket_path(&layout.node_socket(&node.name));
+            vec![
+                ("--worker-socket", socket.display().to_string()),
+                ("--data", format!("{data}/traps")),
+                ("--listen", text(node.trap)),
+            ]
+        }
         "data-server" => vec![("--socket", socket), ("--data", data)],
         "console" => vec![
             ("--socket", socket),

@@ -100,7 +100,9 @@ fn plugin_result(inputs: &Input<'_>) -> Result<Json, String> {
     use plugin::OutputFormat::{Nagios, Value};
     if inputs.has("plugin_max_timeout") {
         let other_s = inputs.object("config").int("plugin_timeout", 0);
-        return Ok(json!({"timeout": plugin::effective_timeout_s(inputs.int("plugin_max_timeout", 0), other_s)}));
+        return Ok(
+            json!({"timeout": plugin::effective_timeout_s(inputs.int("plugin_max_timeout", 0), other_s)}),
+        );
     }
     let exit = plugin::protocol::PluginExit {
         format: if inputs.flag("plugin_type") { Nagios } else { Value },

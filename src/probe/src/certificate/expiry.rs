@@ -52,7 +52,7 @@ pub(super) fn evaluate(
     } else {
         String::new()
     };
-    Ok(ProbeValue { value: format_days(expiry - now), note })
+    Ok(ProbeValue { value: format_days(expiry - now), note, details: None })
 }
 
 /// Returns the earliest expiry of the leaf and its issuers, which are identified by name. As in a verified

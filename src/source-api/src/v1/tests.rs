@@ -138,3 +138,12 @@ async fn client_falls_back_to_version_1_and_returns_to_version_2() {
     };
     tokio::time::timeout(Duration::from_secs(20), script).await.unwrap();
 }
+
+#[test]
+fn a_plugin_status_becomes_an_error_in_version_1() {
+    let found = Ok("2".to_owned());
+    let result =
+        CheckResult { module: ModuleId(5), shard: 7, slot: 2, forced: true, found, note: "n".into() };
+    let downgraded = super::downgrade_reading(&Reading::DetailedCheck(result, Box::default()));
+    assert!(matches!(downgraded, Reading::Check(CheckResult { slot: 2, forced: true, found: Err(_), .. })));
+}

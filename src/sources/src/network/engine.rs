@@ -1,9 +1,10 @@
 //! The network server's main loop.
 
 use super::NetworkConfig;
-use super::checks::{AssignedCheck, Checks};
-use super::connections::Connections;
-use super::scheduler::{DueCheck, Scheduler};
+use crate::runtime::checks::{AssignedCheck, Checks};
+use crate::runtime::connections::Connections;
+use crate::runtime::routes::routes_of;
+use crate::runtime::scheduler::{DueCheck, Scheduler};
 use elpis_monitor::ModuleId;
 use elpis_node_api::{ClusterMap, NodeClient, NodeId};
 use elpis_probe::{Outcome, ProbeResult, Prober, batch_requests};
@@ -65,8 +66,6 @@ pub(super) struct Engine {
     results_rx: mpsc::Receiver<FinishedProbe>,
     /// Running probes, each with its shard and start time.
     running: HashMap<ModuleId, (u16, Instant)>,
-    /// The shards whose checks run here, each with the node whose data server owns it.
-    shard_owners: BTreeMap<u16, NodeId>,
     checks: Checks,
     scheduler: Scheduler,
     /// Forced runs whose results are not committed yet, with their shards. Until the commit, the data server
@@ -93,13 +92,15 @@ impl Engine {
         Engine {
             connections: Connections::new(me.node, &me.name, &config.socket),
             link,
-            prober: Arc::new(Prober::new(config.limits.clone(), Arc::new(lease_check))),
+            prober: Arc::new(
+                Prober::new(config.limits.clone(), Arc::new(lease_check))
+                    .with_plugin_socket(config.plugin_socket.clone()),
+            ),
             session,
             max_in_flight: config.in_flight.max(1),
             results_tx,
             results_rx,
             running: HashMap::new(),
-            shard_owners: BTreeMap::new(),
             checks: Checks::default(),
             scheduler: Scheduler::default(),
             forced: HashMap::new(),
@@ -134,8 +135,8 @@ impl Engine {
                 () = stop.cancelled(), if self.shutdown_deadline.is_none() => {
                     self.shutdown_deadline = Some(Instant::now() + SHUTDOWN_TIMEOUT);
                     let mut by_owner: BTreeMap<NodeId, Vec<u16>> = BTreeMap::new();
-                    for (shard, owner) in &self.shard_owners {
-                        by_owner.entry(*owner).or_default().push(*shard);
+                    for (shard, route) in self.connections.routes() {
+                        by_owner.entry(route.owner).or_default().push(*shard);
                     }
                     by_owner.into_iter().for_each(|(owner, shards)| self.start_handover(owner, shards));
                 }
@@ -199,20 +200,20 @@ impl Engine {
         if self.shutdown_deadline.is_some() {
             return;
         }
-        let probed_shards = map.probed(self.link.welcome().node);
-        let shard_owners: BTreeMap<u16, NodeId> =
-            probed_shards.into_iter().map(|(shard, owner)| (shard, owner.node)).collect();
-        if shard_owners == self.shard_owners {
+        let routes = routes_of(map, self.link.welcome().node);
+        if routes == *self.connections.routes() {
             return;
         }
-        for removed in self.shard_owners.keys().filter(|shard| !shard_owners.contains_key(shard)) {
-            for module in self.checks.remove_shard(*removed) {
-                self.scheduler.remove(module);
+        for (shard, before) in self.connections.routes() {
+            // A former prober gets the pinned checks of the shard again in response to its new subscription.
+            if routes.get(shard).is_none_or(|after| before.is_prober && !after.is_prober) {
+                for module in self.checks.remove_shard(*shard) {
+                    self.scheduler.remove(module);
+                }
+                self.forced.retain(|_, forced_shard| forced_shard != shard);
             }
         }
-        self.connections.subscribe(shard_owners.clone());
-        self.forced.retain(|_, shard| shard_owners.contains_key(shard));
-        self.shard_owners = shard_owners;
+        self.connections.subscribe(routes);
     }
 
     fn handle_event(&mut self, owner: NodeId, event: SourceEvent) {
@@ -220,8 +221,7 @@ impl Engine {
             SourceEvent::Leaving(shards) => self.start_handover(owner, shards),
             SourceEvent::Shards(shards) => {
                 for (shard, agents) in shards {
-                    // The data server sent these checks before it learned that another node runs them.
-                    if !self.shard_owners.contains_key(&shard) {
+                    if !self.connections.accepts_checks(owner, shard) {
                         continue;
                     }
                     for removed in self.checks.set_shard(shard, &agents) {
@@ -233,7 +233,7 @@ impl Engine {
             }
             SourceEvent::Agents(agents) => {
                 for agent in agents {
-                    if !self.shard_owners.contains_key(&agent.shard) {
+                    if !self.connections.accepts_checks(owner, agent.shard) {
                         continue;
                     }
                     for removed in self.checks.set_agent(&agent) {
@@ -244,8 +244,10 @@ impl Engine {
             }
             SourceEvent::Committed(readings) => {
                 for reading in readings {
-                    if let Reading::Check(CheckResult { module, forced: true, .. }) = reading {
-                        self.forced.remove(&module);
+                    if let Reading::Check(result) | Reading::DetailedCheck(result, _) = reading
+                        && result.forced
+                    {
+                        self.forced.remove(&result.module);
                     }
                 }
             }
@@ -272,7 +274,7 @@ impl Engine {
 
     fn start_handover(&mut self, owner: NodeId, shards: Vec<u16>) {
         // Keep the checks of a shard whose new owner may already have sent its assignments.
-        for shard in shards.iter().filter(|shard| self.shard_owners.get(shard) == Some(&owner)) {
+        for shard in shards.iter().filter(|shard| self.connections.accepts_checks(owner, **shard)) {
             for module in self.checks.remove_shard(*shard) {
                 self.scheduler.remove(module);
             }
@@ -329,7 +331,7 @@ impl Engine {
 
     fn handle_result(&mut self, FinishedProbe { due, assigned, result }: FinishedProbe) {
         self.running.remove(&due.module);
-        let ProbeResult { outcome, note, elapsed } = result;
+        let ProbeResult { outcome, note, details, elapsed } = result;
         let now_ms = self.link.cluster_now_ms();
         self.scheduler.finish(due, outcome != Outcome::Cancelled, now_ms);
         let (result, note) = match outcome {
@@ -339,18 +341,15 @@ impl Engine {
             Outcome::Error(why) => (Err(why), String::new()),
             Outcome::Cancelled => return,
         };
-        if due.forced && self.shard_owners.contains_key(&assigned.shard) {
+        if due.forced && self.connections.routes().contains_key(&assigned.shard) {
             self.forced.insert(due.module, assigned.shard);
         }
         let DueCheck { module, slot, forced } = due;
-        self.connections.push(Reading::Check(CheckResult {
-            module,
-            shard: assigned.shard,
-            slot,
-            forced,
-            found: result,
-            note,
-        }));
+        let result = CheckResult { module, shard: assigned.shard, slot, forced, found: result, note };
+        self.connections.push(match details {
+            Some(details) => Reading::DetailedCheck(result, details),
+            None => Reading::Check(result),
+        });
     }
 
     fn deliver(&mut self) {
@@ -382,7 +381,8 @@ impl Engine {
         });
         if now >= self.next_load_report {
             self.next_load_report = now + LOAD_REPORT_INTERVAL;
-            progress.report_load(self.checks.loads(self.shard_owners.keys().copied()));
+            let probed = self.connections.routes().iter().filter(|(_, route)| route.is_prober);
+            progress.report_load(self.checks.loads(probed.map(|(shard, _)| *shard)));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! PURE: Finds the agent that a check is added to, and describes one that would have to be created.
 
 use crate::http::error::ApiError;
-use elpis_monitor::format::ellipsize;
+use elpis_monitor::format::{ellipsize, is_typo_of};
 use elpis_monitor::{AgentId, Module};
 use std::collections::{HashMap, HashSet};
 
@@ -51,7 +51,14 @@ impl AgentIndex {
     pub(super) fn resolve_for(&self, key: Option<String>, module: &Module) -> Result<String, ApiError> {
         match key {
             Some(key) => self.resolve(key.trim_end_matches(' ').to_owned()),
-            None => Ok(module.check.as_ref().map(|check| check.target.clone()).unwrap_or_default()),
+            None => match module.check.as_ref().map_or("", |check| check.target.as_str()) {
+                "auto" if module.check_type().is_some_and(|one| one.name == "plugin") => {
+                    Err(ApiError::bad_request(
+                        "a plugin check needs an agent; specify one, or end the check in: with target HOST",
+                    ))
+                }
+                target => Ok(target.to_owned()),
+            },
         }
     }
 
@@ -92,33 +99,5 @@ impl MissingAgent {
         let suggestion =
             self.similar.as_ref().map(|name| format!(" Did you mean {name:?}?")).unwrap_or_default();
         format!("Agent {:?} {predicate}.{suggestion}", self.name)
-    }
-}
-
-/// Returns whether two names differ only in case, in one character, or in the order of two adjacent characters.
-fn is_typo_of(a: &str, b: &str) -> bool {
-    let [a, b] = [a, b].map(|name| name.to_lowercase().chars().collect::<Vec<_>>());
-    let prefix = a.iter().zip(&b).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&a[prefix..], &b[prefix..]);
-    let suffix = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
-    match (&a[..a.len() - suffix], &b[..b.len() - suffix]) {
-        ([] | [_], [] | [_]) => true,
-        ([a1, a2], [b1, b2]) => a1 == b2 && a2 == b1,
-        _ => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn recognizes_typing_errors() {
-        for typo in ["Web-10", "web10", "wbe-10", "web-100", "wex-10"] {
-            assert!(is_typo_of(typo, "web-10"), "{typo}");
-        }
-        for other in ["db-10", "web-23", ""] {
-            assert!(!is_typo_of(other, "web-10"), "{other}");
-        }
     }
 }

@@ -1,0 +1,213 @@
+//! Plugin checks: `plugin NAME [ARGUMENT]... [with SETTING VALUE...]`.
+
+use super::common::{TARGET, TIMEOUT, parameter, parse_lines};
+use super::definition::{Definition, apply_arguments, invalid};
+use super::{CheckType, Variant};
+use crate::format::ellipsize;
+use crate::plugin::{arguments, validate_name};
+use crate::setting::{FieldType, Setting, parse_line};
+use crate::{Agent, Check, Module, Status, Threshold, ValueKind, effective_interval};
+use std::collections::BTreeMap;
+
+/// The ID of the module type that takes a Nagios plugin's status, or another plugin's number.
+pub const RESULT_ID: u16 = 70;
+
+const MAX_NAME_CHARS: usize = 120;
+
+pub(super) static TYPE: CheckType = CheckType {
+    name: "plugin",
+    variants: &[
+        Variant::new("plugin", RESULT_ID, "remote_plugin_result", "Plugin status or number"),
+        Variant::new("plugin-number", 71, "remote_plugin", "Plugin numeric"),
+        Variant::new("plugin-text", 72, "remote_plugin_string", "Plugin text"),
+        Variant::new("plugin-rate", 73, "remote_plugin_inc", "Plugin rate of a counter"),
+        Variant::new("plugin-bool", 74, "remote_plugin_proc", "Plugin boolean"),
+    ],
+    settings: &[&PLUGIN, &ARGUMENTS, &TARGET, &USER, &PASSWORD, &INPUT, &TIMEOUT],
+    parse,
+    validate: |check, _| match check.parameter("plugin") {
+        "" => invalid("a plugin check needs a plugin; `elpis plugin list` shows them"),
+        _ => Ok(()),
+    },
+    other_hosts,
+    examples: &[
+        ("plugin check_ssh -H _address_", "a Nagios plugin's status and performance data"),
+        (
+            "plugin-text firmware _address_ with timeout 30",
+            "an uploaded plugin's output; also plugin-number, -rate, -bool",
+        ),
+    ],
+};
+
+pub(super) static PLUGIN: Setting<Module> = parameter!(
+    "plugin",
+    "Plugin",
+    "Name of the plugin to run. For WMI checks, the client; empty = wmic",
+    FieldType::Text,
+    |input| validate_name(input.trim()).map(|()| input.trim().to_owned())
+);
+
+static ARGUMENTS: Setting<Module> = parameter!(
+    "plugin_arguments",
+    "Arguments",
+    "Arguments for the plugin, with quotes around text that contains spaces. Macros such as _address_ are replaced. \
+     Do not enter secrets here",
+    FieldType::Text,
+    |input| arguments::split(input)
+        .map(|words| arguments::join(&Vec::from_iter(words.iter().map(String::as_str))))
+);
+
+pub(super) static USER: Setting<Module> = parameter!(
+    "plugin_user",
+    "User",
+    "User name that the plugin reads from ELPIS_PLUGIN_USER or gets as _plugin_user_. For WMI checks, NAME or DOMAIN/NAME",
+    FieldType::Text,
+    |input| match parse_line(input, 255)? {
+        // The name can become an argument.
+        name if refers_to_secret(&name) =>
+            invalid("the user cannot be a credential's secret; write ${credential:NAME:user}"),
+        name => Ok(name),
+    }
+);
+
+pub(super) static PASSWORD: Setting<Module> = parameter!(
+    "plugin_password",
+    "Password",
+    "Secret that the plugin reads from ELPIS_PLUGIN_PASSWORD, or the password for a WMI check",
+    FieldType::Secret,
+    |input| parse_line(input, 1_000)
+);
+
+static INPUT: Setting<Module> = parameter!(
+    "plugin_input",
+    "Standard input",
+    "Secret text for the plugin's standard input",
+    FieldType::Secret,
+    parse_lines
+);
+
+fn refers_to_secret(text: &str) -> bool {
+    let mut references = text.split("${credential:").skip(1).filter_map(|rest| rest.split_once('}'));
+    references.any(|(name, _)| !name.ends_with(":user"))
+}
+
+fn parse(definition: &Definition<'_>) -> Result<Module, String> {
+    let words = definition.arguments;
+    let starts_settings = |pair: &[&str]| {
+        let name = setting_name(pair[1]).to_lowercase().replace('-', "_");
+        pair[0].eq_ignore_ascii_case("with")
+            && (TYPE.has_setting(&name) || ["warning", "critical", "unit"].contains(&name.as_str()))
+    };
+    let (words, settings) = match words.windows(2).position(starts_settings) {
+        Some(at) => (&words[..at], &words[at + 1..]),
+        None => (words, &[][..]),
+    };
+    let joined = arguments::join(words);
+    let name =
+        ellipsize(format!("{} {} {joined}", definition.keyword, definition.target).trim(), MAX_NAME_CHARS);
+    let mut module = definition.module(&name, Check { target: "auto".to_owned(), ..Check::default() });
+    if definition.module_type.kind() == ValueKind::Boolean {
+        // A Nagios plugin's warning is -1.
+        module.warning = Threshold { min: -1.0, max: 0.0, ..Threshold::default() };
+    }
+    (PLUGIN.set)(&mut module, definition.target)?;
+    (ARGUMENTS.set)(&mut module, &joined)?;
+    apply_settings(&mut module, settings, setting_name)?;
+    Ok(module)
+}
+
+/// Returns the setting that a word in a definition stands for.
+pub(super) fn setting_name(word: &str) -> &str {
+    match word.to_lowercase().as_str() {
+        "user" => "plugin_user",
+        "password" => "plugin_password",
+        "input" => "plugin_input",
+        _ => word,
+    }
+}
+
+/// Applies pairs of a word and a value, where `name_of` returns the word's setting.
+pub(super) fn apply_settings(
+    module: &mut Module,
+    words: &[&str],
+    name_of: fn(&str) -> &str,
+) -> Result<(), String> {
+    let renamed =
+        words.iter().enumerate().map(|(index, word)| if index % 2 == 0 { name_of(word) } else { *word });
+    apply_arguments(module, &renamed.collect::<Vec<_>>())
+}
+
+/// Only the plugin knows which of its arguments are hosts. They count as one host that no list of targets can name, so a
+/// credential that is limited to some targets cannot be redirected with an argument.
+fn other_hosts(check: &Check) -> Vec<String> {
+    match check.parameter("plugin_arguments") {
+        "" => Vec::new(),
+        text => vec![format!("any host in the plugin's arguments ({text})")],
+    }
+}
+
+/// Adds the macros that describe the agent and the module to a plugin check that is about to run. They travel as
+/// parameters, and are never stored.
+pub fn add_macros(check: &mut Check, agent: &Agent, module: &Module) {
+    // A check without parameters is one whose credentials were refused.
+    if check.parameters.is_empty() || module.check_type().is_none_or(|one| one.name != TYPE.name) {
+        return;
+    }
+    let macros = [
+        ("_agent_", agent.name.clone()),
+        ("_agentname_", agent.name.clone()),
+        ("_id_agent_", agent.id.to_string()),
+        ("_module_", module.name.clone()),
+        ("_interval_", effective_interval(agent, module).to_string()),
+    ];
+    check.parameters.extend(macros.map(|(name, value)| (name.to_owned(), value)));
+}
+
+/// Returns the macros of a check that runs against `target`.
+pub fn macros(check: &Check, target: &str) -> BTreeMap<String, String> {
+    let added = check.parameters.iter().filter(|(name, _)| name.starts_with('_'));
+    let added = added.map(|(name, value)| (name.as_str(), value.as_str()));
+    let own = arguments::ADDRESS_MACROS.map(|name| (name, target));
+    let all = added.chain(own).chain([("_plugin_user_", check.parameter("plugin_user"))]);
+    all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+impl Module {
+    /// Returns whether a Nagios plugin's exit code determines the status. Setting a threshold ends this.
+    pub fn uses_plugin_status(&self) -> bool {
+        let is_off = |threshold: &Threshold| threshold.min == threshold.max;
+        self.module_type.id() == RESULT_ID && is_off(&self.warning) && is_off(&self.critical)
+    }
+
+    /// Returns the status that a plugin reported, unless the module's thresholds determine it.
+    pub fn plugin_status(&self, reported: Option<Status>) -> Option<Status> {
+        reported.filter(|_| self.uses_plugin_status())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check::definition;
+
+    #[test]
+    fn settings_follow_the_arguments() {
+        let text = r#"plugin check_x -s "down with it" with care with password s3cret timeout 5 critical 2.."#;
+        let module = definition::parse(text, None, 0).unwrap();
+        assert_eq!(module.name, r#"plugin check_x -s "down with it" with care"#);
+        assert!(!module.uses_plugin_status());
+        let check = module.check.unwrap();
+        assert_eq!((check.parameter("plugin_password"), check.timeout_s), ("s3cret", 5));
+        assert_eq!(check.other_hosts().len(), 1);
+    }
+
+    #[test]
+    fn rejects_paths_and_secrets_in_arguments() {
+        for (text, part) in [
+            ("plugin /bin/sh", "plugin's name"),
+            ("plugin a -p ${credential:db}", "ELPIS_PLUGIN_PASSWORD"),
+            ("plugin a with user ${credential:db}", ":user}"),
+        ] {
+            assert!(definition::parse(text, None, 0).unwrap_err().contains(part), "{text}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Plugin and WMI checks: asks the node's plugin server to run a program, and interprets its output.
+
+use crate::credentials::{Secrets, decode_parameters};
+use crate::{Failure, ProbeFuture, ProbeJob, ProbeValue};
+use elpis_monitor::check;
+use elpis_monitor::plugin::output::{self, CheckDetails, PluginValue};
+use elpis_monitor::plugin::protocol::{MAX_MESSAGE_BYTES, PluginExit, RunRequest, RunResponse};
+use elpis_monitor::plugin::{MAX_TIMEOUT_S, arguments, effective_timeout_s, wmi};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+/// Maximum number of plugins that one prober runs at once.
+const MAX_RUNNING: usize = 32;
+/// Maximum number of checks that wait for their turn. It leaves most of the prober's permits to other check types.
+const MAX_WAITING: usize = 1_000;
+const MAX_WAIT: Duration = Duration::from_secs(60);
+/// Time for the server to start and respond, in addition to the plugin's time limit.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(30);
+
+/// The connection settings and the queue for the plugin server.
+#[derive(Debug)]
+pub(crate) struct PluginClient {
+    pub(crate) socket: Option<PathBuf>,
+    /// One permit for each check that runs or waits.
+    admitted: Semaphore,
+    running: Semaphore,
+}
+
+impl Default for PluginClient {
+    fn default() -> PluginClient {
+        let admitted = Semaphore::new(MAX_RUNNING + MAX_WAITING);
+        PluginClient { socket: None, admitted, running: Semaphore::new(MAX_RUNNING) }
+    }
+}
+
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        // The arguments are not decoded, so a credential cannot reach them.
+        let arguments = arguments::split(job.check.parameter("plugin_arguments")).map_err(Failure::Failed)?;
+        let check = decode_parameters(job.check);
+        let request = RunRequest {
+            plugin: check.parameter("plugin").to_owned(),
+            arguments,
+            macros: check::plugin::macros(&check, job.target),
+            user: check.parameter("plugin_user").to_owned(),
+            password: check.parameter("plugin_password").to_owned(),
+            input: check.parameter("plugin_input").to_owned(),
+            timeout_s: check.timeout_s,
+        };
+        let exit = execute(job, &request).await?;
+        let PluginValue { value, note, details } =
+            output::interpret(&exit, job.kind).map_err(Failure::Failed)?;
+        let details = (details != CheckDetails::default()).then(|| Box::new(details));
+        Ok(ProbeValue { value, note, details })
+    })
+}
+
+pub(crate) fn run_wmi<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        if job.target.is_empty() {
+            return Err(Failure::failed("the check has no target; set it, or the agent's address"));
+        }
+        let (check, query) = (decode_parameters(job.check), job.check.parameter("wmi_query"));
+        let (user, password) = (check.parameter("plugin_user"), check.parameter("plugin_password"));
+        let request = RunRequest {
+            plugin: check::wmi::client(&check).to_owned(),
+            arguments: wmi::arguments(job.target, job.check.parameter("wmi_namespace"), query),
+            user: user.to_owned(),
+            password: password.to_owned(),
+            input: wmi::authentication_file(user, password),
+            timeout_s: check.timeout_s,
+            ..RunRequest::default()
+        };
+        let mut exit = execute(job, &request).await?;
+        let column = check::wmi::column(&check);
+        // Windows has no value for some counters at the first query.
+        if wmi::interpret(&exit, query, column, "").is_ok_and(|value| value == "None") {
+            exit = execute(job, &request).await?;
+        }
+        let value = wmi::interpret(&exit, query, column, check.parameter("wmi_filter"));
+        value.map(ProbeValue::from).map_err(Failure::Failed)
+    })
+}
+
+/// Waits for a turn, runs the plugin, and removes the check's secrets from the result.
+async fn execute(job: &ProbeJob<'_>, request: &RunRequest) -> Result<PluginExit, Failure> {
+    let (client, start) = (&job.prober.plugins, Instant::now());
+    let socket =
+        client.socket.as_deref().ok_or_else(|| Failure::failed("this service has no plugin server"))?;
+    let overloaded = || {
+        Failure::failed(format!(
+            "the plugin was not run: this node already runs {MAX_RUNNING} plugins, and too many are waiting; fix the \
+             plugins that time out, or increase the intervals"
+        ))
+    };
+    let _admitted = client.admitted.try_acquire().map_err(|_| overloaded())?;
+    let _running =
+        timeout(MAX_WAIT, client.running.acquire()).await.ok().and_then(Result::ok).ok_or_else(overloaded)?;
+    job.waited_ms.fetch_add(u64::try_from(start.elapsed().as_millis()).unwrap_or(0), Ordering::Relaxed);
+    job.prober.guard.ensure_valid()?;
+
+    // Only the server knows the plugin's own timeout.
+    let limit = Duration::from_secs(effective_timeout_s(MAX_TIMEOUT_S, request.timeout_s).into());
+    let response = timeout(limit + RESPONSE_MARGIN, exchange(socket, request)).await;
+    let response = response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
+        Failure::failed(format!(
+            "the plugin server on this node is not available ({error}); see `systemctl status 'elpis-plugin*'`"
+        ))
+    })?;
+    let secrets = Secrets::of(job.check);
+    let exit = response.map_err(|reason| Failure::Failed(secrets.redact_text(reason)))?;
+    Ok(PluginExit {
+        stdout: secrets.redact_text(exit.stdout),
+        stderr: secrets.redact_text(exit.stderr),
+        ..exit
+    })
+}
+
+async fn exchange(socket: &Path, request: &RunRequest) -> io::Result<RunResponse> {
+    let mut stream = UnixStream::connect(socket).await?;
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    stream.write_all(&line).await?;
+    line.clear();
+    BufReader::new(stream.take(MAX_MESSAGE_BYTES)).read_until(b'\n', &mut line).await?;
+    if !line.ends_with(b"\n") {
+        return Err(io::Error::other("it closed the connection without a result"));
+    }
+    // The parser's message could quote the plugin's output.
+    serde_json::from_slice(&line).map_err(|_| io::Error::other("its response is invalid"))
+}
