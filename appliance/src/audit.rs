@@ -320,6 +320,10 @@ fn check_service_users(snapshot: &SystemSnapshot) -> Option<String> {
         if let Some(other) = unit_by_user.insert(user, name) {
             return Some(format!("{name} and {other} both run as {user}"));
         }
+        // systemd creates such a user when the unit starts.
+        if text.lines().any(|line| line == "DynamicUser=yes") {
+            continue;
+        }
         let Some(uid) = lookup_id(&snapshot.users, user) else {
             return Some(format!("user {user} does not exist"));
         };

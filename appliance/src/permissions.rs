@@ -19,7 +19,7 @@ pub struct DirSpec {
 }
 
 /// All managed directories, parents before their children.
-pub const DIRECTORIES: [DirSpec; 16] = [
+pub const DIRECTORIES: [DirSpec; 19] = [
     private_dir("", "elpis", "elpis-node"),
     // node.sock: accessible to all services.
     DirSpec { path: "run", user: "elpis", group: "elpis-servers", mode: 0o2750, file_mode: None },
@@ -46,6 +46,15 @@ pub const DIRECTORIES: [DirSpec; 16] = [
         mode: 0o2750,
         file_mode: None,
     },
+    // The socket on which the worker accepts traps.
+    DirSpec {
+        path: "run/traps",
+        user: "elpis-worker",
+        group: "elpis-trap-server",
+        mode: 0o2750,
+        file_mode: None,
+    },
+    private_dir("traps", "elpis-trap-server", "elpis-trap-server"),
     private_dir("database", "elpis", "elpis-node"),
     // Sockets of both sides. The sticky bit stops either from removing the other's, except for the node
     // daemon, which owns the directory.
@@ -78,6 +87,14 @@ pub const DIRECTORIES: [DirSpec; 16] = [
         group: "elpis-tentacle-server",
         mode: 0o2750,
         file_mode: None,
+    },
+    // Uploaded plugins: the console writes them, and the plugin server runs a copy.
+    DirSpec {
+        path: "plugins",
+        user: "elpis-console",
+        group: "elpis-plugin",
+        mode: 0o2750,
+        file_mode: Some(0o640),
     },
     private_dir("tentacle", "elpis-tentacle-server", "elpis-tentacle-server"),
     // The group is the one that all files had in earlier versions, so that the spool still works after a

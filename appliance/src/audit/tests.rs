@@ -29,10 +29,11 @@ fn hardened_snapshot() -> SystemSnapshot {
                 })
                 .into(),
             users: "elpis:x:700:700\nelpis-network-server:x:703:703\nelpis-console:x:705:705\nelpis-log-forwarder:x:707:707\n\
+                    elpis-worker:x:708:708\nelpis-trap-server:x:714:714\n\
                     elpis-db-gate:x:704:704\nelpis-tentacle-server:x:701:701\nelpis-data-server:x:702:702\n"
                 .into(),
             groups: "elpis:x:700:\nelpis-console:x:705:\nelpis-log-forwarder:x:707:\nelpis-db-gate:x:704:\nelpis-tentacle-server:x:701:\n\
-                     elpis-node:x:710:\nelpis-servers:x:711:\nelpis-database:x:712:\n"
+                     elpis-trap-server:x:714:\nelpis-node:x:710:\nelpis-plugin:x:720:\nelpis-servers:x:711:\nelpis-database:x:712:\n"
                 .into(),
             ownership: [
                 ("", 700, 710, 0o700),
@@ -40,6 +41,8 @@ fn hardened_snapshot() -> SystemSnapshot {
                 ("run/gate", 704, 712, 0o2750),
                 ("run/judge", 702, 711, 0o2750),
                 ("run/relay", 701, 711, 0o2750),
+                ("run/traps", 708, 714, 0o2750),
+                ("traps", 714, 714, 0o700),
                 ("database", 700, 710, 0o700),
                 ("database/gate", 700, 704, 0o3770),
                 ("database/history", 700, 710, 0o700),
@@ -53,6 +56,7 @@ fn hardened_snapshot() -> SystemSnapshot {
                 ("log-forwarder", 707, 707, 0o700),
                 ("certificate", 705, 701, 0o2750),
                 ("certificate/agent-files", 705, 701, 0o2750),
+                ("plugins", 705, 720, 0o2750),
             ]
             .map(|(path, uid, gid, mode)| (path.to_owned(), uid, gid, mode))
             .into(),
@@ -67,6 +71,8 @@ fn hardened_machine_passes() {
     snapshot.units.extend(
         SHELL_UNITS.map(|name| (name.to_owned(), "ExecStart=/usr/bin/elpis appliance x\n".to_owned())),
     );
+    let plugin_unit = "User=plugin%i\nDynamicUser=yes\nRestrictAddressFamilies=AF_UNIX AF_INET\n";
+    snapshot.units.push(("elpis-plugin@.service".to_owned(), plugin_unit.to_owned()));
     let lines = audit(&snapshot);
     let failures: Vec<&CheckResult> = lines.iter().filter(|line| line.failure.is_some()).collect();
     assert!(failures.is_empty(), "{failures:?}");

@@ -148,6 +148,7 @@ fn check_ssh(guest: &Guest, key: &SshKey, logs: &LogServer) {
     assert!(audit.starts_with("0\n") && !audit.contains("FAIL"), "{audit}");
     assert!(audit.contains("pass  SSH allows only the configured keys"), "{audit}");
     check_alert_command(guest, key);
+    check_plugins(guest, key);
     check_sftp_backup(guest, key);
     // Members of `elpis-readers` can view everything but change nothing.
     let as_viewer = "setpriv --reuid=65534 --regid=65534 --groups=elpis-readers elpis";
@@ -192,6 +193,17 @@ fn check_alert_command(guest: &Guest, key: &SshKey) {
         let output = key.run(guest, test).unwrap_or_else(|error| error);
         output.contains("elpis-command got 1 of length 9")
     });
+}
+
+/// Runs a built-in and an uploaded plugin in their sandbox.
+fn check_plugins(guest: &Guest, key: &SshKey) {
+    let upload = "printf '#!/bin/sh\\necho \"$(id -Gn) sees $(ls /var/lib/elpis).\"\\n' >/run/probe && \
+                  elpis plugin add probe --file /run/probe";
+    key.run(guest, upload).unwrap();
+    for (check, expected) in [("plugin check_dummy 1 low", "WARNING: low"), ("plugin-text probe", "elpis-plugin sees plugins.")] {
+        let test = format!("elpis check test '{check} with target localhost timeout 50' 2>&1");
+        guest.wait_until(check, BOOT_TIMEOUT, || key.run(guest, &test).unwrap_or_else(|error| error).contains(expected));
+    }
 }
 
 /// Checks that the image contains the tools for SFTP backups and that the service may run them. The server

@@ -39,6 +39,8 @@ fn port_lists_match() {
             listened.insert(pair[1].rsplit(':').next().unwrap().parse::<u16>().unwrap());
         }
     }
+    assert!(listened.remove(&162) && filter.contains(" udp dport 162 accept\n"), "the port for traps");
+    assert!(read("docs/reference/ports.md").contains("\n| 162/udp |"));
     assert_eq!(listened, open, "the units' listen addresses and the packet filter");
 }
 
@@ -57,7 +59,7 @@ fn discovery_address_matches_filter_and_docs() {
         "{address} {port}"
     );
     let udp = filter.lines().filter(|line| line.contains("udp dport") && !line.contains("sport"));
-    assert_eq!(udp.count(), 1);
+    assert_eq!(udp.count(), 2, "discovery and traps");
     let row = read("docs/reference/ports.md")
         .lines()
         .find(|line| line.contains("/udp"))
@@ -146,7 +148,11 @@ fn every_service_has_a_watchdog() {
     let mut checked = 0;
     for (name, text) in units() {
         let starts = |command: &&str| text.contains(&format!("\nExecStart=/usr/bin/elpis {command} --"));
-        if !["node", "log-forwarder"].into_iter().chain(Role::ALL.map(Role::as_str)).any(|one| starts(&one)) {
+        if !["node", "log-forwarder", "trap-server"]
+            .into_iter()
+            .chain(Role::ALL.map(Role::as_str))
+            .any(|one| starts(&one))
+        {
             continue;
         }
         for line in ["Type=notify", "NotifyAccess=main", "WatchdogSec=2min", "Restart=always"] {
@@ -158,7 +164,7 @@ fn every_service_has_a_watchdog() {
         );
         checked += 1;
     }
-    assert_eq!(checked, 2 + Role::ALL.len());
+    assert_eq!(checked, 3 + Role::ALL.len());
 }
 
 /// Manually maintained lists must include every service in the role table: the image's enabled units, the
@@ -171,7 +177,7 @@ fn every_list_includes_every_service() {
     let package = read("deb/build");
     let package = package.split("\nunits=\"").nth(1).unwrap().split('"').next().unwrap();
     let users = read("iso/root/usr/lib/sysusers.d/elpis.conf");
-    for role in Role::ALL.map(Role::as_str) {
+    for role in Role::ALL.map(Role::as_str).into_iter().chain(["trap-server"]) {
         let unit = read(&format!("systemd/elpis-{role}.service"));
         assert!(
             unit.contains(&format!("\nExecStart=/usr/bin/elpis {role} --")),
@@ -246,6 +252,16 @@ fn each_service_has_its_own_user_and_files() {
             assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
             continue;
         }
+        // The trap server sees only its spool and the worker's socket.
+        if command == "trap-server" {
+            assert_eq!(user(&text), Some("elpis-trap-server"));
+            assert_eq!(setting_values(&text, "BindPaths="), ["/var/lib/elpis/traps"]);
+            assert_eq!(setting_values(&text, "BindReadOnlyPaths="), ["/var/lib/elpis/run/traps"]);
+            assert_eq!(setting_values(&text, "CapabilityBoundingSet="), ["CAP_NET_BIND_SERVICE"]);
+            assert!(!text.contains("SupplementaryGroups=") && !text.contains("ReadWritePaths="));
+            assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
+            continue;
+        }
         // The command runner executes what root has installed in one directory, and sees none of the node's
         // files.
         if command == "run-command" {
@@ -256,6 +272,15 @@ fn each_service_has_its_own_user_and_files() {
             );
             assert_eq!(setting_values(&text, "BindReadOnlyPaths="), ["-/var/lib/elpis-data/commands"]);
             assert!(!text.contains("SupplementaryGroups=") && !text.contains("ReadWritePaths="));
+            continue;
+        }
+        // Each run of a plugin has a temporary user, and sees only the plugins.
+        if command == "plugin-server" {
+            assert!(text.contains("\nDynamicUser=yes\nUser=plugin%i\n"));
+            assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
+            assert_eq!(setting_values(&text, "BindReadOnlyPaths="), ["/var/lib/elpis/plugins"]);
+            assert_eq!(setting_values(&text, "SupplementaryGroups="), ["elpis-plugin"]);
+            assert!(!text.contains("BindPaths=") && !text.contains("ReadWritePaths="));
             continue;
         }
         let own = format!("elpis-{command}");
@@ -276,8 +301,9 @@ fn each_service_has_its_own_user_and_files() {
         let writes: &[&str] = match command {
             "tentacle-server" => &["spool", "tentacle", "run/relay"],
             "data-server" => &["spool", "run/judge"],
+            "worker" => &["run/traps"],
             "db-gate" => &["run/gate", "database/gate", "database/history/gate"],
-            "console" => &["console", "certificate"],
+            "console" => &["console", "certificate", "plugins"],
             _ => &[],
         };
         let writes: Vec<String> = writes.iter().map(|path| format!("/var/lib/elpis/{path}")).collect();
@@ -323,6 +349,19 @@ fn worker_has_network_and_command_socket() {
     );
 }
 
+#[test]
+fn only_the_network_server_and_the_console_reach_the_plugin_server() {
+    let socket = read("systemd/elpis-plugin.socket");
+    assert!(
+        socket.contains("\nSocketUser=elpis-network-server\nSocketGroup=elpis-console\nSocketMode=0660\n")
+    );
+    let option = format!(" --plugin-socket {}", setting_values(&socket, "ListenStream=")[0]);
+    for service in ["network-server", "console"] {
+        assert!(read(&format!("systemd/elpis-{service}.service")).contains(&option), "{service}");
+    }
+    assert!(["iso/customise", "deb/build"].iter().all(|file| read(file).contains(" elpis-plugin.socket ")));
+}
+
 /// Returns whether a unit has network access. The appliance audit applies the same rule.
 fn has_network_access(unit: &str) -> bool {
     let families = setting_values(unit, "RestrictAddressFamilies=");
@@ -358,7 +397,7 @@ fn unit_exposure_is_within_limits() {
         let (whole, tenth) =
             rating.and_then(|number| number.split_once('.')).unwrap_or_else(|| panic!("{name}: {report}"));
         let rating = whole.parse::<u32>().unwrap() * 10 + tenth.parse::<u32>().unwrap();
-        let max = match text.contains("\nUser=elpis") {
+        let max = match text.contains("\nUser=") {
             true if name == "elpis-node.service" => MAX_DAEMON_EXPOSURE,
             true => MAX_SERVICE_EXPOSURE,
             false => MAX_ROOT_EXPOSURE,
