@@ -34,12 +34,15 @@ pub(crate) mod identity_providers;
 pub(crate) mod jobs;
 pub(crate) mod join;
 pub(crate) mod manual;
+pub(crate) mod mibs;
 pub(crate) mod module_alerts;
 pub(crate) mod modules;
 pub(crate) mod notifications;
 pub(crate) mod on_call;
 pub(crate) mod openapi;
 pub(crate) mod password_policy;
+pub(crate) mod pinning;
+pub(crate) mod plugins;
 pub(crate) mod problems;
 pub(crate) mod restore;
 pub(crate) mod retention;
@@ -53,8 +56,10 @@ pub(crate) mod settings;
 pub(crate) mod sign_in;
 pub(crate) mod storage;
 pub(crate) mod suggestions;
+pub(crate) mod snmp;
 pub(crate) mod sync;
 pub(crate) mod time;
+pub(crate) mod traps;
 pub(crate) mod update;
 pub(crate) mod users;
 
@@ -67,21 +72,26 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &agent_config::FEATURE,
     &agent_inventory::FEATURE,
     &collections::FEATURE,
+    &mibs::FEATURE,
     &enrollment::FEATURE,
     &modules::FEATURE,
     &graphs::FEATURE,
     &checks::FEATURE,
+    &snmp::FEATURE,
     &credentials::FEATURE,
+    &plugins::FEATURE,
     &identity_providers::FEATURE,
     &groups::FEATURE,
     &problems::FEATURE,
     &downtimes::FEATURE,
     &on_call::FEATURE,
+    &pinning::FEATURE,
     &sync::FEATURE,
     &alerts::FEATURE,
     &notifications::FEATURE,
     &module_alerts::FEATURE,
     &events::FEATURE,
+    &traps::FEATURE,
     &settings::FEATURE,
     &config::FEATURE,
     &users::FEATURE,

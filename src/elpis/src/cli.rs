@@ -20,15 +20,19 @@ mod help;
 mod history;
 mod housekeeping;
 mod identity_providers;
+mod mibs;
 mod monitor;
 mod on_call;
 mod paging;
+mod plugins;
 #[cfg(test)]
 mod reference_tests;
 mod remote;
 mod settings;
 mod sign_in;
+mod snmp;
 mod sync;
+mod traps;
 mod users;
 
 pub(crate) use alerts::{
@@ -46,22 +50,29 @@ pub(crate) use cluster::{
 pub(crate) use credentials::CredentialCommand;
 pub(crate) use daemons::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
-    NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,
+    NetworkServerOptions, NodeDaemon, Profile, PluginServerOptions, RunCommandOptions, TentacleServerOptions, TrapServerOptions, WorkerOptions,
 };
 pub(crate) use dev::{Demo, Dev, Feed, Up};
 pub(crate) use encryption::SecretCommand;
 pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
 pub(crate) use identity_providers::ProviderCommand;
+pub(crate) use mibs::MibCommand;
 pub(crate) use monitor::{
     Agent, Audit, Check, CheckAdd, CheckFiles, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
 };
 pub(crate) use on_call::{OnCall, OnCallOverride};
+pub(crate) use plugins::PluginCommand;
 pub(crate) use paging::PageOptions;
 pub(crate) use remote::RemoteOptions;
 pub(crate) use settings::Settings;
 pub(crate) use sign_in::{SessionCommand, SignInCommand, UserSignInCommand};
+pub(crate) use snmp::{SnmpBrowse, SnmpCommand};
 pub(crate) use sync::SyncCommand;
+pub(crate) use traps::{
+    TrapCommand, TrapFilterCommand, TrapIds, TrapListOptions, TrapRuleCommand, TrapSettingsCommand,
+    TrapUserCommand,
+};
 pub(crate) use users::{GrantOptions, RoleCommand, RoleOptions, User};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -127,6 +138,10 @@ pub(crate) enum Command {
     DataServer(DataServerOptions),
     /// Run the network server, which performs network checks
     NetworkServer(NetworkServerOptions),
+    /// Run the plugin server. systemd starts one for each run of a plugin, with a socket as standard input
+    PluginServer(PluginServerOptions),
+    /// Run the trap server, which receives SNMP traps and informs
+    TrapServer(TrapServerOptions),
     /// Run the worker, which executes cluster-wide jobs such as notifications and housekeeping
     Worker(WorkerOptions),
     /// Run one alert command. Started by systemd or the worker, with a socket as standard input
@@ -181,12 +196,24 @@ pub(crate) enum Command {
     /// Store passwords and SNMP communities that checks refer to by name
     #[command(subcommand)]
     Credential(CredentialCommand),
+    /// Find what can be monitored on an SNMP device
+    #[command(subcommand)]
+    Snmp(SnmpCommand),
+    /// Upload and manage the scripts and Nagios plugins that checks run
+    #[command(subcommand)]
+    Plugin(PluginCommand),
+    /// Upload MIB files, and look up the names of SNMP OIDs
+    #[command(subcommand)]
+    Mib(MibCommand),
     /// Fetch reports from collection points in isolated networks
     #[command(subcommand)]
     Sync(SyncCommand),
     /// List events, validate them and add notes
     #[command(subcommand)]
     Event(Event),
+    /// List and acknowledge SNMP traps, and manage their rules, filters and settings
+    #[command(subcommand)]
+    Trap(TrapCommand),
     /// Count scheduled check runs that completed, were missed or ran twice
     #[command(subcommand)]
     RunHistory(RunHistory),

@@ -20,22 +20,28 @@ mod enrollment;
 mod history;
 mod housekeeping;
 mod identity_providers;
+mod mibs;
 pub(crate) mod monitor;
 mod on_call;
 mod overview;
 mod paging;
+mod pins;
+mod plugins;
 mod problem_table;
 pub(crate) mod recover;
 mod roles;
 pub(crate) mod secret;
 mod sign_in;
+mod snmp;
 pub(crate) mod status;
 mod sync;
 mod table;
 mod tentacle;
 mod text_file;
 pub(crate) mod time;
+mod traps;
 mod update;
+mod upload;
 mod users;
 
 use crate::cli::{self, GlobalOptions};
@@ -54,11 +60,15 @@ pub(crate) enum AdminCommand {
     Module(cli::Module),
     Check(cli::Check),
     Event(cli::Event),
+    Trap(cli::TrapCommand),
     Problem(cli::Problem),
     Alert(cli::Alert),
     Downtime(cli::Downtime),
     OnCall(cli::OnCall),
     Credential(cli::CredentialCommand),
+    Snmp(cli::SnmpCommand),
+    Plugin(cli::PluginCommand),
+    Mib(cli::MibCommand),
     IdentityProvider(cli::ProviderCommand),
     Sync(cli::SyncCommand),
     History(cli::History),
@@ -162,13 +172,17 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::IdentityProvider(command) => {
             identity_providers::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
+        AdminCommand::Snmp(command) => snmp::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Credential(command) => {
             credentials::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
+        AdminCommand::Mib(command) => mibs::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Plugin(command) => plugins::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Sync(command) => sync::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::History(command) => {
             history::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
+        AdminCommand::Trap(command) => traps::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Event(command) => {
             monitor::event(&ClusterClient::locate(scope)?, scope, command).await?;
         }

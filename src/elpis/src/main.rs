@@ -64,7 +64,9 @@ fn main() -> ExitCode {
         Command::TentacleServer(options) => run::tentacle_server(options),
         Command::DataServer(options) => run::data_server(options),
         Command::NetworkServer(options) => run::network_server(options),
+        Command::TrapServer(options) => run::trap_server(options),
         Command::Worker(options) => run::worker(options),
+        Command::PluginServer(options) => run::plugin_server(&options),
         Command::Runner(options) => run::run_command(options),
         Command::Console(options) => run::console(options),
         Command::Cluster(subcommand) => {
@@ -100,8 +102,14 @@ fn main() -> ExitCode {
         Command::IdentityProvider(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::IdentityProvider(subcommand))
         }
+        Command::Snmp(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Snmp(subcommand)),
+        Command::Trap(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Trap(subcommand)),
         Command::Credential(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::Credential(subcommand))
+        }
+        Command::Mib(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Mib(subcommand)),
+        Command::Plugin(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Plugin(subcommand))
         }
         Command::Sync(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Sync(subcommand)),
         Command::Event(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Event(subcommand)),

@@ -95,7 +95,7 @@ fn describe_responses(schema: &Value, query: &[&Field]) -> Value {
         json!({ "description": "Success", "content": { "application/json": { "schema": schema } } });
     if query.iter().any(|field| field.name == "offset") {
         success["headers"]["X-Total-Count"] = json!({
-            "description": "Number of rows that match the filters, regardless of limit and offset. Absent if events cannot be counted",
+            "description": "Number of rows that match the filters, regardless of limit and offset. Absent if events or traps cannot be counted",
             "schema": { "type": "integer" },
         });
     }

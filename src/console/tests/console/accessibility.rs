@@ -39,8 +39,17 @@ const PAGES: &[&str] = &[
     "/modules/20/settings",
     "/modules/change?name=CPU*",
     "/checks/add",
+    "/snmp/browse",
     "/?state=suppressed",
     "/events",
+    "/traps",
+    "/traps/2",
+    "/trap-rules",
+    "/trap-rules/edit?trap=1",
+    "/trap-filters/delete?name=Lab",
+    "/trap-users/edit?name=monitor",
+    "/trap-servers",
+    "/trap-settings",
     "/notifications",
     "/downtimes",
     "/downtimes/new",
@@ -55,6 +64,12 @@ const PAGES: &[&str] = &[
     "/settings/identity-providers/portal/edit",
     "/settings/identity-providers/portal/test",
     "/settings/identity-providers/portal/delete",
+    "/mibs?oid=ifOperStatus.1",
+    "/mibs/fan.mib/delete",
+    "/plugins",
+    "/plugins/new",
+    "/plugins/queue/edit",
+    "/plugins/queue/delete",
     "/credentials",
     "/credentials/new",
     "/credentials/lab/edit",
@@ -143,9 +158,13 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     fixtures::add_alerts(&world).await;
     crate::sync::add_remotes(&world).await;
     crate::credentials::add_used_credential(&world).await;
+    crate::mibs::add_file(&world).await;
+    crate::plugins::add_used_plugin(&world).await;
     crate::providers::add_proxy(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
+    crate::traps::add_traps(&world).await;
+    crate::traps::add_configuration(&world).await;
     crate::agent_config::add_configuration(&world).await;
     crate::on_call::add_rotation_with_override(&world).await;
     fixtures::add_certificate(&world, "lost").await;

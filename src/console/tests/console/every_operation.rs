@@ -40,6 +40,17 @@ PATCH /modules/21/alerts/Critical {"mode": "standby"}
 DELETE /problems/20/ack
 POST /problems/20/ack {"note": "on it"}
 POST /events/1 {"state": "validated"}
+GET /traps/1
+POST /traps/1,2/ack
+DELETE /traps/1/ack
+DELETE /traps/2
+PUT /trap-rules/Fans {"oid": "1.3.6.1.4.1.32473", "severity": "warning"}
+PUT /trap-filters/Noise {"pattern": "noise"}
+PUT /trap-users/guest {"auth_protocol": "none"}
+DELETE /trap-rules/Fans
+DELETE /trap-filters/Noise
+DELETE /trap-users/guest
+PATCH /trap-settings {"storm_limit": 100}
 POST /downtimes {"agent": "new-*", "for": "2h"}
 PATCH /downtimes/1 {"reason": "test"}
 POST /downtimes/1/extend {"by": "1h"}
@@ -48,6 +59,8 @@ DELETE /downtimes/$DOWNTIME/occurrence
 PUT /alerts/channels/Duty {"to": "weekly: Mail, Web"}
 POST /on-call/overrides {"rotation": "Duty", "channel": "Mail", "for": "2h"}
 POST /checks/test {"check": "tcp $SERVER"}
+POST /snmp/browse {"target": "$SNMPD"}
+POST /snmp/checks {"device": {"target": "$SNMPD"}, "names": ["Uptime"], "agent": "new-1"}
 POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
 PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
@@ -80,6 +93,11 @@ PUT /collections/approval {"required": true}
 GET /collections/mail/files/a.sh
 GET /collections/mail/files/a.sh/usage
 DELETE /collections/mail/files/a.sh
+POST /plugins {"name": "queue", "content": "IyEvYmluL3NoCg==", "output": "nagios"}
+PATCH /plugins/queue {"timeout": 30}
+GET /plugins/queue
+GET /plugins/queue/file
+DELETE /plugins/queue
 POST /drills {"node": "n2"}
 GET /drills/1
 GET /drills/preconditions?node=n2
@@ -132,6 +150,10 @@ DELETE /tokens/ci?user=kim
 DELETE /users/kim
 DELETE /sync/remotes/plant
 DELETE /credentials/lab
+PUT /mibs/a.mib {"content": "QSBERUZJTklUSU9OUyA6Oj0gQkVHSU4gRU5E"}
+GET /mibs/a.mib
+GET /oids?oid=sysUpTime.0
+DELETE /mibs/a.mib
 DELETE /downtimes/1
 DELETE /on-call/overrides/1
 DELETE /alerts/compounds/Both
@@ -199,6 +221,8 @@ async fn every_operation_matches_its_schemas() {
     add_alerts(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
+    crate::traps::add_traps(&world).await;
+    crate::traps::add_configuration(&world).await;
     for upload in UPLOADS {
         world.db.execute(upload).await.unwrap();
     }
@@ -207,7 +231,9 @@ async fn every_operation_matches_its_schemas() {
     world.db.execute("UPDATE tmessage SET state='failed' WHERE id=2").await.unwrap();
     crate::audit_integrity::add_break(&world).await;
     let history = TestDb::empty().await.unwrap();
+    let snmpd = crate::snmpd::Snmpd::start("rocommunity public 127.0.0.1");
     let constants = [
+        ("$SNMPD", format!("127.0.0.1:{}", snmpd.port)),
         ("$HISTORY", history.endpoint().url.replace("mysql://", "mysql://root@")),
         ("$PEM", Value::from(add_certificate(&world, "n9").await).to_string()),
         ("$DATA_KEY", "5a".repeat(32)),

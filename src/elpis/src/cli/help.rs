@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 /// The headings of `elpis --help`, each with its commands.
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
-    ("Daily operation", &["status", "problem", "event", "downtime", "on-call"]),
+    ("Daily operation", &["status", "problem", "event", "trap", "downtime", "on-call"]),
     (
         "Monitoring configuration",
-        &["agent", "module", "check", "credential", "group", "sync", "alert", "settings", "config"],
+        &["agent", "module", "check", "snmp", "credential", "plugin", "mib", "group", "sync", "alert", "settings", "config"],
     ),
     ("Data", &["database", "history", "backup", "housekeeping", "run-history"]),
     ("Cluster", &["cluster", "join", "node", "job", "update", "appliance"]),
@@ -33,6 +33,8 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "tentacle-server",
             "data-server",
             "network-server",
+            "plugin-server",
+            "trap-server",
             "worker",
             "console",
             "db-gate",

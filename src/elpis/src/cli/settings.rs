@@ -47,11 +47,16 @@ operations! {
     PutChannel = "alert way set";
     AddCredential = "credential add";
     SetCredential = "credential set";
+    SavePlugin = "plugin add";
     SetSignIn = "sign-in set";
     AddProvider = "identity-provider add";
     SetProvider = "identity-provider set";
     AddSyncRemote = "sync add";
     SetSyncRemote = "sync set";
+    PutTrapRule = "trap rule set";
+    PutTrapFilter = "trap filter set";
+    PutTrapUser = "trap user set";
+    SetTrapSettings = "trap settings set";
 }
 
 fn fields(operation: &str) -> Vec<Field> {

@@ -205,8 +205,8 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
     Ok(())
 }
 
-/// Saves a rule, a channel or a compound alert, and prints the changes.
-async fn save(
+/// Saves a named object, such as a rule or a channel, and prints the changes.
+pub(super) async fn save(
     cluster: &ClusterClient,
     scope: &GlobalOptions,
     path: &str,

@@ -123,7 +123,7 @@ async fn find_agent(cluster: &ClusterClient, key: &str) -> Result<Value> {
 }
 
 /// Returns the filter for an `--agent` option. A bare ID is resolved as in [`find_agent`].
-async fn agent_filter(cluster: &ClusterClient, key: Option<String>) -> Result<Option<String>> {
+pub(super) async fn agent_filter(cluster: &ClusterClient, key: Option<String>) -> Result<Option<String>> {
     match key {
         Some(key) if key.parse::<u64>().is_ok() => {
             let agent: agents::Agent = parse(&find_agent(cluster, &key).await?)?;

@@ -29,12 +29,12 @@ use elpis_store::{
 use std::sync::Arc;
 
 /// Returns all settings except secrets.
-fn readable_settings<T>(object: &T, list: &'static [Setting<T>]) -> SettingValues {
+pub(crate) fn readable_settings<T>(object: &T, list: &'static [Setting<T>]) -> SettingValues {
     let readable = list.iter().filter(|one| one.field_type != FieldType::Secret);
     readable.map(|one| (one.name.to_owned(), (one.get)(object))).collect()
 }
 
-async fn save(
+pub(crate) async fn save(
     caller: &Caller,
     app: &App,
     command: impl Upsert,

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use elpis_access::Access;
 use elpis_access::Permission::{
     self, EditAlerts, EditChecks, ManageCluster, ManageCredentials, ManageSecurity, ManageUsers,
-    ScheduleDowntimes, View, ViewSystem,
+    ScheduleDowntimes, UploadExecutables, View, ViewSystem,
 };
 
 /// Returns the permissions to export and to apply a section. A section that is not listed concerns security.
@@ -14,8 +14,12 @@ fn required(section: &str) -> (Permission, Permission) {
     match section {
         "groups" | "agents" => (View, EditChecks),
         "credentials" => (View, ManageCredentials),
+        "plugins" => (View, UploadExecutables),
+        "mibs" => (View, EditChecks),
         "channels" | "compounds" | "rules" | "module_alerts" | "on_call_overrides" => (View, EditAlerts),
         "downtimes" => (View, ScheduleDowntimes),
+        "trap_rules" | "trap_filters" => (View, EditAlerts),
+        "trap_settings" | "trap_users" => (ViewSystem, ManageCluster),
         "delivery" => (View, ManageCluster),
         "settings" | "retention" | "history" | "backups" | "sync_remotes" => (ViewSystem, ManageCluster),
         "users" => (ViewSystem, ManageUsers),

@@ -38,6 +38,34 @@ struct Filters {
     agent: Option<Agent>,
 }
 
+/// Parses the filters `agent`, `from` and `to`, and adds their errors to the form.
+pub(crate) async fn parse_agent_and_times(
+    view: &View,
+    store: &ScopedStore,
+    form: &mut FormState,
+) -> Result<(Option<Agent>, Option<i64>, Option<i64>), ApiError> {
+    let [from, to] = ["from", "to"].map(|name| {
+        let at = form.date_time(name, view.now, &view.zone)?;
+        form.set_date_time(name, at, &view.zone);
+        Some(at)
+    });
+    if from.zip(to).is_some_and(|(from, to)| to < from) {
+        form.add_error("to", "the end is before the start");
+    }
+    let key = form.get("agent").to_owned();
+    let agent = match key.as_str() {
+        "" => None,
+        key => match agents::service::find_by_key(store, key, view.now).await {
+            Err(error) if error.status == StatusCode::NOT_FOUND => {
+                form.check("agent", Err("no agent has this name".to_owned()))
+            }
+            Err(error) if error.status.is_client_error() => form.check("agent", Err(error.message)),
+            found => Some(found?.agent),
+        },
+    };
+    Ok((agent, from, to))
+}
+
 async fn parse_filters(
     view: &View,
     store: &ScopedStore,
@@ -49,24 +77,7 @@ async fn parse_filters(
     }
     let query = ListQuery::new("/events", params.clone())?;
     let mut form = FormState::new(params);
-    let [from, to] = ["from", "to"].map(|name| {
-        let at = form.date_time(name, view.now, &view.zone)?;
-        form.set_date_time(name, at, &view.zone);
-        Some(at)
-    });
-    if from.zip(to).is_some_and(|(from, to)| to < from) {
-        form.add_error("to", "the end is before the start");
-    }
-    let agent = match query.get("agent") {
-        "" => None,
-        key => match agents::service::find_by_key(store, key, view.now).await {
-            Err(error) if error.status == StatusCode::NOT_FOUND => {
-                form.check("agent", Err("no agent has this name".to_owned()))
-            }
-            Err(error) if error.status.is_client_error() => form.check("agent", Err(error.message)),
-            found => Some(found?.agent),
-        },
-    };
+    let (agent, from, to) = parse_agent_and_times(view, store, &mut form).await?;
     let filter = EventFilter {
         agent: agent.as_ref().map(|agent| agent.id),
         kind: query.get("kind").to_owned(),

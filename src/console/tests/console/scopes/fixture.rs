@@ -41,6 +41,10 @@ const ROWS: &str = "SET @now=UNIX_TIMESTAMP();
     @now*1000, @now*1000, @now*1000, 1, 'zqx failure', '{\"agent\": \"zqx-alias\", \"module\": \"zqx-module\"}');
     INSERT INTO tagent_inventory (id_agent, name, utimestamp, data)
     VALUES (1, 'Software', 100, 'bash;5'), (700001, 'Software', 100, 'zqx-package;1'), (700001, 'zqx-section', 100, 'a');
+    INSERT INTO ttrap (id_trap, trap_key, received_ms, node, source, id_agent, version, is_inform, oid, enterprise, type,
+    specific_type, uptime, variables, pending) VALUES (1, 'a', @now*1000, 'n1', '192.0.2.1', 1, '2c', 0, '1.3.6.1', '', 6, 0, 0, '[]', 0),
+    (700001, 'b', @now*1000, 'n1', '192.0.2.2', 700001, '2c', 0, '1.3.6.1', '', 6, 0, 0, '[[\"1.3\", \"STRING\", \"zqx trap\"]]', 0),
+    (700002, 'c', @now*1000, 'n1', '192.0.2.3', 0, '2c', 0, '1.3.6.1', '', 6, 0, 0, '[[\"1.3\", \"STRING\", \"zqx stray\"]]', 0);
     INSERT INTO tagent_log (id_agent, utimestamp, source, line) VALUES (1, 100, 'app', 'a'), (700001, 100, 'zqx-log', 'zqx line');
     INSERT INTO tagent_address_change (id_agent, utimestamp, old_address, new_address) VALUES (700001, 100, 'zqx-old', 'zqx-new');
     INSERT INTO tagent_pending (name, shard, first_seen, last_seen, address, group_name, os)

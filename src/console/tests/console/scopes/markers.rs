@@ -176,7 +176,7 @@ async fn administrator_of_all_groups_sees_every_marker() {
     }
     let names = "group ancestor agent alias child module unit section package log old pending channel rule compound credential \
                  user target";
-    let texts = "comment description value event system note failure line downtime token";
+    let texts = "comment description value event system note failure line downtime token trap stray";
     let markers = names.split(' ').map(|name| format!("zqx-{name}"));
     let markers = markers.chain(texts.split(' ').map(|text| format!("zqx {text}")));
     assert_eq!(markers.filter(|marker| !text.contains(marker)).collect::<Vec<_>>(), [""; 0]);

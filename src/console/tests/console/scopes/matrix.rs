@@ -31,6 +31,12 @@ const FOR_ALL_GROUPS: &[&str] = &[
     "alert setup",
     "config export",
     "group delete",
+    "trap filter",
+    "trap rule",
+    "plugin add",
+    "plugin set",
+    "plugin download",
+    "plugin delete",
 ];
 
 /// The paths below which each object that has a name is unique in the cluster, and is created by `PUT`. Using another
@@ -50,9 +56,15 @@ async fn send(user: &mut User, route: &Route, place: Place) -> Response {
 async fn outside_state(world: &World) -> Vec<String> {
     let mut objects = Vec::new();
     let mut sections = vec![admin_api(world, "GET", "/config", "").await];
-    for path in
-        ["/problems", "/events", "/downtimes", "/enrollment/tokens", "/alerts/notifications", "/users"]
-    {
+    for path in [
+        "/problems",
+        "/events",
+        "/traps",
+        "/downtimes",
+        "/enrollment/tokens",
+        "/alerts/notifications",
+        "/users",
+    ] {
         sections.push(admin_api(world, "GET", path, "").await);
     }
     while let Some(section) = sections.pop() {
