@@ -132,10 +132,6 @@ async fn names_work_wherever_an_oid_is_entered() {
     ok(&world, "POST", "modules/set", json!({ "name": "fan", "settings": { "oid": "ifNumber.0" } })).await;
     assert_eq!(stored_oid(&world).await, "1.3.6.1.2.1.2.1.0");
 
-    ok(&world, "PATCH", &path, json!({ "percent_of": "hrMemorySize.0" })).await;
-    let module = ok(&world, "GET", &path, Value::Null).await;
-    assert_eq!(module["settings"]["percent_of"], "1.3.6.1.2.1.25.2.2.0");
-
     let settings = format!("/modules/{id}/settings");
     let csrf = input_value(&admin.get(&settings).await.text, "csrf");
     let form = |oid: &str| format!("csrf={csrf}&was.oid=1.3.6.1.2.1.2.1.0&oid={oid}");
@@ -146,6 +142,10 @@ async fn names_work_wherever_an_oid_is_entered() {
     let bulk = format!("csrf={csrf}&id={id}&setting=oid&value=sysServices.0");
     assert_eq!(admin.post("/modules/change", &bulk).await.status, 303);
     assert_eq!(stored_oid(&world).await, "1.3.6.1.2.1.1.7.0");
+
+    ok(&world, "PATCH", &path, json!({ "percent_of": "hrMemorySize.0" })).await;
+    let module = ok(&world, "GET", &path, Value::Null).await;
+    assert_eq!(module["settings"]["percent_of"], "1.3.6.1.2.1.25.2.2.0");
 
     ok(&world, "DELETE", &path, Value::Null).await;
     let form = |oid: &str| format!("csrf={csrf}&check=snmp+127.0.0.1+{oid}");
