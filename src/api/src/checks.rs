@@ -92,6 +92,8 @@ pub struct CheckTest {
     pub agent_exists: bool,
     /// If the agent does not exist, a notice that it will be created; otherwise empty.
     pub notice: String,
+    /// If the agent is pinned to nodes other than the one that ran the test, a warning about that; otherwise empty.
+    pub pin_warning: String,
 }
 
 /// A check that was added or already existed.

@@ -83,6 +83,7 @@ documents! {
     ActionResult, "The result of a cluster action. Its fields depend on the action.", vec![
         ("address", text(), "For add-node: the address at which the new node joins"),
         ("words", text(), "For add-node: the join code"),
+        ("pin_warning", text(), "For remove: the effect on checks that are pinned to the node, if there is any"),
     ];
     UpdatePlan, "What an update does. The result of stopping an update has none of these fields.", vec![
         ("version", text(), "The version to install"),

@@ -18,6 +18,7 @@ use crate::http::throttle::Throttle;
 use crate::metrics::Metrics;
 use crate::node_status::StatusClient;
 use elpis_node_api::NodeClient;
+use elpis_store::pinning::ClusterNodes;
 use elpis_tls::CertResolver;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ const MAX_CONCURRENT_ATTEMPTS: usize = 128;
 pub(crate) const MAX_LIVE_STREAMS: usize = 64;
 /// Maximum number of concurrent test runs of checks.
 pub(crate) const MAX_CHECK_TESTS: usize = 4;
+/// From this compatibility level on, data servers respect pinned nodes.
+const PINNING_LEVEL: u16 = 4;
 
 pub(crate) struct App {
     /// The features from which routes and menus are built.
@@ -70,6 +73,8 @@ pub(crate) struct App {
     pub(crate) emergency_dir: Option<PathBuf>,
     /// The directory of alert commands.
     pub(crate) commands_dir: PathBuf,
+    /// The plugin server's socket.
+    pub(crate) plugin_socket: PathBuf,
     /// The directory of the agent packages.
     pub(crate) agent_packages: PathBuf,
     /// The file with the certificate that this node presents to enrolled agents.
@@ -88,6 +93,13 @@ pub(crate) struct App {
 }
 
 impl App {
+    /// Returns the nodes to which checks may be pinned.
+    pub(crate) fn cluster_nodes(&self) -> ClusterNodes {
+        let names = self.link.map().borrow().nodes.values().map(|node| node.name.clone()).collect();
+        let supports_pins = self.link.lease_guard().lease().level >= PINNING_LEVEL;
+        ClusterNodes { names, supports_pins }
+    }
+
     pub(crate) fn new(
         features: &'static [&'static Feature],
         link: NodeClient,
@@ -121,6 +133,8 @@ impl App {
             metrics_token,
             cert_resolver,
             commands_dir: config.commands.clone(),
+            plugin_socket: (config.plugin_socket.clone())
+                .unwrap_or_else(|| elpis_monitor::plugin::protocol::default_socket_path(&config.socket)),
             agent_packages: config.agent_packages.clone(),
             agent_endpoint_file: config.custom_cert_dir.join(elpis_tls::custom_cert::AGENT_ENDPOINT_FILE),
             recent_install_commands: RecentCommands::default(),

@@ -15,6 +15,7 @@ pub(crate) mod enrollment;
 mod faults;
 mod guard;
 pub(crate) mod password;
+mod plugin_files;
 pub(crate) mod providers;
 pub(crate) mod rate_limit;
 pub(crate) mod read_only;
@@ -38,6 +39,7 @@ pub(crate) use encryption::{LevelTracker, ROLLBACK_WINDOW_S, maintain_encryption
 pub(crate) use enrolled_agent::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest};
 pub(crate) use faults::Faults;
 pub(crate) use guard::{denied_read_throttle, require_permission};
+pub(crate) use plugin_files::mirror_plugins;
 pub(crate) use revoked_agents::RevokedAgents;
 pub(crate) use sessions::SessionUser;
 pub(crate) use sign_in::CsrfForm;
@@ -239,11 +241,12 @@ impl Caller {
         command: &C,
     ) -> Result<CommandResult<C::Output>, ApiError> {
         let (audit, now) = (&self.audit_context()?, app.now());
+        let cluster = &Arc::new(app.cluster_nodes());
         let result = app
             .db
-            .write(
-                |store, writer| async move { self.scoped(store).execute(&writer, audit, command, now).await },
-            )
+            .write(|store, writer| async move {
+                self.scoped(store).with_cluster(cluster.clone()).execute(&writer, audit, command, now).await
+            })
             .await;
         self.log_command(result.is_ok());
         result
@@ -272,9 +275,11 @@ impl Caller {
         command: &C,
     ) -> Result<Applied<C::Output>, ApiError> {
         self.audit_context()?;
-        let now = app.now();
+        let (cluster, now) = (&Arc::new(app.cluster_nodes()), app.now());
         app.db
-            .write(|store, writer| async move { self.scoped(store).dry_run(&writer, command, now).await })
+            .write(|store, writer| async move {
+                self.scoped(store).with_cluster(cluster.clone()).dry_run(&writer, command, now).await
+            })
             .await
     }
 

@@ -116,6 +116,8 @@ pub(crate) struct CachedAgent {
     pub(crate) alerts: AgentAlerts,
     /// The named credentials that the agent's checks refer to.
     pub(crate) credentials: CredentialSet,
+    /// The only nodes that may run the agent's checks; empty = any node.
+    pub(crate) pinned_nodes: Vec<String>,
     /// The safe-mode module. While it is critical, the agent's other modules are not evaluated.
     pub(crate) safe_mode_module: Option<ModuleId>,
 }
@@ -131,6 +133,7 @@ impl CachedAgent {
             overrides,
             alerts,
             credentials,
+            pinned_nodes,
         } = loaded;
         // Avoid `collect`, which would reuse the larger allocation of the loaded modules.
         let mut modules = Vec::with_capacity(loaded_modules.len());
@@ -165,6 +168,7 @@ impl CachedAgent {
             last_gap: (0, 0),
             alerts: AgentAlerts::new(alerts, since),
             credentials,
+            pinned_nodes,
             safe_mode_module: None,
         };
         cached.resolve_safe_mode_module();
@@ -445,6 +449,7 @@ mod tests {
                 overrides,
                 alerts,
                 credentials,
+                pinned_nodes: Vec::new(),
             },
             &ctx,
         );

@@ -7,18 +7,20 @@ use elpis_monitor::{
     Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, Outcome, agent_no_data_event,
     auto_disable, detect_unknown, effective_interval,
 };
-use unsupported::{UnsupportedChecks, detect_unsupported};
+use unsupported::{UnsupportedChecks, detect_unsupported, unsupported_type_reason};
 
 /// Number of ticks over which a full scan is spread.
 const TICKS_PER_SCAN: usize = 10;
 
 /// Whether data can arrive for a module. Times are cluster time in Unix seconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Coverage {
     /// The module has been monitored since this time.
     Monitored(i64),
     /// The check's shard has had a source since this time, but no source can run the check.
     Unsupported(i64),
+    /// None of the nodes to which the check is pinned can run it, for this reason.
+    PinnedNodesUnavailable(String),
 }
 
 /// The results of unknown detection that affect alerts.
@@ -48,13 +50,13 @@ impl UnknownDetector {
     }
 
     /// Scans the next group of agents in active shards. `write` records an outcome and returns the module's
-    /// new state. `coverage` returns the coverage of a module of the given shard, or `None`
+    /// new state. `coverage` returns the coverage of a module, given its shard and pinned nodes, or `None`
     /// if missing data must be ignored.
     pub(crate) fn scan_next(
         &mut self,
         cache: &mut AgentCache,
         is_active: impl Fn(u16) -> bool,
-        coverage: impl Fn(u16, &Module) -> Option<Coverage>,
+        coverage: impl Fn(u16, &[String], &Module) -> Option<Coverage>,
         ctx: &Context<'_>,
         mut write: impl FnMut(&Agent, &Module, Outcome) -> ModuleState,
     ) -> UnknownFindings {
@@ -86,18 +88,24 @@ impl UnknownDetector {
                 let interval_s = i64::from(effective_interval(&cached.agent, &module.settings));
                 let full_module = module.to_module();
                 let is_paused = safe_mode_trigger.is_some_and(|safe| safe != module.id);
-                let (covered_since, unsupported_since) = match coverage(cached.shard, &full_module) {
-                    Some(Coverage::Monitored(time)) => (time, None),
-                    Some(Coverage::Unsupported(time)) => {
-                        (time, Some(self.unsupported.record(module.id, ctx.now)))
-                    }
-                    None => continue,
-                };
+                let (covered_since, unsupported) =
+                    match coverage(cached.shard, &cached.pinned_nodes, &full_module) {
+                        Some(Coverage::Monitored(time)) => (time, None),
+                        Some(Coverage::Unsupported(time)) => {
+                            let reason = unsupported_type_reason(&full_module);
+                            (time, Some((self.unsupported.record(module.id, ctx.now), reason)))
+                        }
+                        Some(Coverage::PinnedNodesUnavailable(reason)) => {
+                            let time = self.unsupported.record(module.id, ctx.now);
+                            (time, Some((time, reason)))
+                        }
+                        None => continue,
+                    };
                 if is_paused || covered_since.max(since) + interval_s >= ctx.now {
                     continue;
                 }
-                let outcome = match unsupported_since {
-                    Some(time) => detect_unsupported(&cached.agent, &full_module, &module.state, time, ctx),
+                let outcome = match unsupported {
+                    Some(cause) => detect_unsupported(&cached.agent, &full_module, &module.state, cause, ctx),
                     None => detect_unknown(&cached.agent, &full_module, &module.state, ctx),
                 };
                 found.extend(outcome.map(|outcome| (index, outcome)));
@@ -191,6 +199,7 @@ mod tests {
                 overrides,
                 alerts,
                 credentials,
+                pinned_nodes: Vec::new(),
             },
             &start,
         );
@@ -199,7 +208,7 @@ mod tests {
             detector.scan_next(
                 &mut cache,
                 |_| true,
-                |_, _| Some(Coverage::Monitored(0)),
+                |_, _, _| Some(Coverage::Monitored(0)),
                 &ctx,
                 |_, _, outcome| {
                     events.extend(outcome.events.iter().map(|event| (now, event.text.clone())));

@@ -8,3 +8,4 @@
 #![warn(missing_docs)]
 
 pub mod network;
+pub mod runtime;

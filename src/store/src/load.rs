@@ -186,19 +186,23 @@ async fn load_chunk(
         let (agent, next_position) = columns::agent(&mut Reader::new(&row))?;
         let (modules, last_samples, info, overrides) =
             (Vec::new(), LastSamples::default(), AgentInfo::default(), AgentOverrides::default());
-        let (alerts, credentials) = Default::default();
-        let loaded =
-            LoadedAgent { agent, modules, last_samples, next_position, info, overrides, alerts, credentials };
+        let (alerts, credentials, pinned_nodes) = Default::default();
+        let loaded = LoadedAgent {
+            agent,
+            modules,
+            last_samples,
+            next_position,
+            info,
+            overrides,
+            alerts,
+            credentials,
+            pinned_nodes,
+        };
         agents.insert(loaded.agent.id, loaded);
     }
     for (agent, info) in crate::agent_info::load(c, column, keys).await? {
         if let Some(agent) = agents.get_mut(&agent) {
             agent.info = info;
-        }
-    }
-    for (agent, overrides) in crate::agent_overrides::load(c, column, keys).await? {
-        if let Some(agent) = agents.get_mut(&agent) {
-            agent.overrides = overrides;
         }
     }
     for (agent, alerts) in crate::alerts::load(c, column, keys).await? {
@@ -234,6 +238,12 @@ async fn load_chunk(
         }
     }
     drop(rows);
+    // Pins are read after the modules, so that a new check is never loaded without a pin that was committed with it.
+    for (agent, overrides) in crate::agent_overrides::load(c, column, keys).await? {
+        if let Some(agent) = agents.get_mut(&agent) {
+            agent.overrides = overrides;
+        }
+    }
     let mut agents: Vec<LoadedAgent> = agents.into_values().collect();
     let modules = agents.iter_mut().flat_map(|agent| &mut agent.modules).map(|(module, _)| module);
     let checks = modules.filter(|module| module.is_check()).collect();
@@ -243,6 +253,7 @@ async fn load_chunk(
         agent.modules.sort_by_key(|(module, _)| module.id);
     }
     crate::credentials::load_for_agents(c, &mut agents).await?;
+    crate::pinning::load_for_agents(c, &mut agents).await?;
     Ok(agents)
 }
 

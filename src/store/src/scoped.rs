@@ -5,6 +5,7 @@ pub(crate) mod monitoring;
 pub(crate) mod sql;
 
 use crate::command::CommandScope;
+use crate::pinning::ClusterNodes;
 use crate::{
     Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, Command, CommandResult,
     CommitError, CompactionSettings, DatabaseDiagnostics, DeliverySettings, GeneralSettings, HistoryProgress,
@@ -33,6 +34,7 @@ pub struct ScopedStore {
     access: Option<Arc<Access>>,
     /// The user whose API token the caller presented.
     token_owner: Option<String>,
+    cluster: Option<Arc<ClusterNodes>>,
 }
 
 /// Declares reads that need access to all groups. They delegate to the method of the same name on `$target`, and fail
@@ -66,7 +68,7 @@ pub(crate) use ungrouped_reads;
 impl ScopedStore {
     /// Limits the reads of `store` to `scope`, and its commands to `write_scope`.
     pub fn new(store: Store, scope: Scope, write_scope: Scope) -> ScopedStore {
-        ScopedStore { store, scope, write_scope, access: None, token_owner: None }
+        ScopedStore { store, scope, write_scope, access: None, token_owner: None, cluster: None }
     }
 
     /// Limits `store` to a user who has `access` and performs an operation that needs `permission`. `token_owner` is
@@ -78,7 +80,13 @@ impl ScopedStore {
         token_owner: Option<String>,
     ) -> ScopedStore {
         let (scope, write_scope) = (access.scope(Permission::View), access.scope(permission));
-        ScopedStore { store, scope, write_scope, access: Some(access), token_owner }
+        ScopedStore { store, scope, write_scope, access: Some(access), token_owner, cluster: None }
+    }
+
+    /// Limits the nodes to which commands may pin checks.
+    #[must_use]
+    pub fn with_cluster(self, cluster: Arc<ClusterNodes>) -> ScopedStore {
+        ScopedStore { cluster: Some(cluster), ..self }
     }
 
     ungrouped_reads! {
@@ -124,7 +132,8 @@ impl ScopedStore {
             }
             None => self.access.clone(),
         };
-        let scope = CommandScope { view: self.scope.clone(), write: self.write_scope.clone(), user_access };
+        let (view, write) = (self.scope.clone(), self.write_scope.clone());
+        let scope = CommandScope { view, write, user_access, cluster: self.cluster.clone() };
         scope.admit(&command.group_targets()).map_err(CommitError::NotCommitted)?;
         Ok(scope)
     }

@@ -1,11 +1,14 @@
 //! The sources connected to a lane: which shards' checks each one runs, and which shards it is still
 //! draining.
 
+mod pinned;
+
 use super::sources::SourceSender;
-use crate::agent_cache::CachedAgent;
+use crate::agent_cache::{AgentCache, CachedAgent};
 use crate::unknown_detection::Coverage;
-use elpis_monitor::{Check, ModuleId, ModuleType, effective_interval};
+use elpis_monitor::{Check, Module, ModuleId, ModuleType, effective_interval};
 use elpis_source_api::{AgentChecks, CheckAssignment, ToSource, v1};
+use pinned::PinOffer;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// Approximate number of checks per message.
@@ -17,8 +20,9 @@ struct Subscriber {
     sender: SourceSender,
     /// The names of the check types that the source has declared. A version 1 source declares none.
     check_types: Vec<&'static str>,
-    /// The shards whose checks the source runs, each with its subscription time (cluster time, Unix seconds).
+    /// The shards whose unpinned checks the source runs, each with its subscription time (cluster time, Unix seconds).
     shards: BTreeMap<u16, i64>,
+    offer: PinOffer,
     /// Shards that the source has been asked to drain.
     draining: BTreeSet<u16>,
     in_flight: HashSet<ModuleId>,
@@ -32,52 +36,68 @@ impl Subscriber {
         }
     }
 
-    /// Removes the checks that the source cannot run.
-    fn filter_checks(&self, mut agent: AgentChecks) -> AgentChecks {
-        agent.checks.retain(|assignment| self.can_run(assignment.module_type, &assignment.check));
-        agent
+    /// Returns whether the source runs the shard's unpinned checks, and whether it offers to run its pinned ones.
+    fn subscription(&self, shard: u16) -> (bool, bool) {
+        (self.shards.contains_key(&shard), self.offer.shards.contains(&shard))
     }
 }
 
-/// All connected sources, by connection id.
+/// All connected sources.
 #[derive(Debug, Default)]
-pub(super) struct Subscriptions(BTreeMap<u64, Subscriber>);
+pub(super) struct Subscriptions {
+    /// The sources, by connection id.
+    sources: BTreeMap<u64, Subscriber>,
+    /// Whether each node is live, by name.
+    nodes: BTreeMap<String, bool>,
+    /// The shards whose pinned checks must be assigned again.
+    outdated_shards: BTreeSet<u16>,
+}
 
 impl Subscriptions {
     pub(super) fn add(&mut self, id: u64, sender: SourceSender, owned: Vec<u16>) {
         sender.send(&ToSource::Accepting(owned));
-        let (shards, draining, in_flight) = (BTreeMap::new(), BTreeSet::new(), HashSet::new());
-        self.0.insert(id, Subscriber { sender, check_types: Vec::new(), shards, draining, in_flight });
+        let (check_types, shards, offer, draining, in_flight) = Default::default();
+        self.sources.insert(id, Subscriber { sender, check_types, shards, offer, draining, in_flight });
     }
 
     pub(super) fn remove(&mut self, id: u64) {
-        self.0.remove(&id);
+        self.outdated_shards
+            .extend(self.sources.remove(&id).into_iter().flat_map(|removed| removed.offer.shards));
     }
 
     pub(super) fn set_check_types(&mut self, id: u64, names: Vec<&'static str>) {
-        if let Some(subscriber) = self.0.get_mut(&id) {
+        if let Some(subscriber) = self.sources.get_mut(&id) {
             subscriber.check_types = names;
         }
     }
 
-    /// Replaces the source's subscribed shards and returns the newly added ones.
-    pub(super) fn subscribe(&mut self, id: u64, shards: &[u16], now: i64) -> Vec<u16> {
-        let Some(subscriber) = self.0.get_mut(&id) else { return Vec::new() };
-        let before = std::mem::take(&mut subscriber.shards);
-        subscriber.shards =
-            shards.iter().map(|shard| (*shard, before.get(shard).copied().unwrap_or(now))).collect();
-        shards.iter().copied().filter(|shard| !before.contains_key(shard)).collect()
+    /// Replaces the source's subscriptions, and returns the shards whose checks it must be sent.
+    pub(super) fn subscribe(&mut self, id: u64, shards: &[u16], pinned: &[u16], now: i64) -> Vec<u16> {
+        let Some(subscriber) = self.sources.get_mut(&id) else { return Vec::new() };
+        let all: BTreeSet<u16> = shards.iter().chain(pinned).copied().collect();
+        let before: Vec<_> = all.into_iter().map(|shard| (shard, subscriber.subscription(shard))).collect();
+        let since = |shard: &u16| subscriber.shards.get(shard).copied().unwrap_or(now);
+        subscriber.shards = shards.iter().map(|shard| (*shard, since(shard))).collect();
+        let pinned: BTreeSet<u16> = pinned.iter().copied().collect();
+        self.outdated_shards.extend(pinned.symmetric_difference(&subscriber.offer.shards));
+        subscriber.offer.shards = pinned;
+        let changed = before.into_iter().filter(|(shard, before)| subscriber.subscription(*shard) != *before);
+        let changed = changed.map(|(shard, _)| shard).collect();
+        self.update_availability(now);
+        changed
     }
 
+    /// Records a source's long-running checks. The report is also its heartbeat.
     pub(super) fn set_in_flight(&mut self, id: u64, modules: Vec<ModuleId>) {
-        if let Some(subscriber) = self.0.get_mut(&id) {
+        if let Some(subscriber) = self.sources.get_mut(&id) {
             subscriber.in_flight = modules.into_iter().collect();
+            subscriber.offer.missed_heartbeats = 0;
         }
     }
 
     /// Asks the sources that run checks of these shards to drain them.
     pub(super) fn start_drain(&mut self, shards: &[u16]) {
-        for subscriber in self.0.values_mut() {
+        for subscriber in self.sources.values_mut() {
             let subscribed: Vec<u16> =
                 shards.iter().copied().filter(|shard| subscriber.shards.contains_key(shard)).collect();
             if !subscribed.is_empty() {
@@ -88,28 +108,38 @@ impl Subscriptions {
     }
 
     pub(super) fn finish_drain(&mut self, id: u64, shards: &[u16]) {
-        if let Some(subscriber) = self.0.get_mut(&id) {
+        if let Some(subscriber) = self.sources.get_mut(&id) {
             subscriber.draining.retain(|shard| !shards.contains(shard));
         }
     }
 
     /// Returns whether any source is still draining one of these shards.
     pub(super) fn is_draining(&self, shards: &[u16]) -> bool {
-        self.0.values().any(|subscriber| shards.iter().any(|shard| subscriber.draining.contains(shard)))
+        self.sources.values().any(|subscriber| shards.iter().any(|shard| subscriber.draining.contains(shard)))
     }
 
     /// Notifies all sources that this data server now owns these shards.
     pub(super) fn announce_ownership(&mut self, shards: &[u16]) {
-        for subscriber in self.0.values_mut() {
+        for subscriber in self.sources.values_mut() {
             subscriber.draining.retain(|shard| !shards.contains(shard));
             subscriber.sender.send(&ToSource::Accepting(shards.to_vec()));
         }
     }
 
-    /// Returns whether and since when a source runs this check of the shard, or `None` if the shard has no
-    /// source.
-    pub(super) fn coverage(&self, shard: u16, module_type: ModuleType, check: &Check) -> Option<Coverage> {
-        let sources = || self.0.values().filter_map(|one| Some((one, *one.shards.get(&shard)?)));
+    /// Returns whether and since when a source runs a module's check, or `None` if the check is not pinned and its
+    /// shard has no source.
+    pub(super) fn coverage(
+        &self,
+        shard: u16,
+        pinned_nodes: &[String],
+        module: &Module,
+        check: &Check,
+    ) -> Option<Coverage> {
+        if !pinned_nodes.is_empty() {
+            return Some(self.pinned_coverage(shard, pinned_nodes, module, check));
+        }
+        let module_type = module.module_type;
+        let sources = || self.sources.values().filter_map(|one| Some((one, *one.shards.get(&shard)?)));
         let capable = sources().filter(|(subscriber, _)| subscriber.can_run(module_type, check));
         match capable.map(|(_, since)| since).min() {
             Some(since) => Some(Coverage::Monitored(since)),
@@ -119,35 +149,68 @@ impl Subscriptions {
 
     /// Returns whether a source has reported a long-running check of this module.
     pub(super) fn is_in_flight(&self, module: ModuleId) -> bool {
-        self.0.values().any(|subscriber| subscriber.in_flight.contains(&module))
+        self.sources.values().any(|subscriber| subscriber.in_flight.contains(&module))
     }
 
-    /// Sends each subscribed source the checks of these shards that it can run. `agents` returns the checks of
-    /// one shard.
-    pub(super) fn send_shard_checks(&self, shards: &[u16], agents: impl Fn(u16) -> Vec<AgentChecks>) {
-        for subscriber in self.0.values() {
-            let (mut message, mut checks) = (Vec::new(), 0);
-            for &shard in shards.iter().filter(|shard| subscriber.shards.contains_key(shard)) {
-                let agents = agents(shard).into_iter().map(|agent| subscriber.filter_checks(agent));
-                let agents: Vec<_> = agents.filter(|agent| !agent.checks.is_empty()).collect();
-                checks += agents.iter().map(|agent| agent.checks.len()).sum::<usize>() + 1;
-                message.push((shard, agents));
-                if checks >= CHECKS_PER_MESSAGE {
-                    subscriber.sender.send(&ToSource::Shards(std::mem::take(&mut message)));
-                    checks = 0;
-                }
+    /// Sends each subscribed source its checks of these shards.
+    pub(super) fn send_shard_checks(&self, shards: &[u16], cache: &AgentCache) {
+        self.sources.keys().for_each(|id| self.send_shard_checks_to(*id, shards, cache));
+    }
+
+    /// Sends one source its checks of those shards to which it is subscribed.
+    pub(super) fn send_shard_checks_to(&self, id: u64, shards: &[u16], cache: &AgentCache) {
+        let Some(subscriber) = self.sources.get(&id) else { return };
+        let (mut message, mut checks) = (Vec::new(), 0);
+        for &shard in shards {
+            let (is_prober, offers_pinned) = subscriber.subscription(shard);
+            if !is_prober && !offers_pinned {
+                continue;
             }
-            if !message.is_empty() {
-                subscriber.sender.send(&ToSource::Shards(message));
+            let agents = cache.shard_agents(shard).iter().filter_map(|agent| cache.get(*agent));
+            let agents = agents.filter(|cached| is_prober || !cached.pinned_nodes.is_empty());
+            let agents = agents.map(|cached| self.checks_for((id, subscriber), cached));
+            let agents: Vec<_> = agents.filter(|agent| !agent.checks.is_empty()).collect();
+            checks += agents.iter().map(|agent| agent.checks.len()).sum::<usize>() + 1;
+            message.push((shard, agents));
+            if checks >= CHECKS_PER_MESSAGE {
+                subscriber.sender.send(&ToSource::Shards(std::mem::take(&mut message)));
+                checks = 0;
             }
+        }
+        if !message.is_empty() {
+            subscriber.sender.send(&ToSource::Shards(message));
         }
     }
 
-    /// Sends the checks of a changed agent to the subscribed sources.
-    pub(super) fn send_agent_checks(&self, agent: &AgentChecks) {
-        for subscriber in self.0.values().filter(|subscriber| subscriber.shards.contains_key(&agent.shard)) {
-            subscriber.sender.send(&ToSource::Agents(vec![subscriber.filter_checks(agent.clone())]));
+    /// Sends the checks of a changed agent to the sources that may run them, or did so under its `previous_nodes`.
+    pub(super) fn send_agent_checks(&self, cached: &CachedAgent, previous_nodes: &[String]) {
+        for (id, subscriber) in
+            self.sources.iter().filter(|(_, one)| one.is_concerned(cached, previous_nodes))
+        {
+            subscriber.sender.send(&ToSource::Agents(vec![self.checks_for((*id, subscriber), cached)]));
         }
+    }
+
+    /// Withdraws the checks of a deleted agent.
+    pub(super) fn withdraw_agent_checks(&self, cached: &CachedAgent) {
+        let no_checks = ToSource::Agents(vec![AgentChecks { checks: Vec::new(), ..agent_checks(cached) }]);
+        for subscriber in self.sources.values().filter(|one| one.is_concerned(cached, &[])) {
+            subscriber.sender.send(&no_checks);
+        }
+    }
+
+    /// Returns those of an agent's checks that are assigned to a source.
+    fn checks_for(&self, (id, subscriber): (u64, &Subscriber), cached: &CachedAgent) -> AgentChecks {
+        let mut agent = agent_checks(cached);
+        let is_prober = subscriber.shards.contains_key(&cached.shard);
+        agent.checks.retain(|CheckAssignment { module_type, check, .. }| match &cached.pinned_nodes[..] {
+            [] => is_prober && subscriber.can_run(*module_type, check),
+            nodes => {
+                let runner = self.pinned_runner((cached.agent.id, cached.shard), nodes, *module_type, check);
+                runner.is_some_and(|(runner, _)| runner == id)
+            }
+        });
+        agent
     }
 }
 
@@ -160,12 +223,14 @@ pub(super) fn agent_checks(cached: &CachedAgent) -> AgentChecks {
     let enabled = enabled.filter(|cached| safe.is_none_or(|safe| safe == cached.id));
     let to_assignment = |cached: &crate::agent_cache::CachedModule| {
         let module = &cached.settings;
+        let mut check = credentials.resolve(module.check.as_ref()?, &agent.address);
+        elpis_monitor::check::plugin::add_macros(&mut check, agent, module);
         Some(CheckAssignment {
             module: cached.id,
             module_type: module.module_type,
             interval_s: effective_interval(agent, module),
             last_slot: cached.state.last_slot,
-            check: credentials.resolve(module.check.as_ref()?, &agent.address),
+            check,
         })
     };
     let checks = enabled.filter_map(to_assignment).collect();

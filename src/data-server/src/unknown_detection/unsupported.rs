@@ -1,4 +1,4 @@
-//! Unknown detection for checks whose shard has a source, but none that can run them.
+//! Unknown detection for checks that no source can run, because of their type or their pinned nodes.
 
 use elpis_monitor::{Agent, Context, Module, ModuleId, ModuleState, Outcome, Status, detect_unknown};
 use std::collections::HashMap;
@@ -22,17 +22,21 @@ impl UnsupportedChecks {
     }
 }
 
+/// Returns the reason to record for a check whose type no source runs.
+pub(super) fn unsupported_type_reason(module: &Module) -> String {
+    let name = module.check_type().map_or(module.module_type.name(), |check_type| check_type.name);
+    format!("no server runs this type of check ({name}); finish updating all nodes")
+}
+
 /// Makes an unsupported check unknown once its value is overdue, and records the reason. A check that never had
 /// a value counts from `since`. Returns `None` if nothing changes.
 pub(super) fn detect_unsupported(
     agent: &Agent,
     module: &Module,
     state: &ModuleState,
-    since: i64,
+    (since, reason): (i64, String),
     ctx: &Context<'_>,
 ) -> Option<Outcome> {
-    let name = module.check_type().map_or(module.module_type.name(), |check_type| check_type.name);
-    let reason = format!("no server runs this type of check ({name}); finish updating all nodes");
     let mut outcome = if state.status == Status::Unknown {
         let is_current = agent.disabled || module.disabled || state.last_error == reason;
         (!is_current).then(|| Outcome { state: state.clone(), ..Outcome::default() })?
@@ -59,7 +63,8 @@ mod tests {
         let module = Module { interval_s: 60, ignore_unknown: true, check: Some(Check::default()), ..module };
         let detect = |module: &Module, state: &ModuleState, now| {
             let ctx = Context { now, local_offset_s: 0, mute: false, settings: &settings };
-            detect_unsupported(&agent, module, state, 1000, &ctx).map(|outcome| outcome.state)
+            detect_unsupported(&agent, module, state, (1000, unsupported_type_reason(module)), &ctx)
+                .map(|outcome| outcome.state)
         };
         let new = ModuleState::new(&module);
         assert_eq!(detect(&module, &new, 1120), None);

@@ -27,6 +27,8 @@ pub(crate) enum NodeAction {
     /// Print a join code with which a new machine replaces a failed node under the same name. Fails while
     /// that node is online
     Replace { node: String },
+    /// List the agents and groups whose checks are pinned to nodes
+    Pins,
     /// Change a node's log level temporarily. Without a level: show it
     LogLevel(LogLevel),
 }

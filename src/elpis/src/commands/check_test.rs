@@ -17,7 +17,7 @@ pub(super) async fn run(
 ) -> Result<()> {
     let body = json!(request);
     let response = cluster.call_api(Method::POST, "/api/v1/checks/test", Some(&body)).await?;
-    let CheckTest { status, summary, duration_ms, node, notice, .. } = parse(&response)?;
+    let CheckTest { status, summary, duration_ms, node, notice, pin_warning, .. } = parse(&response)?;
     let place = if node.is_empty() { node } else { format!(" on node {node}") };
     print_outcome(
         scope,
@@ -25,6 +25,7 @@ pub(super) async fn run(
         &format!("{status}: {summary} ({duration_ms} ms{place}; nothing was saved)"),
     );
     print_notice(scope, &notice);
+    print_notice(scope, &pin_warning);
     ensure!(status == "normal", "the check would be {status}");
     Ok(())
 }

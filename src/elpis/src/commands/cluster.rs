@@ -1,7 +1,7 @@
 //! `elpis cluster …`, `elpis join` and `elpis node drain|undrain|remove`. These use `node.sock` and work
-//! without the database, except for `elpis cluster servers`.
+//! without the database, except for `elpis cluster servers` and `elpis node pins`.
 
-use super::{drill, secret, status};
+use super::{drill, pins, secret, status};
 use crate::cli::{AddressAction, Cluster, DatabaseArgs, GlobalOptions, Init, Join, LogLevel, NodeAction};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -282,11 +282,16 @@ pub(super) async fn node(cluster: &ClusterClient, scope: &GlobalOptions, command
         NodeAction::Undrain { node } => ("undrain", node, "is accepting work again"),
         NodeAction::Remove { node } => ("remove", node, "was removed from the cluster"),
         NodeAction::Replace { node } => return replace(cluster, scope, &node).await,
+        NodeAction::Pins => return pins::list(cluster, scope).await,
         NodeAction::LogLevel(command) => return log_level(cluster, scope, command).await,
     };
+    let pin_warning = if path == "remove" { pins::removal_warning(cluster, &node).await } else { None };
     let path = format!("/v1/node/{path}");
     let response = cluster.call_node(Method::POST, &path, Some(&json!({ "node": node }))).await?;
     print_result(scope, &response, &format!("{node} {text}"));
+    if let Some(warning) = pin_warning {
+        output::print_error(&format!("warning: {}", output::sanitize(&warning)));
+    }
     Ok(())
 }
 

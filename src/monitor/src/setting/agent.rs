@@ -27,6 +27,9 @@ pub struct AgentOverrides {
     pub safe_mode: String,
     /// Name of the only parent module whose alerts suppress this agent's alerts; empty = any module.
     pub cascade_module: String,
+    /// Names of the only nodes that may run the agent's checks; empty = the group's setting applies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pinned_nodes: Vec<String>,
 }
 
 impl AgentOverrides {
@@ -311,6 +314,19 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         get: |a| a.overrides.safe_mode.clone(),
         set: |a, input| {
             a.overrides.safe_mode = parse_line(input, 600)?;
+            Ok(())
+        },
+    },
+    Setting {
+        name: "pinned_nodes",
+        label: "Pinned nodes",
+        help: "The only nodes that may run the agent's checks, separated by commas; empty = the nodes to which its \
+            group is pinned, or any node",
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |a| a.overrides.pinned_nodes.join(", "),
+        set: |a, input| {
+            a.overrides.pinned_nodes = crate::pinning::parse_nodes(input)?;
             Ok(())
         },
     },

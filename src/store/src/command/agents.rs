@@ -221,6 +221,11 @@ pub(super) async fn update_agents(
             ensure_no_cycle(c, lookup::AGENT_PARENT, (after.agent.id.0, after.agent.parent.0), &subject)
                 .await?;
         }
+        crate::pinning::validate_change(
+            &subject,
+            &before.overrides.pinned_nodes,
+            &after.overrides.pinned_nodes,
+        )?;
         if after.overrides.safe_mode != before.overrides.safe_mode {
             let add_hint = "add it first";
             ensure_module_exists(c, after.agent.id, &after.overrides.safe_mode, (&subject, add_hint)).await?;

@@ -10,7 +10,8 @@ use crate::error::{DUPLICATE, number, or_default_before_migration};
 use crate::secrets::Codec;
 use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
-use crate::{Group, Secret, StoreError};
+use crate::{Group, Secret, StoreError, pinning};
+use elpis_monitor::pinning::parse_nodes;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line};
 use elpis_monitor::{GroupId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
@@ -40,6 +41,8 @@ pub struct GroupSettings {
     pub description: String,
     /// Whether every unsigned report of the group's agents must contain the group's password.
     pub require_password: bool,
+    /// Names of the only nodes that may run the checks of the group's agents; empty = the parent's setting applies.
+    pub pinned_nodes: Vec<String>,
 }
 
 /// Settings of groups.
@@ -107,6 +110,19 @@ pub static GROUP_SETTINGS: &[Setting<GroupSettings>] = &[
             Ok(())
         },
     },
+    Setting {
+        name: "pinned_nodes",
+        label: "Pinned nodes",
+        help: "The only nodes that may run the checks in this group and its subgroups, separated by commas; empty = \
+            the nodes to which the parent group is pinned, or any node",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |g| g.pinned_nodes.join(", "),
+        set: |g, input| {
+            g.pinned_nodes = parse_nodes(input)?;
+            Ok(())
+        },
+    },
 ];
 
 async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, TxAbort> {
@@ -133,6 +149,7 @@ async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSetting
         parent: parent.filter(|_| is_parent_visible).unwrap_or_default(),
         description,
         require_password: required.is_some(),
+        pinned_nodes: pinning::group_nodes(c, GroupId(id)).await?,
     })
 }
 
@@ -254,6 +271,12 @@ pub(super) async fn update_group(
         let sql = if after.require_password { REQUIRE_PASSWORD } else { WAIVE_PASSWORD };
         sqlx::query(sql).bind(id.0).execute(&mut *c).await?;
     }
+    let affects_pins = after.pinned_nodes != before.pinned_nodes || after.parent != before.parent;
+    let previous_pins = if affects_pins { Some(pinning::group_pins(c).await?) } else { None };
+    if after.pinned_nodes != before.pinned_nodes {
+        pinning::validate_change(&subject, &before.pinned_nodes, &after.pinned_nodes)?;
+        pinning::write_group_nodes(c, id, &after.pinned_nodes).await?;
+    }
     if after.group.name != before.group.name {
         ensure_name_is_free(c, &after.group.name, Some(id)).await?;
     }
@@ -273,6 +296,9 @@ pub(super) async fn update_group(
     if after.parent != before.parent {
         // Rules and downtimes for a group also apply to its subgroups.
         bump_revision(c).await?;
+    }
+    if let Some(previous_pins) = previous_pins {
+        pinning::record_affected_agents(c, &previous_pins).await?;
     }
     Ok(Some(AuditChange::new(AuditAction::Changed, "group", id.0, &before.group.name).with_changes(changed)))
 }
@@ -320,6 +346,7 @@ impl Command for DeleteGroup {
             return Err(not_deleted(format!("it is used by {}", references.join(", "))));
         }
         or_default_before_migration(sqlx::query(WAIVE_PASSWORD).bind(id.0).execute(&mut *c).await)?;
+        pinning::write_group_nodes(c, id, &[]).await?;
         let revoked = crate::access::delete_for_group(c, id.0).await?;
         if !revoked.is_empty() {
             values.push(("revoked_grants".to_owned(), revoked.join(", ")));

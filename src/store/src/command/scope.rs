@@ -4,6 +4,7 @@
 //! share treat an object outside its view as missing, so both cases produce the same error, and they check the rows that
 //! the transaction reads anyway.
 
+use crate::pinning::ClusterNodes;
 use crate::{Scope, StoreError};
 use elpis_access::{Access, Permission};
 use std::sync::Arc;
@@ -30,12 +31,15 @@ pub(crate) struct CommandScope {
     pub(crate) write: Scope,
     /// All permissions of the user for whom the command runs; `None` = it runs for no user.
     pub(crate) user_access: Option<Arc<Access>>,
+    /// The nodes to which checks may be pinned; `None` = the command is a service's, and is not validated.
+    pub(crate) cluster: Option<Arc<ClusterNodes>>,
 }
 
 impl CommandScope {
     /// Returns the scope of the running command. The commands of services are not limited.
     pub(crate) fn current() -> CommandScope {
-        let unlimited = CommandScope { view: Scope::All, write: Scope::All, user_access: None };
+        let unlimited =
+            CommandScope { view: Scope::All, write: Scope::All, user_access: None, cluster: None };
         CURRENT.try_with(Clone::clone).unwrap_or(unlimited)
     }
 

@@ -3,7 +3,7 @@
 use super::family::Family;
 use super::{module_list, service, tabs};
 use crate::app::App;
-use crate::features::{enrollment, events};
+use crate::features::{enrollment, events, pinning};
 use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::ListQuery;
@@ -57,6 +57,7 @@ pub(crate) async fn show(
     let downtime =
         Box::pin(crate::features::downtimes::notice::render(&view, &app, &row.agent, None)).await?;
     let identity = Box::pin(enrollment::identity_line(&view, &app, &row.agent.name)).await?;
+    let pin = pinning::summary::fact(&view, Box::pin(store.effective_pin(row.agent.id)).await?.as_ref());
     let body = html! {
         (tabs::header(&view, &row, "modules"))
         (downtime)
@@ -75,7 +76,7 @@ pub(crate) async fn show(
             section.panel { (list.render(&view, &query, &page)) }
             div.stack {
                 @if !info.remarks.is_empty() { section.panel { header { h2 { "Report errors" } span.muted { "data that could not be processed" } } (report_errors(&info.remarks)) } }
-                section.panel { header { h2 { "Details" } } div.pad { (details(&view, &row, &system, (&info, &overrides), &identity)) } }
+                section.panel { header { h2 { "Details" } } div.pad { (details(&view, &row, &system, (&info, &overrides), (&identity, &pin))) } }
                 (family.panel())
                 @if !addresses.is_empty() { (address_history(&view, &addresses)) }
                 section.panel {
@@ -125,7 +126,7 @@ fn details(
     row: &AgentRow,
     system: &str,
     (info, overrides): (&AgentInfo, &AgentOverrides),
-    identity: &Markup,
+    (identity, pin): (&Markup, &Markup),
 ) -> Markup {
     let agent = &row.agent;
     let other_addresses: Vec<&str> =
@@ -141,6 +142,7 @@ fn details(
             dt { "Address" } dd.mono { @if agent.address.is_empty() { "–" } @else { (agent.address) } }
             @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (ellipsize(&other_addresses.join(", "), 500)) } }
             dt { "Group" } dd { (group_label(&row.group)) }
+            (pin)
             dt { "Operating system" } dd { (system) " " (agent.os_version) }
             dt { "Interval" } dd { (format_duration(agent.interval_s)) }
             dt { "Last contact" } dd { (view.relative_time(agent.last_contact)) @if agent.last_contact > 0 { " ago" } }

@@ -5,6 +5,7 @@ use super::service::ClusterAction;
 use crate::http::error::ApiError;
 use crate::node_status::{Node, Status};
 use crate::ui::form::FormState;
+use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{count_of, ellipsize};
 use axum::response::Response;
@@ -20,6 +21,7 @@ pub(super) fn page(
     action: ClusterAction,
     target: &str,
     form: &FormState,
+    warning: Option<&str>,
 ) -> Result<Response, ApiError> {
     let status = view.cluster.as_deref();
     let status = status
@@ -77,6 +79,7 @@ pub(super) fn page(
         section.panel.sheet {
             header { h1 #dialog-title { (title) } }
             form.pad method="post" action="/cluster/actions" {
+                @if let Some(warning) = warning { p.note { (with_code(warning)) } }
                 (form.with_summary(&fields))
                 div.tools { button.button.danger[is_final].main[!is_final] { (button) } a.button.quiet href="/cluster" data-close { "Cancel" } }
                 (hidden_fields(view, action, target))

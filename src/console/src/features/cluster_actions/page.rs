@@ -2,7 +2,7 @@
 //! Actions on a node start from its card on the Cluster page.
 
 use super::confirm;
-use super::service::{ClusterAction, perform};
+use super::service::{ClusterAction, perform, pin_warning};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::query::Query;
@@ -34,14 +34,20 @@ pub(crate) fn hidden_fields(view: &View, action: ClusterAction, target: &str) ->
     }
 }
 
-pub(crate) async fn show(view: View, Query(query): Query<SettingValues>) -> Result<Response, ErrorPage> {
+pub(crate) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<SettingValues>,
+) -> Result<Response, ErrorPage> {
     let query = FormState::new(query);
     if query.get(ACTION_FIELD).is_empty() {
         return Ok(actions_page(&view, &FormState::default(), ""));
     }
     let action = ClusterAction::from_name(query.get(ACTION_FIELD))?;
     // Only the target is taken from the URL, so that a link cannot fill in the confirmation.
-    Ok(confirm::page(&view, action, query.get("node"), &FormState::default())?)
+    let target = query.get("node");
+    let warning = pin_warning(&view.caller, &app, action, target).await;
+    Ok(confirm::page(&view, action, target, &FormState::default(), warning.as_deref())?)
 }
 
 pub(crate) async fn submit(
@@ -79,7 +85,9 @@ pub(crate) async fn submit(
             }
         }
     }
-    let page = is_from_card.then(|| confirm::page(&view, action, &target, &form).ok()).flatten();
+    let warning = pin_warning(&view.caller, &app, action, &target).await;
+    let page =
+        is_from_card.then(|| confirm::page(&view, action, &target, &form, warning.as_deref()).ok()).flatten();
     if action != ClusterAction::AddAddress {
         form.set("node", "");
     }
@@ -103,7 +111,9 @@ fn result_message(action: ClusterAction, node: &str, response: &Value) -> String
         ClusterAction::Drain => format!("{node} is being drained."),
         ClusterAction::Undrain => format!("{node} accepts work again."),
         ClusterAction::Switchover => format!("{node} is becoming the primary database."),
-        ClusterAction::Remove => format!("{node} was removed from the cluster."),
+        ClusterAction::Remove => {
+            format!("{node} was removed from the cluster. {}", text("pin_warning")).trim_end().to_owned()
+        }
         ClusterAction::AddAddress => {
             format!("The virtual IP {node} will be assigned to a node shortly; the Cluster page shows which.")
         }

@@ -3,6 +3,7 @@
 
 use crate::app::App;
 use crate::auth::Caller;
+use crate::features::pinning;
 use crate::http::error::ApiError;
 use serde_json::{Value, json};
 
@@ -95,5 +96,23 @@ pub(crate) async fn perform(
     };
     let roles = roles.filter(|_| action == ClusterAction::Roles).unwrap_or_default();
     let description = format!("{} {} {roles}", action.name(), node.unwrap_or_default());
-    caller.cluster_command(app, &action.path(), &body, description.trim_end()).await
+    let warning = pin_warning(caller, app, action, node.unwrap_or_default()).await;
+    let mut response = caller.cluster_command(app, &action.path(), &body, description.trim_end()).await?;
+    if let (Some(warning), Some(fields)) = (warning, response.as_object_mut()) {
+        fields.insert("pin_warning".to_owned(), warning.into());
+    }
+    Ok(response)
+}
+
+/// Returns a warning if the action removes a node to which checks are pinned.
+pub(super) async fn pin_warning(
+    caller: &Caller,
+    app: &App,
+    action: ClusterAction,
+    node: &str,
+) -> Option<String> {
+    match action {
+        ClusterAction::Remove => pinning::service::removal_warning(caller, app, node).await,
+        _ => None,
+    }
 }

@@ -4,6 +4,7 @@ use super::tree::GroupTree;
 use super::{ADD, DELETE, SET};
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::features::pinning;
 use crate::http::error::ApiError;
 use crate::ui::form::FormState;
 use crate::ui::format::group_label;
@@ -31,6 +32,8 @@ struct Groups {
     agent_counts: HashMap<GroupId, usize>,
     /// The groups that require their password in every report.
     requiring_password: HashSet<GroupId>,
+    /// Each group's own pinned nodes.
+    pinned_nodes: HashMap<GroupId, Vec<String>>,
 }
 
 impl Groups {
@@ -40,12 +43,17 @@ impl Groups {
             tokio::try_join!(store.all_group_settings(), store.agent_summaries(None, view.now))?;
         let requiring_password =
             groups.iter().filter(|one| one.require_password).map(|one| one.group.id).collect();
+        let pinned_nodes = groups.iter().map(|one| (one.group.id, one.pinned_nodes.clone())).collect();
         let groups = groups.into_iter().map(|one| one.group).collect();
         let (tree, mut agent_counts) = (GroupTree::new(groups), HashMap::new());
         for id in agents.iter().flat_map(|row| tree.path_to_root(row.agent.group)) {
             *agent_counts.entry(id).or_default() += 1;
         }
-        Ok(Groups { tree, agent_counts, requiring_password })
+        Ok(Groups { tree, agent_counts, requiring_password, pinned_nodes })
+    }
+
+    fn pinned_nodes(&self, group: &Group) -> &[String] {
+        self.pinned_nodes.get(&group.id).map_or(&[], |nodes| nodes)
     }
 
     fn agent_count(&self, group: &Group) -> usize {
@@ -65,6 +73,7 @@ fn columns<'a>(view: &'a View, groups: &'a Groups, is_tree: bool) -> Vec<Column<
             move |(group, depth)| html! { div class={"depth-" (if is_tree { (*depth).min(4) } else { 0 })} {
                 a href={"/agents?group=" (group.id)} { (group_label(&group.name)) }
                 @if group_label(&group.name) != group.name { small { "named " (group.name) " in settings, commands and YAML" } }
+                @if !groups.pinned_nodes(group).is_empty() { small { "checks pinned to " (pinning::summary::nodes(view, groups.pinned_nodes(group))) } }
                 @if !group.password.expose().is_empty() {
                     small { @if groups.requiring_password.contains(&group.id) { "every report needs" } @else { "new agents need" } " the group password" }
                 }
@@ -131,6 +140,7 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
     form.set_default("name", &group.name);
     form.set_default("parent", groups.tree.get(group.parent).map_or("", |parent| parent.name.as_str()));
     form.set_default("require_password", format_bool(groups.requiring_password.contains(&group.id)));
+    form.set_default("pinned_nodes", groups.pinned_nodes(group).join(", "));
     form.set("group_password", "");
     let has_password = !group.password.expose().is_empty();
     let hint = match has_password {
@@ -144,6 +154,8 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
             form.pad method="post" action=(PATH) {
                 (form.with_summary(&html! {
                     (name_and_parent(view, &form, &groups.tree, Some(group)))
+                    (form.field("pinned_nodes", "Pinned nodes")
+                        .hint("Optional. Only these nodes, separated by commas, will run the checks in this group and its subgroups.").text())
                     (form.field("group_password", "Group password").hint(hint).secret())
                     (form.field("require_password", "Require the password in every report")
                         .hint("Reports without it will be rejected, also from existing agents. Enrolled agents are exempt.").checkbox())
@@ -226,6 +238,9 @@ async fn execute(view: &View, app: &App, form: &FormState) -> Result<&'static st
         return view.caller.execute_delete(app, &DeleteGroup(get("group"))).await.map(|()| "deleted");
     }
     values.insert("name".to_owned(), get("name"));
+    if form.values().contains_key("pinned_nodes") {
+        values.insert("pinned_nodes".to_owned(), get("pinned_nodes"));
+    }
     // In the form of earlier releases, a dash removes the password.
     let removes_password = form.is_checked("remove_password") || form.get("group_password") == "-";
     if removes_password || !form.get("group_password").is_empty() {

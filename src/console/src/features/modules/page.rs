@@ -7,7 +7,7 @@ use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::features::graphs::page::ModuleGraph;
 use crate::features::graphs::query::GraphQuery;
-use crate::features::{alerts, checks, events, module_alerts, notifications, problems};
+use crate::features::{alerts, checks, events, mibs, module_alerts, notifications, pinning, problems};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::FormState;
@@ -17,6 +17,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{ModuleId, ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
+use elpis_store::pinning::Pin;
 use elpis_store::{
     CompoundAlert, EventFilter, EventRow, ModuleAlert, ModuleRow, NotificationFilter, NotificationRow,
     RunCheck,
@@ -70,6 +71,10 @@ struct PageData<'a> {
     parent: Option<ModuleRow>,
     /// The compound alert that this module belongs to, if any.
     compound: Option<CompoundAlert>,
+    /// The name of the check's OID, if it has one.
+    oid_name: Option<String>,
+    /// The pin that applies to the module, if it is a check.
+    pin: Option<Pin>,
 }
 
 pub(crate) async fn show(
@@ -113,6 +118,10 @@ pub(super) async fn render(
     let may_be_compound = row.module.check.is_none() && row.module.module_type == ModuleType::GENERIC_PROC;
     let compounds = if may_be_compound { store.compounds().await? } else { Vec::new() };
     let compound = compounds.into_iter().find(|one| one.module == id);
+    let pin = match row.module.is_check() {
+        true => Box::pin(store.effective_pin(row.module.agent)).await?,
+        false => None,
+    };
     let last_error = &row.state.last_error;
     let is_already_shown = |remark: &Remark| !last_error.is_empty() && remark.text.starts_with(last_error);
     let remarks: Vec<&Remark> = info
@@ -122,8 +131,23 @@ pub(super) async fn render(
         .collect();
     let preview = Box::pin(thresholds::preview(&store, row, form, view.now)).await?;
     let threshold_form = thresholds::panel(view, &row.module, form, &preview, &plot.options().query_string());
-    let data =
-        PageData { row, plot, events: &events, remarks, texts, notifications, alerts, parent, compound };
+    let oid_name = match row.module.check.as_ref().filter(|check| !check.oid.is_empty()) {
+        Some(check) => Box::pin(mibs::index_of(&store)).await?.name_of(&check.oid),
+        None => None,
+    };
+    let data = PageData {
+        row,
+        plot,
+        events: &events,
+        remarks,
+        texts,
+        notifications,
+        alerts,
+        parent,
+        compound,
+        pin,
+        oid_name,
+    };
     let downtime = Box::pin(crate::features::downtimes::notice::for_module(view, app, &row.module)).await?;
     // A refresh would discard the entered thresholds.
     let live = LiveUpdate::Refresh(if form.values().is_empty() { refresh_s } else { 0 });
@@ -164,7 +188,7 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
                 section.panel { header { h2 { "Why " (format::state_label(row.state.status.as_str())) "?" } } (state_explanation(view, row)) }
                 (module_alerts::page::panel(view, module.id, row.group, &data.alerts))
                 section.panel { header { h2 { "Notifications" } a.end href="/notifications" { "View all" } } (notifications::page::compact_list(view, &data.notifications)) }
-                section.panel { header { h2 { "Details" } } div.pad { (details(row, data.parent.as_ref())) } }
+                section.panel { header { h2 { "Details" } } div.pad { (details(row, data.parent.as_ref(), data.oid_name.as_deref(), &pinning::summary::fact(view, data.pin.as_ref()))) } }
                 section.panel { header { h2 { "Recent events" } } (events::page::compact_list(view, data.events)) }
             }
         }
@@ -227,19 +251,20 @@ fn state_explanation(view: &View, row: &ModuleRow) -> Markup {
     }
 }
 
-fn details(row: &ModuleRow, parent: Option<&ModuleRow>) -> Markup {
+fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, pin: &Markup) -> Markup {
     let module = &row.module;
     html! {
         dl.facts {
             dt { "Type" } dd { (module.module_type.name()) }
             @if let Some(check) = &module.check {
                 dt { "Target" } dd.mono { (checks::service::target(row)) }
-                @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) } }
+                @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) @if let Some(name) = oid_name { span.under-line { (name) } } } }
                 @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono {
                     @if may_contain_secret(&check.send) { (elpis_store::HIDDEN_VALUE) } @else { (ellipsize(&check.send, 120)) }
                 } }
                 @if !check.expect.is_empty() { dt { "Expects" } dd.mono { (ellipsize(&check.expect, 120)) } }
             }
+            (pin)
             @if let Some(parent) = parent { dt { "Parent module" } dd { a href={"/modules/" (parent.module.id)} { (parent.module.name) } } }
             dt { "Interval" } dd { @if !module.cron.is_empty() { (module.cron) } @else if module.interval_s == 0 { "same as the agent" } @else { (elpis_monitor::time::format_duration(module.interval_s)) } }
             @for (label, threshold) in [("Warning", &module.warning), ("Critical", &module.critical)] {

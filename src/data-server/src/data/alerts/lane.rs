@@ -2,7 +2,6 @@
 
 use super::AggregateResult;
 use crate::data::lane::Lane;
-use crate::data::subscriptions::agent_checks;
 use elpis_monitor::alert::AlertingConfig;
 use elpis_monitor::{Context, GlobalSettings};
 use std::time::Duration;
@@ -70,7 +69,7 @@ impl Lane {
         }
         while let Some(agent) = self.alerts.changed_checks.pop_first() {
             if let Some(cached) = self.cache.get(agent) {
-                self.subscriptions.send_agent_checks(&agent_checks(cached));
+                self.subscriptions.send_agent_checks(cached, &[]);
             }
         }
     }

@@ -30,12 +30,14 @@ impl Store {
                 sqlx::query_scalar(GROUPS_REQUIRING_PASSWORD).fetch_all(&mut *c).await,
             )?)
         })?;
+        let mut pins = run!(conn, "reading groups", |c| Ok(crate::pinning::group_pins(c).await?))?;
         let mut descriptions: HashMap<u32, String> = rows.into_iter().collect();
         let names: HashMap<GroupId, String> = groups.iter().map(|one| (one.id, one.name.clone())).collect();
         let settings = groups.into_iter().map(|group| GroupSettings {
             parent: names.get(&group.parent).cloned().unwrap_or_default(),
             description: descriptions.remove(&group.id.0).unwrap_or_default(),
             require_password: requiring.contains(&group.id.0),
+            pinned_nodes: pins.0.remove(&group.id).map(|pin| pin.nodes).unwrap_or_default(),
             group,
         });
         Ok(settings.collect())

@@ -63,6 +63,7 @@ impl Database {
             overrides: self.overrides.clone(),
             alerts,
             credentials: Default::default(),
+            pinned_nodes: Vec::new(),
         }
     }
 }
@@ -190,7 +191,7 @@ impl World {
         alerts.tick(&ctx);
         let write = |agent: &Agent, module: &Module, outcome| builder.add_outcome(agent, module, outcome);
         let findings =
-            self.detector.scan_next(cache, |_| true, |_, _| Some(Coverage::Monitored(0)), &ctx, write);
+            self.detector.scan_next(cache, |_| true, |_, _, _| Some(Coverage::Monitored(0)), &ctx, write);
         alerts.apply_findings(cache, findings, eval, builder);
         for step in 0.. {
             if !alerts.has_work(self.now) {

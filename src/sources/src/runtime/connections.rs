@@ -1,5 +1,6 @@
-//! Connections to the data servers, local and remote, that own the shards whose checks run here.
+//! Connections to the data servers, local and remote, that own the shards for which checks may run here.
 
+use super::routes::Routes;
 use elpis_monitor::ModuleId;
 use elpis_node_api::{NodeId, Role};
 use elpis_source_api::{
@@ -22,32 +23,45 @@ struct Connection {
 }
 
 #[derive(Debug)]
-pub(super) struct Connections {
+pub(crate) struct Connections {
     node: NodeId,
     name: String,
     node_socket: PathBuf,
     by_node: BTreeMap<NodeId, Connection>,
-    /// The owning node of each shard whose checks run here.
-    owners: BTreeMap<u16, NodeId>,
+    routes: Routes,
 }
 
 impl Connections {
-    pub(super) fn new(node: NodeId, name: &str, node_socket: &Path) -> Connections {
-        let (by_node, owners) = (BTreeMap::new(), BTreeMap::new());
-        Connections { node, name: name.to_owned(), node_socket: node_socket.to_owned(), by_node, owners }
+    pub(crate) fn new(node: NodeId, name: &str, node_socket: &Path) -> Connections {
+        let (by_node, routes) = (BTreeMap::new(), BTreeMap::new());
+        Connections { node, name: name.to_owned(), node_socket: node_socket.to_owned(), by_node, routes }
     }
 
-    /// Sets the shards whose checks run here, and their owners. Uncommitted readings are rerouted to their
-    /// shard's new owner.
-    pub(super) fn subscribe(&mut self, owners: BTreeMap<u16, NodeId>) {
-        let mut subscriptions: BTreeMap<NodeId, Vec<u16>> =
-            self.by_node.keys().map(|node| (*node, Vec::new())).collect();
-        for (shard, node) in &owners {
-            subscriptions.entry(*node).or_default().push(*shard);
+    pub(crate) fn routes(&self) -> &Routes {
+        &self.routes
+    }
+
+    /// Returns whether the data server of `node` may assign checks of this shard. It may have sent them before it
+    /// learned that the subscription has ended.
+    pub(crate) fn accepts_checks(&self, node: NodeId, shard: u16) -> bool {
+        let supports_pins = || self.by_node.get(&node).is_some_and(|one| one.client.supports_pins());
+        self.routes
+            .get(&shard)
+            .is_some_and(|route| route.owner == node && (route.is_prober || supports_pins()))
+    }
+
+    /// Sets the shards for which checks may run here. Uncommitted readings are rerouted to their shard's new owner.
+    pub(crate) fn subscribe(&mut self, routes: Routes) {
+        let mut subscriptions: BTreeMap<NodeId, (Vec<u16>, Vec<u16>)> =
+            self.by_node.keys().map(|node| (*node, Default::default())).collect();
+        for (shard, route) in &routes {
+            let (probed, pinned) = subscriptions.entry(route.owner).or_default();
+            probed.extend(route.is_prober.then_some(*shard));
+            pinned.extend(route.offers_pinned.then_some(*shard));
         }
-        self.owners = owners;
+        self.routes = routes;
         let mut rerouted = Vec::new();
-        for (node, shards) in subscriptions {
+        for (node, (probed, pinned)) in subscriptions {
             let route = || match node == self.node {
                 true => Route::Local(data_server_socket_path(&self.node_socket)),
                 false => Route::Relay(relay_socket_path(&self.node_socket), node),
@@ -57,28 +71,27 @@ impl Connections {
                     .with_check_types(elpis_probe::check_types()),
                 outage: Some((Instant::now(), "the data server has not responded yet".to_owned())),
             });
-            rerouted.extend(
-                connection.client.extract_unowned(|reading| self.owners.get(&reading.shard()) == Some(&node)),
-            );
-            connection.client.subscribe(shards);
+            let is_owned = |reading: &Reading| owner_of(&self.routes, reading.shard()) == Some(node);
+            rerouted.extend(connection.client.extract_unowned(is_owned));
+            connection.client.subscribe_with_pins(probed, pinned);
         }
         rerouted.into_iter().for_each(|reading| self.push(reading));
         let is_idle = |node: &NodeId, connection: &Connection| {
-            connection.client.backlog() == 0 && !self.owners.values().any(|owners| owners == node)
+            connection.client.backlog() == 0 && !self.routes.values().any(|route| route.owner == *node)
         };
         self.by_node.retain(|node, connection| !is_idle(node, connection));
     }
 
     /// Discards all readings and requests all check assignments again.
-    pub(super) fn reset(&mut self) {
-        let owners = std::mem::take(&mut self.owners);
-        self.subscribe(BTreeMap::new());
-        self.subscribe(owners);
+    pub(crate) fn reset(&mut self) {
+        let routes = std::mem::take(&mut self.routes);
+        self.subscribe(Routes::new());
+        self.subscribe(routes);
     }
 
     /// Waits for the next event from any data server, and returns it with that server's node. This method is
     /// cancel safe.
-    pub(super) async fn next_event(&mut self) -> (NodeId, SourceEvent) {
+    pub(crate) async fn next_event(&mut self) -> (NodeId, SourceEvent) {
         let (node, event) = std::future::poll_fn(|context| {
             for (node, connection) in &mut self.by_node {
                 if let Poll::Ready(event) = connection.client.poll_event(context) {
@@ -110,32 +123,34 @@ impl Connections {
     }
 
     /// Returns the reason why the network server is unhealthy, or an empty string if it is healthy. Only the
-    /// local data server counts, because an unreachable remote one may be the other node's fault.
-    pub(super) fn unhealthy_reason(&self) -> &str {
+    /// local data server counts, because an unreachable remote one may be the other node's fault, and only if
+    /// this node is the prober of one of its shards.
+    pub(crate) fn unhealthy_reason(&self) -> &str {
         let local_outage = self.by_node.get(&self.node).and_then(|connection| connection.outage.as_ref());
-        local_outage.filter(|(since, _)| since.elapsed() > LOCAL_OUTAGE_TIMEOUT).map_or("", |(_, why)| why)
+        let is_needed = || self.routes.values().any(|route| route.is_prober && route.owner == self.node);
+        let lasting = local_outage.filter(|(since, _)| since.elapsed() > LOCAL_OUTAGE_TIMEOUT && is_needed());
+        lasting.map_or("", |(_, why)| why)
     }
 
-    /// Queues a result for the owner of its shard. The result is dropped if the shard's checks now run
-    /// elsewhere.
-    pub(super) fn push(&mut self, reading: Reading) {
-        let target = self.owners.get(&reading.shard()).and_then(|node| self.by_node.get_mut(node));
+    /// Queues a result for the owner of its shard. The result is dropped if the shard has no route.
+    pub(crate) fn push(&mut self, reading: Reading) {
+        let target = owner_of(&self.routes, reading.shard()).and_then(|node| self.by_node.get_mut(&node));
         if let Some(connection) = target {
             connection.client.push(reading);
         }
     }
 
-    pub(super) fn send(&mut self) {
+    pub(crate) fn send(&mut self) {
         self.by_node.values_mut().for_each(|connection| connection.client.send());
     }
 
     /// Returns the number of uncommitted results.
-    pub(super) fn backlog(&self) -> usize {
+    pub(crate) fn backlog(&self) -> usize {
         self.by_node.values().map(|connection| connection.client.backlog()).sum()
     }
 
     /// Returns the number of unsent results for the data servers that are connected.
-    pub(super) fn queued(&self) -> usize {
+    pub(crate) fn queued(&self) -> usize {
         self.by_node
             .values()
             .filter(|connection| connection.outage.is_none())
@@ -143,17 +158,23 @@ impl Connections {
             .sum()
     }
 
-    pub(super) fn report_in_progress(&mut self, checks: &[(u16, ModuleId)]) {
+    /// Reports the long-running checks to every data server, which also treats the report as a heartbeat.
+    pub(crate) fn report_in_progress(&mut self, checks: &[(u16, ModuleId)]) {
         for (node, connection) in &mut self.by_node {
-            let owned = checks.iter().copied().filter(|(shard, _)| self.owners.get(shard) == Some(node));
+            let owned =
+                checks.iter().copied().filter(|(shard, _)| owner_of(&self.routes, *shard) == Some(*node));
             connection.client.in_progress(&owned.collect::<Vec<_>>());
         }
     }
 
     /// Notifies the data server that is handing these shards over that no more readings for them will follow.
-    pub(super) fn finish(&mut self, node: NodeId, shards: &[u16]) {
+    pub(crate) fn finish(&mut self, node: NodeId, shards: &[u16]) {
         if let Some(connection) = self.by_node.get_mut(&node) {
             connection.client.finish(shards);
         }
     }
+}
+
+fn owner_of(routes: &Routes, shard: u16) -> Option<NodeId> {
+    routes.get(&shard).map(|route| route.owner)
 }

@@ -8,24 +8,24 @@ use std::sync::Arc;
 
 /// An assigned check, combined with the details of its agent.
 #[derive(Debug, PartialEq)]
-pub(super) struct AssignedCheck {
-    pub(super) agent: AgentId,
-    pub(super) shard: u16,
-    pub(super) module_type: ModuleType,
-    pub(super) interval_s: u32,
-    pub(super) target: Arc<str>,
-    pub(super) check: Arc<Check>,
+pub(crate) struct AssignedCheck {
+    pub(crate) agent: AgentId,
+    pub(crate) shard: u16,
+    pub(crate) module_type: ModuleType,
+    pub(crate) interval_s: u32,
+    pub(crate) target: Arc<str>,
+    pub(crate) check: Arc<Check>,
 }
 
 impl AssignedCheck {
-    pub(super) fn probe_request(&self) -> ProbeRequest<'_> {
+    pub(crate) fn probe_request(&self) -> ProbeRequest<'_> {
         ProbeRequest { check: &self.check, kind: self.module_type, target: &self.target }
     }
 }
 
 /// All checks that are assigned to this network server.
 #[derive(Debug, Default)]
-pub(super) struct Checks {
+pub(crate) struct Checks {
     assigned: HashMap<ModuleId, Arc<AssignedCheck>>,
     /// Interned check parameters. Many agents have identical ones, which are stored only once.
     interned: HashSet<Arc<Check>>,
@@ -33,12 +33,12 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    pub(super) fn get(&self, module: ModuleId) -> Option<&Arc<AssignedCheck>> {
+    pub(crate) fn get(&self, module: ModuleId) -> Option<&Arc<AssignedCheck>> {
         self.assigned.get(&module)
     }
 
     /// Replaces an agent's checks. Returns the modules whose checks were removed.
-    pub(super) fn set_agent(&mut self, agent_checks: &AgentChecks) -> Vec<ModuleId> {
+    pub(crate) fn set_agent(&mut self, agent_checks: &AgentChecks) -> Vec<ModuleId> {
         let AgentChecks { agent, shard, address, checks } = agent_checks;
         let modules: Vec<ModuleId> = checks.iter().map(|assignment| assignment.module).collect();
         let address: Arc<str> = address.as_str().into();
@@ -72,7 +72,7 @@ impl Checks {
     }
 
     /// Replaces the checks of all agents of a shard. Returns the modules whose checks were removed.
-    pub(super) fn set_shard(&mut self, shard: u16, agents: &[AgentChecks]) -> Vec<ModuleId> {
+    pub(crate) fn set_shard(&mut self, shard: u16, agents: &[AgentChecks]) -> Vec<ModuleId> {
         let is_listed = |agent: &AgentId| agents.iter().any(|agent_checks| agent_checks.agent == *agent);
         let known: Vec<AgentId> = self.shards.get(&shard).into_iter().flatten().map(|(id, _)| *id).collect();
         let without_checks = |agent| AgentChecks { agent, shard, address: String::new(), checks: Vec::new() };
@@ -82,7 +82,7 @@ impl Checks {
     }
 
     /// Removes a shard and returns its modules.
-    pub(super) fn remove_shard(&mut self, shard: u16) -> Vec<ModuleId> {
+    pub(crate) fn remove_shard(&mut self, shard: u16) -> Vec<ModuleId> {
         let modules: Vec<ModuleId> =
             self.shards.remove(&shard).into_iter().flatten().flat_map(|(_, modules)| modules).collect();
         for module in &modules {
@@ -91,12 +91,13 @@ impl Checks {
         modules
     }
 
-    /// Returns the load of each shard in checks per second. Shards listed in `shards` that have no checks are
-    /// included with a load of 0.
-    pub(super) fn loads(&self, shards: impl Iterator<Item = u16>) -> Vec<(u16, f32)> {
+    /// Returns the load of each of these shards, in checks per second.
+    pub(crate) fn loads(&self, shards: impl Iterator<Item = u16>) -> Vec<(u16, f32)> {
         let mut loads: BTreeMap<u16, f32> = shards.map(|shard| (shard, 0.0)).collect();
         for assigned in self.assigned.values() {
-            *loads.entry(assigned.shard).or_default() += 1.0 / assigned.interval_s.max(1) as f32;
+            if let Some(load) = loads.get_mut(&assigned.shard) {
+                *load += 1.0 / assigned.interval_s.max(1) as f32;
+            }
         }
         loads.into_iter().collect()
     }

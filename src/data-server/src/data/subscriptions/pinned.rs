@@ -1,0 +1,152 @@
+//! Assigns pinned checks. Each goes to one available source on its pinned nodes, and never to the shard's prober
+//! as such.
+
+use super::{CHECKS_PER_MESSAGE, Subscriber, Subscriptions};
+use crate::agent_cache::{AgentCache, CachedAgent};
+use crate::unknown_detection::Coverage;
+use elpis_monitor::pinning::node_weight;
+use elpis_monitor::{AgentId, Check, Module, ModuleType};
+use elpis_node_api::ClusterMap;
+use elpis_source_api::ToSource;
+use std::collections::BTreeSet;
+
+/// A source sends a heartbeat every second. It loses its pinned checks after missing this many.
+const MAX_MISSED_HEARTBEATS: u32 = 4;
+/// After this many, the connection of a source that is no prober is closed, because its node may have lost power.
+const MISSED_HEARTBEATS_TO_CLOSE: u32 = 60;
+
+/// A source's offer to run the checks that are pinned to its node.
+#[derive(Debug, Default)]
+pub(super) struct PinOffer {
+    pub(super) shards: BTreeSet<u16>,
+    pub(super) missed_heartbeats: u32,
+    /// Since when the source's node has been live and the source has sent heartbeats (cluster time, Unix seconds).
+    available_since: Option<i64>,
+}
+
+impl Subscriber {
+    fn is_on_any(&self, nodes: &[String]) -> bool {
+        nodes.iter().any(|node| **node == *self.sender.node)
+    }
+
+    /// Returns whether the source may run checks of the agent, or may have under its `previous_nodes`.
+    pub(super) fn is_concerned(&self, cached: &CachedAgent, previous_nodes: &[String]) -> bool {
+        let (is_prober, offers_pinned) = self.subscription(cached.shard);
+        is_prober
+            || (offers_pinned && (self.is_on_any(&cached.pinned_nodes) || self.is_on_any(previous_nodes)))
+    }
+}
+
+impl Subscriptions {
+    /// Records which nodes are live. The master declares a frozen or isolated node dead long before its connections end.
+    pub(in crate::data) fn set_nodes(&mut self, map: &ClusterMap, now: i64) {
+        self.nodes = map.nodes.values().map(|node| (node.name.clone(), node.live)).collect();
+        self.update_availability(now);
+    }
+
+    /// Counts one second against each source's heartbeat. `is_behind` means that heartbeats may be waiting to be read.
+    pub(in crate::data) fn tick(&mut self, is_behind: bool, now: i64) {
+        for subscriber in self.sources.values_mut().filter(|one| !is_behind && !one.offer.shards.is_empty()) {
+            subscriber.offer.missed_heartbeats = subscriber.offer.missed_heartbeats.saturating_add(1);
+            if subscriber.offer.missed_heartbeats == MISSED_HEARTBEATS_TO_CLOSE
+                && subscriber.shards.is_empty()
+            {
+                subscriber.sender.close("the source sends no heartbeats");
+            }
+        }
+        self.update_availability(now);
+    }
+
+    pub(super) fn update_availability(&mut self, now: i64) {
+        for Subscriber { sender, offer, in_flight, .. } in self.sources.values_mut() {
+            let is_live = self.nodes.get(&*sender.node).is_some_and(|is_live| *is_live);
+            let is_available =
+                is_live && !offer.shards.is_empty() && offer.missed_heartbeats <= MAX_MISSED_HEARTBEATS;
+            if is_available != offer.available_since.is_some() {
+                offer.available_since = is_available.then_some(now);
+                self.outdated_shards.extend(&offer.shards);
+                if !is_available {
+                    // An outdated list would exempt these checks from unknown detection forever.
+                    in_flight.clear();
+                }
+            }
+        }
+    }
+
+    /// Sends the pinned checks of the shards whose available sources have changed.
+    pub(in crate::data) fn reassign_pinned(&mut self, cache: &AgentCache, is_active: impl Fn(u16) -> bool) {
+        if self.outdated_shards.is_empty() {
+            return;
+        }
+        let shards = std::mem::take(&mut self.outdated_shards).into_iter().filter(|shard| is_active(*shard));
+        let agents = shards.flat_map(|shard| cache.shard_agents(shard)).filter_map(|agent| cache.get(*agent));
+        let agents: Vec<_> = agents.filter(|cached| !cached.pinned_nodes.is_empty()).collect();
+        for (id, subscriber) in &self.sources {
+            let is_offered = |cached: &CachedAgent| {
+                subscriber.offer.shards.contains(&cached.shard) && subscriber.is_on_any(&cached.pinned_nodes)
+            };
+            let (mut message, mut checks) = (Vec::new(), 0);
+            for cached in agents.iter().filter(|cached| is_offered(cached)) {
+                let assigned = self.checks_for((*id, subscriber), cached);
+                checks += assigned.checks.len() + 1;
+                message.push(assigned);
+                if checks >= CHECKS_PER_MESSAGE {
+                    subscriber.sender.send(&ToSource::Agents(std::mem::take(&mut message)));
+                    checks = 0;
+                }
+            }
+            if !message.is_empty() {
+                subscriber.sender.send(&ToSource::Agents(message));
+            }
+        }
+    }
+
+    /// Returns the connection id of the source that runs a pinned check, and since when that source has been available.
+    pub(super) fn pinned_runner(
+        &self,
+        (agent, shard): (AgentId, u16),
+        nodes: &[String],
+        module_type: ModuleType,
+        check: &Check,
+    ) -> Option<(u64, i64)> {
+        let capable = self.sources.iter().filter(|(_, one)| {
+            one.is_on_any(nodes) && one.offer.shards.contains(&shard) && one.can_run(module_type, check)
+        });
+        // Of two connections from one node, the newer one has the higher id.
+        let ranked = capable.filter_map(|(id, one)| {
+            Some((node_weight(agent, &one.sender.node), *id, one.offer.available_since?))
+        });
+        ranked.max().map(|(_, id, since)| (id, since))
+    }
+
+    pub(super) fn pinned_coverage(
+        &self,
+        shard: u16,
+        nodes: &[String],
+        module: &Module,
+        check: &Check,
+    ) -> Coverage {
+        if let Some((_, since)) = self.pinned_runner((module.agent, shard), nodes, module.module_type, check)
+        {
+            return Coverage::Monitored(since);
+        }
+        let reasons: Vec<String> =
+            nodes.iter().map(|node| format!("{node} {}", self.obstacle(node, shard))).collect();
+        Coverage::PinnedNodesUnavailable(format!("no pinned node can run this check: {}", reasons.join(", ")))
+    }
+
+    /// Returns why a node does not run a pinned check of this shard, to follow the node's name.
+    fn obstacle(&self, node: &str, shard: u16) -> &'static str {
+        let is_available = |one: &Subscriber| {
+            *one.sender.node == *node
+                && one.offer.shards.contains(&shard)
+                && one.offer.available_since.is_some()
+        };
+        match self.nodes.get(node) {
+            None => "is not in the cluster",
+            Some(false) => "is down",
+            Some(true) if self.sources.values().any(is_available) => "does not support this type of check",
+            Some(true) => "has no reachable network server",
+        }
+    }
+}

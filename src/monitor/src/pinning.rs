@@ -1,0 +1,106 @@
+//! Pins, which limit the checks of an agent or a group to a set of nodes.
+
+use crate::setting::parse_line;
+use crate::{AgentId, GroupId};
+use std::collections::BTreeMap;
+
+/// Maximum number of nodes in a pin, and of characters in a node's name.
+const MAX_NODES: usize = 64;
+const MAX_NAME_LEN: usize = 64;
+
+/// Parses node names that are separated by commas or spaces. Returns them sorted and without duplicates.
+///
+/// # Errors
+/// If a name is too long or contains a control character, or there are too many.
+pub fn parse_nodes(input: &str) -> Result<Vec<String>, String> {
+    let names = input.split(|c: char| c == ',' || c.is_whitespace()).filter(|name| !name.is_empty());
+    let mut names = names.map(|name| parse_line(name, MAX_NAME_LEN)).collect::<Result<Vec<_>, _>>()?;
+    names.sort_unstable();
+    names.dedup();
+    match names.len() {
+        count if count > MAX_NODES => Err(format!("too many nodes ({count}); the maximum is {MAX_NODES}")),
+        _ => Ok(names),
+    }
+}
+
+/// Returns the rendezvous hash of an agent and a node. The available node with the highest value runs the agent's
+/// checks, so only the agents of a failed node move, and they return when it recovers.
+pub fn node_weight(agent: AgentId, node: &str) -> u64 {
+    // The finalizer of SplitMix64. Every node must compute the same value, which `DefaultHasher` does not promise.
+    let mix = |value: u64| {
+        let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        value ^ (value >> 31)
+    };
+    node.bytes().fold(mix(agent.0.into()), |hash, byte| mix(hash ^ u64::from(byte)))
+}
+
+/// A group's place in the hierarchy, and its own pin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupPin {
+    /// The group's ID.
+    pub id: GroupId,
+    /// The parent group; 0 = none.
+    pub parent: GroupId,
+    /// The group's name.
+    pub name: String,
+    /// The pinned nodes; empty = those of the parent group.
+    pub nodes: Vec<String>,
+}
+
+/// The group hierarchy with its pins, by group ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupPins(pub BTreeMap<GroupId, GroupPin>);
+
+impl GroupPins {
+    /// Returns the group whose pin applies in `group`: that group itself, or its nearest ancestor with a pin.
+    pub fn nearest(&self, group: GroupId) -> Option<&GroupPin> {
+        let ancestors = std::iter::successors(self.0.get(&group), |one| self.0.get(&one.parent));
+        // The limit ends the search if the stored hierarchy has a cycle.
+        ancestors.take(self.0.len()).find(|one| !one.nodes.is_empty())
+    }
+
+    /// Returns the nodes to which an agent in `group` with the setting `own` is pinned; empty = any node.
+    pub fn effective<'a>(&'a self, own: &'a [String], group: GroupId) -> &'a [String] {
+        match self.nearest(group) {
+            Some(inherited) if own.is_empty() => &inherited.nodes,
+            _ => own,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_a_set_of_names() {
+        assert_eq!(parse_nodes(" n2,n1  n2,\n").unwrap(), ["n1", "n2"]);
+        assert!(parse_nodes("").unwrap().is_empty());
+        assert!(parse_nodes("n\u{7}").is_err() && parse_nodes(&"n".repeat(65)).is_err());
+        let many: Vec<String> = (0..65).map(|number| format!("n{number}")).collect();
+        assert!(parse_nodes(&many.join(",")).unwrap_err().starts_with("too many nodes"));
+    }
+
+    #[test]
+    fn own_pin_precedes_the_nearest_group_pin() {
+        let group = |(id, parent, nodes): (u32, u32, &str)| {
+            let (id, parent, nodes) = (GroupId(id), GroupId(parent), parse_nodes(nodes).unwrap());
+            (id, GroupPin { id, parent, name: String::new(), nodes })
+        };
+        let pins =
+            GroupPins([(1, 0, "n1"), (2, 1, "n2"), (3, 2, ""), (4, 5, ""), (5, 4, "")].map(group).into());
+        assert_eq!(pins.effective(&[], GroupId(3)), ["n2"]);
+        assert_eq!(pins.effective(&["n3".to_owned()], GroupId(3)), ["n3"]);
+        assert!(pins.effective(&[], GroupId(4)).is_empty() && pins.effective(&[], GroupId(9)).is_empty());
+    }
+
+    #[test]
+    fn spreads_agents_evenly() {
+        for node in ["n1", "n2", "n3"] {
+            let runner = |id| ["n1", "n2", "n3"].into_iter().max_by_key(|one| node_weight(AgentId(id), one));
+            let count = (1..=3000).filter(|id| runner(*id) == Some(node)).count();
+            assert!((900..1100).contains(&count), "{node}: {count}");
+        }
+    }
+}
