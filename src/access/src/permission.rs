@@ -19,7 +19,7 @@ pub enum Permission {
     EditAlerts,
     /// Create enrollment tokens, and approve or revoke agents.
     EnrollAgents,
-    /// Change the file collections and remote configurations that agents run.
+    /// Change plugins, and the file collections and remote configurations that agents run.
     UploadExecutables,
     /// Add, change and delete named credentials.
     ManageCredentials,
@@ -86,7 +86,7 @@ impl Permission {
             Permission::EditAlerts => "Change alert rules, notification channels and on-call schedules",
             Permission::EnrollAgents => "Create enrollment tokens, and approve or revoke agents",
             Permission::UploadExecutables => {
-                "Change the file collections and remote configurations that agents run"
+                "Change plugins, and the file collections and remote configurations that agents run"
             }
             Permission::ManageCredentials => "Add, change and delete named credentials",
             Permission::ManageUsers => "Add users, and grant and revoke roles",

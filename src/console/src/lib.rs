@@ -109,6 +109,8 @@ pub struct ConsoleConfig {
     pub certificate: Option<(PathBuf, PathBuf)>,
     /// Directory of the custom certificate that an operator installs through the console or the API.
     pub custom_cert_dir: PathBuf,
+    /// The directory into which uploaded plugins are mirrored for the plugin server.
+    pub plugin_dir: PathBuf,
     /// The default URL from which update images are downloaded.
     pub update_url: Option<String>,
     /// Path of the read-only socket for local viewers, in a directory that they can access; `None` disables
@@ -116,6 +118,8 @@ pub struct ConsoleConfig {
     pub viewer_socket: Option<PathBuf>,
     /// Whether this node has a status screen, at which an emergency login is possible.
     pub has_screen: bool,
+    /// The plugin server's socket, for test runs; by default next to the node daemon's.
+    pub plugin_socket: Option<PathBuf>,
     /// The directory of alert commands, which the console lists.
     pub commands: PathBuf,
     /// The directory of the agent packages that the console serves.
@@ -140,10 +144,12 @@ impl ConsoleConfig {
             admin_password_is_chosen: false,
             certificate: None,
             custom_cert_dir: data.join("certificate"),
+            plugin_dir: data.join(elpis_monitor::plugin::DIRECTORY),
             update_url: None,
             viewer_socket: None,
             has_screen: false,
             notice: None,
+            plugin_socket: None,
             commands: PathBuf::from("/etc/elpis/commands"),
             agent_packages: PathBuf::from("/usr/share/elpis/agent"),
             data,
@@ -261,6 +267,7 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             auth::enrollment::copy_endpoint_certificate(&app, features::enrollment::generate_authority),
             auth::copy_agent_credentials(&app, &config.custom_cert_dir),
             auth::exchange_agent_files(&app, &config.custom_cert_dir),
+            auth::mirror_plugins(&app, config.plugin_dir.clone()),
             auth::sync_certificate(&app, &config.custom_cert_dir),
             serve::tls_by_role(
                 &link,

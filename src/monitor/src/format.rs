@@ -130,6 +130,19 @@ pub fn count_of(count: impl std::fmt::Display, noun: &str) -> String {
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
+/// Returns whether two names differ only in case, in one character, or in the order of two adjacent characters.
+pub fn is_typo_of(a: &str, b: &str) -> bool {
+    let [a, b] = [a, b].map(|name| name.to_lowercase().chars().collect::<Vec<_>>());
+    let prefix = a.iter().zip(&b).take_while(|(a, b)| a == b).count();
+    let (a, b) = (&a[prefix..], &b[prefix..]);
+    let suffix = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
+    match (&a[..a.len() - suffix], &b[..b.len() - suffix]) {
+        ([] | [_], [] | [_]) => true,
+        ([a1, a2], [b1, b2]) => a1 == b2 && a2 == b1,
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,6 +197,16 @@ mod tests {
             (f64::MAX, "1.80e308"),
         ] {
             assert_eq!(format_number(value), text);
+        }
+    }
+
+    #[test]
+    fn recognizes_typing_errors() {
+        for typo in ["Web-10", "web10", "wbe-10", "web-100", "wex-10"] {
+            assert!(is_typo_of(typo, "web-10"), "{typo}");
+        }
+        for other in ["db-10", "web-23", ""] {
+            assert!(!is_typo_of(other, "web-10"), "{other}");
         }
     }
 }

@@ -430,6 +430,7 @@ async fn add_modules_to(
         });
         let new: Vec<_> = new.collect();
         crate::credentials::usage::record_new(c, &new).await?;
+        crate::plugins::usage::record_new(c, &new).await?;
         init_modules(c, &new, now).await?;
     }
     let mut new: HashSet<(AgentId, String)> =

@@ -16,6 +16,7 @@ use super::{
 use crate::batch::TxAbort;
 use crate::create::{COUNT_ROWS, add_modules, insert_agent};
 use crate::credentials::SaveCredential;
+use crate::plugins::SavePlugin;
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
 use elpis_monitor::setting::{apply_changes, module_settings};
@@ -39,6 +40,8 @@ pub struct Config {
     pub groups: Vec<ConfigGroup>,
     /// Named credentials, which the checks may refer to.
     pub credentials: Vec<SaveCredential>,
+    /// Plugins, which the checks may run.
+    pub plugins: Vec<SavePlugin>,
     /// Agents, with their settings and modules.
     pub agents: Vec<ConfigAgent>,
 }
@@ -126,6 +129,9 @@ impl Command for ApplyConfig<'_> {
         // Credentials refer to groups, and checks to credentials.
         for credential in &self.0.credentials {
             affected.extend(credential.apply(c, now).await?.affected);
+        }
+        for plugin in &self.0.plugins {
+            affected.extend(plugin.apply(c, now).await?.affected);
         }
         // Handle new agents first, because no other writer waits for their rows. Apply settings last, because
         // they may refer to any agent or module in the file.

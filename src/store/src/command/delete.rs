@@ -101,6 +101,7 @@ impl Command for DeleteModule {
         if kind == 2 {
             schedule(c, &[(module, now, 0)]).await?;
             forget_checks(c, &[module.0]).await?;
+            crate::plugins::usage::forget_checks(c, &[module.0]).await?;
         }
         Ok(Applied::single(
             (),
@@ -137,6 +138,7 @@ impl Command for DeleteAgent {
         let checks: Vec<u32> = sqlx::query_scalar(AGENT_CHECKS).bind(agent.0).fetch_all(&mut *c).await?;
         let values = values::of_agents(c, &[agent.0]).await?.remove(&agent.0).unwrap_or_default();
         forget_checks(c, &checks).await?;
+        crate::plugins::usage::forget_checks(c, &checks).await?;
         let schedule_ends: Vec<_> = checks.into_iter().map(|id| (ModuleId(id), now, 0)).collect();
         sqlx::query(MARK_MODULES_DELETED).bind(agent.0).execute(&mut *c).await?;
         agent_scope::copy_groups_to_identities(c, &[agent]).await?;

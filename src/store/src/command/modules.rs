@@ -274,6 +274,7 @@ pub(super) async fn update_modules(
         .filter_map(|module| Some((locked.agents.get(&module.agent)?, *previous.get(&module.id)?, module)))
         .collect();
     crate::credentials::usage::record_changed(c, &versions).await?;
+    crate::plugins::usage::record_changed(c, &versions).await?;
     encrypt_modules(c, &mut rows).await?;
     UPDATE.run(c, &rows, module_bytes, bind).await?;
     schedule(c, &due).await?;

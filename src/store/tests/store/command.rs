@@ -343,6 +343,7 @@ async fn applying_a_configuration_is_idempotent() {
     let modules = vec![module(&ping, &[("interval", "30")]), module(&cpu, &[("critical", "90..")])];
     let config = Config {
         credentials: Vec::new(),
+        plugins: Vec::new(),
         groups: vec![
             ConfigGroup { name: "Inner".into(), values: setting_values(&[("parent", "Outer")]) },
             ConfigGroup { name: "Outer".into(), values: SettingValues::new() },

@@ -5,8 +5,9 @@ use crate::cli::agent_config::{CollectionCommand, CollectionFileName};
 use crate::commands::api::parse;
 use crate::commands::monitor::confirm_deletion;
 use crate::commands::table::{print_list, print_outcome};
+use crate::commands::upload::read_base64;
 use crate::locate::ClusterClient;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use elpis_api::collections::{CollectionApproval, CollectionContent, CollectionFile, FileUsage};
@@ -14,28 +15,13 @@ use elpis_api::url_encode;
 use elpis_node_api::Method;
 use serde_json::json;
 use std::fs::File;
-use std::io::{Read, Write};
-use std::path::Path;
+use std::io::Write;
 
 const PATH: &str = "/api/v1/collections";
 const MAX_FILE_BYTES: usize = 8 << 20;
 
 fn file_path(file: &CollectionFileName, rest: &str) -> String {
     format!("{PATH}/{}/files/{}{rest}", url_encode(&file.collection), url_encode(&file.name))
-}
-
-fn read_file(path: &Path) -> Result<Vec<u8>> {
-    let mut content = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut content))
-        .with_context(|| format!("cannot read {}", path.display()))?;
-    ensure!(
-        content.len() <= MAX_FILE_BYTES,
-        "{} is larger than {} MiB",
-        path.display(),
-        MAX_FILE_BYTES >> 20
-    );
-    Ok(content)
 }
 
 fn describe_approval(approval: &CollectionApproval) -> String {
@@ -66,7 +52,7 @@ pub(super) async fn run(
             );
         }
         CollectionCommand::Upload { collection, file } => {
-            let body = json!({ "content": STANDARD.encode(read_file(&file)?) });
+            let body = json!({ "content": read_base64(&file, MAX_FILE_BYTES)? });
             let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let path = file_path(&CollectionFileName { collection, name }, "");
             let response = cluster.call_api(Method::PUT, &path, Some(&body)).await?;

@@ -14,7 +14,7 @@ impl Config {
     }
 
     /// Splits the configuration into batches that each fit one transaction. Each batch also works on its own,
-    /// as a dry run requires: it contains all groups and credentials, and the parents of its agents.
+    /// as a dry run requires: it contains all groups, credentials and plugins, and the parents of its agents.
     pub fn batches(&self) -> Vec<Config> {
         if self.fits_one_transaction() {
             return vec![self.clone()];
@@ -55,7 +55,8 @@ impl Config {
     }
 
     fn with_agents(&self, agents: Vec<ConfigAgent>) -> Config {
-        Config { groups: self.groups.clone(), credentials: self.credentials.clone(), agents }
+        let (credentials, plugins) = (self.credentials.clone(), self.plugins.clone());
+        Config { groups: self.groups.clone(), credentials, plugins, agents }
     }
 }
 

@@ -1,0 +1,174 @@
+//! Mirrors the uploaded plugins into a directory for the node's plugin server, which has no database access. The files
+//! stay in place while the database is unavailable.
+
+use super::agent_files::blocking;
+use crate::app::App;
+use elpis_monitor::plugin::{content_file_name, definition_file_name, validate_name};
+use elpis_node_api::atomic_file::{remove, write_atomic};
+use elpis_store::Store;
+use elpis_store::agent_files::{batches, sha256_hex};
+use elpis_store::plugins::{Plugin, PluginFile};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const TASK: &str = "plugins";
+/// The plugin server's group can read the files, and nobody can execute them.
+const FILE_MODE: u32 = 0o640;
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which files that are missing from the directory are restored.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
+/// How long updates must fail before that is reported. One attempt fails if a file is replaced while it is being read.
+const UPDATE_FAULT_DELAY: Duration = Duration::from_secs(2);
+/// How long reading the list must fail before that is reported. A database failover is shorter.
+const READ_FAULT_DELAY: Duration = Duration::from_secs(30);
+/// Delay after a reported failure.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// The state of the directory.
+struct Mirror {
+    dir: PathBuf,
+    /// The plugins of the last successful update.
+    plugins: Vec<Plugin>,
+    /// When the directory must be updated even if no plugin has changed.
+    due_at: Instant,
+    /// The names of the programs whose hashes this process has verified.
+    verified: BTreeSet<String>,
+}
+
+/// Returns the files of these plugins by their names in the directory.
+fn programs(plugins: &[Plugin]) -> BTreeMap<String, PluginFile> {
+    let files = plugins.iter().filter_map(|plugin| plugin.file.clone());
+    files.map(|file| (content_file_name(&file.sha256), file)).collect()
+}
+
+/// Returns the JSON of these plugins by its name in the directory.
+fn definitions(plugins: &[Plugin]) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let definition = |plugin: &Plugin| {
+        validate_name(&plugin.name).map_err(io::Error::other)?;
+        Ok((definition_file_name(&plugin.name), serde_json::to_vec(&plugin.definition())?))
+    };
+    plugins.iter().map(definition).collect()
+}
+
+/// Deletes the files that are not `needed`, and returns the names of the others.
+fn remove_stale(dir: &Path, needed: &BTreeSet<String>) -> io::Result<BTreeSet<String>> {
+    let entries = match std::fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
+        entries => entries?,
+    };
+    let mut present = BTreeSet::new();
+    for entry in entries {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if needed.contains(&name) {
+            present.insert(name);
+        } else if !entry.file_type()?.is_dir() {
+            remove(&entry.path())?;
+        }
+    }
+    Ok(present)
+}
+
+fn write_if_changed(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let path = dir.join(name);
+    if std::fs::read(&path).is_ok_and(|present| present == content) {
+        return Ok(());
+    }
+    std::fs::create_dir_all(dir)?;
+    write_atomic(&path, content, FILE_MODE)
+}
+
+impl Mirror {
+    /// Brings the directory up to date. A definition is written after its program.
+    async fn update(&mut self, store: &Store, plugins: Vec<Plugin>) -> io::Result<()> {
+        let is_changed = plugins != self.plugins;
+        if !is_changed && Instant::now() < self.due_at {
+            return Ok(());
+        }
+        let (mut programs_to_write, definitions) = (programs(&plugins), definitions(&plugins)?);
+        // A replaced program stays until the next update, for a run that has just read its definition.
+        let mut needed: BTreeSet<String> = programs(&self.plugins).into_keys().collect();
+        needed.extend(programs_to_write.keys().chain(definitions.keys()).cloned());
+        let dir = self.dir.clone();
+        let present = blocking(move || remove_stale(&dir, &needed)).await?;
+        self.verified.retain(|name| present.contains(name));
+        programs_to_write.retain(|name, _| !self.verified.contains(name));
+        let files: Vec<PluginFile> = programs_to_write.into_values().collect();
+        for batch in batches(&files, |file| file.size as usize) {
+            self.write_programs(store, batch).await?;
+        }
+        let dir = self.dir.clone();
+        blocking(move || definitions.iter().try_for_each(|(name, json)| write_if_changed(&dir, name, json)))
+            .await?;
+        self.plugins = plugins;
+        self.due_at = Instant::now() + if is_changed { Duration::ZERO } else { REPAIR_INTERVAL };
+        Ok(())
+    }
+
+    async fn write_programs(&mut self, store: &Store, files: &[PluginFile]) -> io::Result<()> {
+        let hashes: Vec<&str> = files.iter().map(|file| file.sha256.as_str()).collect();
+        let mut contents = store.plugin_contents(&hashes).await.map_err(io::Error::other)?;
+        for sha256 in hashes {
+            let (dir, sha256, content) = (self.dir.clone(), sha256.to_owned(), contents.remove(sha256));
+            let write = move || {
+                let damaged = || io::Error::other(format!("the stored file {sha256} is missing or damaged"));
+                let content = content.filter(|content| sha256_hex(content) == sha256).ok_or_else(damaged)?;
+                let name = content_file_name(&sha256);
+                write_if_changed(&dir, &name, &content).map(|()| name)
+            };
+            self.verified.insert(blocking(write).await?);
+        }
+        Ok(())
+    }
+}
+
+/// Runs until shutdown, whether or not the node has the console role.
+pub(crate) async fn mirror_plugins(app: &App, dir: PathBuf) {
+    app.stop.run_until_cancelled(Box::pin(follow(app, dir))).await;
+}
+
+async fn follow(app: &App, dir: PathBuf) {
+    let mut mirror =
+        Mirror { dir: dir.clone(), plugins: Vec::new(), due_at: Instant::now(), verified: BTreeSet::new() };
+    let explain = |error: &dyn std::fmt::Display| {
+        format!(
+            "plugin checks may fail or run outdated plugins on this node, because {} cannot be updated: {error}; check \
+             the free disk space and `elpis cluster status`",
+            dir.display()
+        )
+    };
+    let (mut unreadable_since, mut failing_since, mut is_reported) = (None, None, false);
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        // The console's health reports a missing database.
+        let Ok(store) = app.db.store() else { continue };
+        let plugins = match store.uploaded_plugins().await {
+            Ok(plugins) => plugins,
+            Err(error) => {
+                if unreadable_since.get_or_insert_with(Instant::now).elapsed() >= READ_FAULT_DELAY {
+                    app.faults.record(TASK, Err(explain(&error)));
+                }
+                continue;
+            }
+        };
+        unreadable_since = None;
+        let updated = match plugins {
+            Some(plugins) => mirror.update(&store, plugins).await,
+            None => Ok(()),
+        };
+        let Err(error) = updated else {
+            (failing_since, is_reported) = (None, false);
+            app.faults.record(TASK, Ok(()));
+            continue;
+        };
+        if failing_since.get_or_insert_with(Instant::now).elapsed() >= UPDATE_FAULT_DELAY {
+            let text = explain(&error);
+            app.faults.record(TASK, Err(text.clone()));
+            is_reported =
+                is_reported || app.link.report_event("plugin distribution failed", &text).await.is_ok();
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
