@@ -14,12 +14,17 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Runs until it is dropped. While the worker is unavailable, the last settings stay in effect.
 pub(crate) async fn run(worker_socket: &Path, state: &SharedState) {
     let mut worker = WorkerClient::new(worker_socket);
-    let (mut current, mut next_report, mut is_failing) = (None, Instant::now(), false);
+    let mut current: Option<(TrapReceiverSettings, Vec<u8>)> = None;
+    let (mut next_report, mut is_failing) = (Instant::now(), false);
     loop {
         let mut result = refresh_settings(&mut worker, state, &mut current).await;
         if Instant::now() >= next_report || (result.is_ok() && is_failing) {
             next_report = Instant::now() + REPORT_INTERVAL;
-            result = report(&mut worker, state, result.as_ref().err()).await.and(result);
+            let problem = match &result {
+                Ok(()) => current.as_ref().and_then(|(settings, _)| settings.problem()),
+                Err(error) => Some(format!("cannot load the settings: {error}")),
+            };
+            result = report(&mut worker, state, problem).await.and(result);
         }
         match &result {
             Err(error) if !is_failing => tracing::warn!(%error, "cannot exchange settings and statistics"),
@@ -52,11 +57,11 @@ async fn refresh_settings(
 async fn report(
     worker: &mut WorkerClient,
     state: &SharedState,
-    settings_error: Option<&String>,
+    settings_problem: Option<String>,
 ) -> Result<(), String> {
     let mut report = state.counters().report(state.now_ms());
-    if let Some(error) = settings_error.filter(|_| report.statistics.error.is_empty()) {
-        report.statistics.error = format!("cannot load the settings: {error}");
+    if let Some(problem) = settings_problem.filter(|_| report.statistics.error.is_empty()) {
+        report.statistics.error = problem;
     }
     worker.call(&Request::Report(report.clone())).await?;
     state.counters().confirm(&report, state.now_ms());

@@ -9,6 +9,8 @@ use std::net::IpAddr;
 const MAX_PENDING_STORMS: usize = 100;
 /// Minimum interval between two events about lost traps, and between two log entries about rejections.
 const NOTICE_INTERVAL_MS: i64 = 60_000;
+/// Time for which delivery must fail before it is reported as an error. A database failover takes less.
+const DELIVERY_GRACE_MS: i64 = 60_000;
 
 pub(crate) struct Counters {
     pub(crate) statistics: ReceiverStatistics,
@@ -16,6 +18,8 @@ pub(crate) struct Counters {
     /// The value of `statistics.lost` in the last event, and the time of that event.
     reported_loss: (u64, i64),
     last_logged_rejection_ms: i64,
+    /// Since when every delivery has failed, and the latest reason.
+    delivery_failure: Option<(i64, String)>,
 }
 
 impl Counters {
@@ -25,6 +29,7 @@ impl Counters {
             storms: Vec::new(),
             reported_loss: (0, 0),
             last_logged_rejection_ms: 0,
+            delivery_failure: None,
         }
     }
 
@@ -44,6 +49,11 @@ impl Counters {
         is_due
     }
 
+    pub(crate) fn record_delivery(&mut self, result: &Result<(), String>, now_ms: i64) {
+        let since_ms = self.delivery_failure.as_ref().map_or(now_ms, |(since_ms, _)| *since_ms);
+        self.delivery_failure = result.as_ref().err().map(|error| (since_ms, error.clone()));
+    }
+
     pub(crate) fn add_storms(&mut self, storms: Vec<StormNotice>) {
         self.storms.extend(storms.into_iter().take(MAX_PENDING_STORMS - self.storms.len()));
     }
@@ -51,8 +61,16 @@ impl Counters {
     pub(crate) fn report(&self, now_ms: i64) -> Report {
         let (reported, reported_ms) = self.reported_loss;
         let is_due = now_ms - reported_ms >= NOTICE_INTERVAL_MS;
+        let mut statistics = self.statistics.clone();
+        if let Some((since_ms, error)) = &self.delivery_failure
+            && now_ms - since_ms >= DELIVERY_GRACE_MS
+            && statistics.spooled > 0
+            && statistics.error.is_empty()
+        {
+            statistics.error = format!("traps cannot be stored, and are waiting on disk: {error}");
+        }
         Report {
-            statistics: self.statistics.clone(),
+            statistics,
             storms: self.storms.clone(),
             newly_lost: if is_due { self.statistics.lost - reported } else { 0 },
         }
@@ -83,6 +101,18 @@ mod tests {
         counters.confirm(&repeated, START_MS);
         assert_eq!((repeated.newly_lost, counters.report(START_MS + 59_999).newly_lost), (5, 0));
         assert_eq!(counters.report(START_MS + 60_000).newly_lost, 2);
+    }
+
+    #[test]
+    fn a_lasting_delivery_failure_is_an_error() {
+        let mut counters = Counters::new(START_MS);
+        counters.statistics.spooled = 1;
+        counters.record_delivery(&Err("no lease".to_owned()), START_MS);
+        counters.record_delivery(&Err("the table is full".to_owned()), START_MS + 59_000);
+        assert_eq!(counters.report(START_MS + 59_999).statistics.error, "");
+        assert!(counters.report(START_MS + 60_000).statistics.error.ends_with("the table is full"));
+        counters.record_delivery(&Ok(()), START_MS + 61_000);
+        assert_eq!(counters.report(START_MS + 61_000).statistics.error, "");
     }
 
     #[test]

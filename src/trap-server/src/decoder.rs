@@ -10,7 +10,7 @@ use async_snmp::{
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
-use elpis_monitor::trap::{ANY_COMMUNITY, SnmpVersion, Trap, TrapReceiverSettings, TrapUser};
+use elpis_monitor::trap::{SnmpVersion, Trap, TrapReceiverSettings, TrapUser};
 use std::collections::HashMap;
 use std::net::IpAddr;
 
@@ -59,7 +59,8 @@ pub(crate) struct Notification {
 }
 
 pub(crate) struct Decoder {
-    communities: Vec<String>,
+    /// The accepted communities; `None` = any.
+    communities: Option<Vec<String>>,
     engine: Engine,
     /// The key of the last trap. It starts at a random value, so that nodes and restarts never share keys.
     last_key: u128,
@@ -69,11 +70,15 @@ impl Decoder {
     pub(crate) fn new() -> Result<Decoder, AnyError> {
         let mut random = [0; 16];
         aws_lc_rs::rand::fill(&mut random).map_err(|_| "the system provides no random numbers")?;
-        Ok(Decoder { communities: Vec::new(), engine: Engine::new()?, last_key: u128::from_be_bytes(random) })
+        Ok(Decoder {
+            communities: Some(Vec::new()),
+            engine: Engine::new()?,
+            last_key: u128::from_be_bytes(random),
+        })
     }
 
     pub(crate) fn configure(&mut self, policy: Policy) {
-        self.communities = policy.settings.communities;
+        self.communities = (!policy.settings.accepts_any_community()).then_some(policy.settings.communities);
         self.engine.configure(policy.engine_id, policy.users);
     }
 
@@ -95,6 +100,7 @@ impl Decoder {
         if trap.oid.len().max(trap.enterprise.len()) > MAX_OID_BYTES {
             return Err(Rejection::Malformed.into());
         }
+        variable::limit_size(&mut trap.variables);
         if !trap.is_inform {
             self.last_key = self.last_key.wrapping_add(1);
             trap.key = format!("{:032x}", self.last_key);
@@ -106,8 +112,8 @@ impl Decoder {
     fn decode_community_message(&self, data: &Bytes, source: IpAddr) -> Result<Notification, Rejection> {
         let message = CommunityMessage::decode(data.clone(), DecodeConfig::default());
         let (version, community, pdu) = message.map_err(|_| Rejection::Malformed)?.value.into_parts();
-        let matches = |accepted: &String| accepted == ANY_COMMUNITY || community.matches(accepted);
-        if !self.communities.is_empty() && !self.communities.iter().any(matches) {
+        let matches = |accepted: &String| community.matches(accepted);
+        if self.communities.as_ref().is_some_and(|list| !list.iter().any(matches)) {
             return Err(Rejection::Community);
         }
         match pdu {

@@ -50,6 +50,7 @@ pub(crate) async fn run(worker_socket: &Path, state: &SharedState, spool: Spool,
             _ => {}
         }
         is_failing = result.is_err();
+        state.counters().record_delivery(&result, state.now_ms());
         let is_behind = !delivery.spool.is_empty() && state.queue().is_half_full();
         if is_failing || is_behind {
             delivery.spool_queue();

@@ -16,6 +16,7 @@ pub mod protocol;
 mod queue;
 mod receiver;
 mod rejection;
+mod replay;
 mod socket;
 mod spool;
 mod state;

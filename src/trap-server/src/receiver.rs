@@ -7,6 +7,7 @@ use crate::socket::{Datagram, MAX_DATAGRAM_BYTES, TrapSocket};
 use crate::state::{Acknowledgement, PendingTrap, SharedState};
 use crate::storm::StormGuard;
 use crate::usm::Refusal;
+use crate::variable;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,9 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
-/// Estimated memory of a queued trap and of each of its variables, without their texts.
+/// Estimated memory of a queued trap without its OID and variables.
 const TRAP_OVERHEAD_BYTES: usize = 400;
-const VARIABLE_OVERHEAD_BYTES: usize = 100;
 /// Size of the waiting datagrams that are processed between two reads of the socket.
 const CATCH_UP_BYTES: usize = 256 << 10;
 
@@ -145,8 +145,7 @@ impl Receiver {
             self.state.counters().statistics.storm_dropped += 1;
             return;
         }
-        let texts =
-            trap.variables.iter().map(|one| VARIABLE_OVERHEAD_BYTES + one.oid.len() + one.value.len());
+        let texts = trap.variables.iter().map(variable::size);
         let bytes = TRAP_OVERHEAD_BYTES + trap.oid.len() + texts.sum::<usize>();
         let bytes = bytes + response.as_ref().map_or(0, |data| data.len());
         let acknowledgement = response.map(|data| Acknowledgement { socket: socket.clone(), route, data });

@@ -4,14 +4,13 @@
 //! from the cluster's clock, so a sender does not notice when a virtual IP moves.
 
 use crate::rejection::Rejection;
+use crate::replay::ReplayGuard;
 use async_snmp::ber::Decoder;
 use async_snmp::message::{
     MsgFlags, MsgGlobalData, RawMsgData, RawV3Message, ScopedPdu, SecurityLevel, V3Message,
 };
 use async_snmp::v3::auth::{authenticate_message, verify_message};
-use async_snmp::v3::{
-    PrivKey, SaltCounter, TIME_WINDOW, UsmSecurityParams, in_authoritative_time_window, report_oids,
-};
+use async_snmp::v3::{PrivKey, SaltCounter, UsmSecurityParams, in_authoritative_time_window, report_oids};
 use async_snmp::{
     DecodeConfig, DesSaltState, LocalizedKey, MasterKeys, Pdu, PduType, PersistedDesSaltState, PrivProtocol,
     ResponsePdu, UDP_RECEIVE_LIMITS, Value, VarBind,
@@ -23,8 +22,6 @@ use std::error::Error;
 /// The engine never reboots: its time counts from [`ENGINE_EPOCH_S`], 2020-01-01, and fits into 31 bits until 2088.
 const ENGINE_BOOTS: u32 = 1;
 const ENGINE_EPOCH_S: i64 = 1_577_836_800;
-/// Maximum number of senders whose clocks are tracked.
-const MAX_REMOTE_ENGINES: usize = 65_536;
 
 pub(crate) type AnyError = Box<dyn Error + Send + Sync>;
 
@@ -63,8 +60,7 @@ impl From<Rejection> for Refusal {
 pub(crate) struct Engine {
     id: Bytes,
     users: HashMap<Vec<u8>, UserKeys>,
-    /// The latest boots and time of each user's sending engines, to reject replayed traps.
-    remote_clocks: HashMap<(Bytes, Bytes), (u32, u32)>,
+    replays: ReplayGuard,
     reports: u32,
     aes_salt: SaltCounter,
     des_salt: DesSaltState,
@@ -79,7 +75,7 @@ impl Engine {
         Ok(Engine {
             id: Bytes::new(),
             users: HashMap::new(),
-            remote_clocks: HashMap::new(),
+            replays: ReplayGuard::default(),
             reports: 0,
             aes_salt,
             des_salt,
@@ -87,7 +83,7 @@ impl Engine {
     }
 
     pub(crate) fn configure(&mut self, id: Bytes, users: HashMap<Vec<u8>, UserKeys>) {
-        self.remote_clocks.retain(|(_, user), _| users.contains_key(&user[..]));
+        self.replays.retain_users(|user| users.contains_key(user));
         (self.id, self.users) = (id, users);
     }
 
@@ -118,7 +114,9 @@ impl Engine {
             Rejection::TimeWindow => (security.engine_boots(), security.engine_time()) == (0, 0),
             _ => false,
         };
-        let report = if is_reportable { self.report(reason, exchange, now_ms) } else { None };
+        // The sender of an inform to another engine must first learn this engine's ID.
+        let reported = if *security.engine_id() == self.id { reason } else { Rejection::UnknownEngine };
+        let report = if is_reportable { self.report(reported, exchange, now_ms) } else { None };
         Err(Refusal { reason: (!is_discovery || !is_reportable).then_some(reason), report })
     }
 
@@ -132,7 +130,8 @@ impl Engine {
     ) -> Result<ScopedPdu, Rejection> {
         let flags = message.global_data().msg_flags();
         let is_local = *security.engine_id() == self.id;
-        if security.engine_id().is_empty() || (flags.reportable && !is_local) {
+        // Some senders mark their traps as reportable, so only the PDU's type identifies an inform (RFC 3412, 6.4).
+        if security.engine_id().is_empty() {
             return Err(Rejection::UnknownEngine);
         }
         let user = self.users.get(&security.username()[..]).ok_or(Rejection::UnknownUser)?;
@@ -151,11 +150,7 @@ impl Engine {
                 return Err(Rejection::Authentication);
             }
             let (boots, time) = (security.engine_boots(), security.engine_time());
-            let is_timely = match is_local {
-                true => in_authoritative_time_window(ENGINE_BOOTS, engine_time(now_ms), boots, time),
-                false => self.track_remote_clock(security),
-            };
-            if !is_timely {
+            if is_local && !in_authoritative_time_window(ENGINE_BOOTS, engine_time(now_ms), boots, time) {
                 return Err(Rejection::TimeWindow);
             }
         }
@@ -174,20 +169,14 @@ impl Engine {
         if scoped.pdu.pdu_type() == PduType::InformRequest && !is_local {
             return Err(Rejection::UnknownEngine);
         }
-        Ok(scoped)
-    }
-
-    /// Returns whether an authenticated trap is no older than the time window allows.
-    fn track_remote_clock(&mut self, security: &UsmSecurityParams) -> bool {
-        let sent = (security.engine_boots(), security.engine_time());
-        // Copies, because a slice would keep the whole datagram in memory.
-        let key = (Bytes::copy_from_slice(security.engine_id()), Bytes::copy_from_slice(security.username()));
-        if self.remote_clocks.len() >= MAX_REMOTE_ENGINES && !self.remote_clocks.contains_key(&key) {
-            return true;
+        if !is_local && keys.authentication.is_some() {
+            let sender = (security.engine_id().to_vec(), security.username().to_vec());
+            let sent = (security.engine_boots(), security.engine_time());
+            if !self.replays.admit(sender, sent, security.auth_params(), now_ms.div_euclid(1000)) {
+                return Err(Rejection::TimeWindow);
+            }
         }
-        let latest = self.remote_clocks.entry(key).or_insert(sent);
-        *latest = sent.max(*latest);
-        sent.0 == latest.0 && latest.1 - sent.1 <= TIME_WINDOW
+        Ok(scoped)
     }
 
     fn report(&mut self, reason: Rejection, mut exchange: Exchange, now_ms: i64) -> Option<Bytes> {

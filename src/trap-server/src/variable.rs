@@ -4,6 +4,35 @@ use async_snmp::{Value, VarBind};
 use elpis_monitor::trap::TrapVariable;
 use std::net::Ipv4Addr;
 
+/// Maximum size of a trap's variables in memory. Thousands of traps are read at once, and the variables of one datagram
+/// could otherwise take more than a megabyte.
+const MAX_TOTAL_BYTES: usize = 32 << 10;
+/// Estimated memory of a variable without its texts.
+const OVERHEAD_BYTES: usize = 100;
+
+/// Returns the estimated memory of a variable.
+pub(crate) fn size(variable: &TrapVariable) -> usize {
+    OVERHEAD_BYTES + variable.oid.len() + variable.value.len()
+}
+
+/// Shortens the variables to the maximum size, and appends a variable that says so.
+pub(crate) fn limit_size(variables: &mut Vec<TrapVariable>) {
+    let mut total = 0;
+    let exceeds = |variable: &TrapVariable| {
+        total += size(variable);
+        total > MAX_TOTAL_BYTES
+    };
+    let Some(last) = variables.iter().position(exceeds) else { return };
+    let omitted = variables.len() - last - 1;
+    variables.truncate(last + 1);
+    let text = &mut variables[last].value;
+    let length = text.len().saturating_sub(total - MAX_TOTAL_BYTES);
+    text.truncate((0..=length).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0));
+    let value =
+        format!("The trap is too large: the previous value is cut off, and {omitted} variables are omitted");
+    variables.push(TrapVariable { oid: "0.0".to_owned(), value_type: "STRING".to_owned(), value });
+}
+
 pub(crate) fn convert(binding: &VarBind) -> TrapVariable {
     let (value_type, value) = match &binding.value {
         Value::Integer(number) => ("INTEGER", number.to_string()),

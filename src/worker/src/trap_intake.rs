@@ -25,6 +25,8 @@ const MAX_CLIENTS: usize = 8;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which the filters are cached.
 const FILTER_LIFETIME: Duration = Duration::from_secs(1);
+/// Maximum time for filtering a batch. A batch that exceeded the request's timeout would be repeated forever.
+const FILTER_TIMEOUT: Duration = Duration::from_secs(4);
 
 struct Intake {
     link: NodeClient,
@@ -123,7 +125,7 @@ impl Intake {
         Ok(registered.insert(writer).clone())
     }
 
-    async fn apply_filters(&self, store: &Store, mut traps: Vec<Trap>) -> Result<Vec<Trap>, JobError> {
+    async fn apply_filters(&self, store: &Store, traps: Vec<Trap>) -> Result<Vec<Trap>, JobError> {
         let mut cache = self.filters.lock().await;
         let filters = match &*cache {
             Some((read_at, filters)) if read_at.elapsed() < FILTER_LIFETIME => filters.clone(),
@@ -131,10 +133,41 @@ impl Intake {
         };
         drop(cache);
         // Slow patterns must not stall the worker's other tasks.
-        let filtering = tokio::task::spawn_blocking(move || {
-            traps.retain(|trap| !is_filtered(&filters, trap));
-            traps
-        });
-        Ok(filtering.await?)
+        let deadline = Instant::now() + FILTER_TIMEOUT;
+        Ok(tokio::task::spawn_blocking(move || discard_filtered(&filters, traps, deadline)).await?)
+    }
+}
+
+/// Returns the traps that no filter discards, including all that are not examined by the deadline.
+fn discard_filtered(filters: &[TrapFilter], mut traps: Vec<Trap>, deadline: Instant) -> Vec<Trap> {
+    let mut count = 0_u64;
+    traps.retain(|trap| {
+        let is_late = Instant::now() >= deadline;
+        count += u64::from(is_late);
+        is_late || !is_filtered(filters, trap)
+    });
+    if count > 0 {
+        tracing::warn!(
+            count,
+            "storing traps unfiltered, because the trap filters are too slow; simplify them"
+        );
+    }
+    traps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_monitor::Pattern;
+
+    #[test]
+    fn traps_are_not_filtered_after_the_deadline() {
+        let filters =
+            [TrapFilter { pattern: Pattern::case_insensitive("lab".to_owned()), ..TrapFilter::default() }];
+        let remaining = |time: Duration| {
+            let traps = vec![Trap { source: "lab".to_owned(), ..Trap::default() }];
+            discard_filtered(&filters, traps, Instant::now() + time).len()
+        };
+        assert_eq!((remaining(Duration::from_secs(600)), remaining(Duration::ZERO)), (0, 1));
     }
 }

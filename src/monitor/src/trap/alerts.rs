@@ -12,6 +12,8 @@ pub(super) const MAX_INSTANCES: usize = 500;
 const MAX_ALERTS: usize = 100_000;
 const SHARED_INSTANCE: &str = "other";
 const MAX_INSTANCE_CHARS: usize = 100;
+/// Seconds by which the receive times of different nodes may disagree.
+const CLOCK_TOLERANCE_S: i64 = 2;
 
 /// The counters with which a rule limits the firings of an alert. Stored as JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,7 +148,11 @@ impl TrapAlerts {
             if rule.is_cleared_by(trap, &name, names) {
                 let (key, _) = self.locate(rule, origin, names);
                 let text = single_line(&format!("Cleared by {}", trap.describe(names)), 1000);
-                self.clear(&key, text, changes);
+                // A trap that waited in a node's spool must not clear an alert that a later trap has raised.
+                let latest = trap.received_ms.div_euclid(1000) + CLOCK_TOLERANCE_S;
+                if self.alerts.get(&key).is_some_and(|alert| alert.last_trap <= latest) {
+                    self.clear(&key, text, changes);
+                }
             } else if position.is_none_or(|first| first == rule.position)
                 && rule.is_raised_by(trap, &name, names)
             {

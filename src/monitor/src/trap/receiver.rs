@@ -18,6 +18,10 @@ const MAX_SECRET_CHARS: usize = 255;
 pub struct TrapReceiverSettings {
     /// The accepted communities of versions 1 and 2c; empty = every community is accepted.
     pub communities: Vec<String>,
+    /// Whether the stored communities cannot be decrypted, in which case no community is accepted.
+    pub has_unreadable_communities: bool,
+    /// The names of the users that are not accepted, because their passwords cannot be decrypted.
+    pub unreadable_users: Vec<String>,
     /// The accepted users of version 3. They have their own settings, [`TRAP_USER_SETTINGS`].
     pub users: Vec<TrapUser>,
     /// Maximum number of traps that a node accepts from one source within the window; 0 = no limit.
@@ -34,6 +38,8 @@ impl Default for TrapReceiverSettings {
     fn default() -> TrapReceiverSettings {
         TrapReceiverSettings {
             communities: Vec::new(),
+            has_unreadable_communities: false,
+            unreadable_users: Vec::new(),
             users: Vec::new(),
             // A chassis with a thousand ports sends several traps for each of them when it restarts.
             storm_limit: 10_000,
@@ -41,6 +47,26 @@ impl Default for TrapReceiverSettings {
             retention_days: 30,
             max_traps: 1_000_000,
         }
+    }
+}
+
+impl TrapReceiverSettings {
+    /// Returns whether traps of versions 1 and 2c are accepted whatever their community is.
+    pub fn accepts_any_community(&self) -> bool {
+        let list = &self.communities;
+        !self.has_unreadable_communities && (list.is_empty() || list.iter().any(|one| one == ANY_COMMUNITY))
+    }
+
+    /// Returns why valid traps are rejected with these settings, if they are.
+    pub fn problem(&self) -> Option<String> {
+        let what = match self.unreadable_users.first() {
+            _ if self.has_unreadable_communities => {
+                "all SNMPv1 and SNMPv2c traps are rejected, because the communities".to_owned()
+            }
+            Some(name) => format!("the traps of the SNMPv3 user {name} are rejected, because its passwords"),
+            None => return None,
+        };
+        Some(format!("{what} cannot be decrypted; see `elpis secret status`, or enter them again"))
     }
 }
 
@@ -61,8 +87,13 @@ pub static TRAP_RECEIVER_SETTINGS: &[Setting<TrapReceiverSettings>] = &[
         "Communities",
         FieldType::Secret,
         "Accepted communities of SNMPv1 and SNMPv2c traps, separated by commas; empty or * = any",
-        |s| s.communities.join(", "),
-        |s, input| s.communities = parse_communities(input)?
+        // An unreadable list must differ from an empty one, or it could not be cleared.
+        |s| if s.has_unreadable_communities {
+            "(cannot be decrypted)".to_owned()
+        } else {
+            s.communities.join(", ")
+        },
+        |s, input| (s.communities, s.has_unreadable_communities) = (parse_communities(input)?, false)
     ),
     setting!(
         "storm_limit",
@@ -232,7 +263,7 @@ pub struct ReceiverStatistics {
     pub rejections: std::collections::BTreeMap<String, u64>,
     /// The source and reason of the last rejection, without any secret; empty = none.
     pub last_rejection: String,
-    /// Why the trap server cannot receive traps; empty = it can.
+    /// Why the trap server cannot receive or store traps; empty = it can.
     pub error: String,
 }
 

@@ -87,6 +87,14 @@ fn clearing_trap_clears_only_its_device_and_instance_and_the_next_occurrence_fir
 }
 
 #[test]
+fn a_delayed_clearing_trap_does_not_clear_a_later_alert() {
+    let alerts = &mut TrapAlerts::new(vec![link_rule()], []);
+    assert_eq!(send(alerts, 1, &link(DOWN, 3, 100)), ["Trap: r1 [3] critical"]);
+    assert!(send(alerts, 1, &link(UP, 3, 90)).is_empty());
+    assert_eq!(send(alerts, 1, &link(UP, 3, 99)), ["Trap: r1 [3] normal"]);
+}
+
+#[test]
 fn alert_expires_after_its_last_trap() {
     let alerts = &mut TrapAlerts::new(vec![rule(1, &[("clear_after", "30 s"), ("severity", "warning")])], []);
     assert_eq!(send(alerts, 1, &link(DOWN, 3, 100)), ["Trap: r1 warning"]);

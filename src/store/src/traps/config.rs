@@ -42,6 +42,9 @@ pub(super) trait Object: Default + Send + Sync + 'static {
     fn named(id: u32, name: &str) -> Self;
 
     fn check(&self) -> Result<(), String>;
+
+    /// Records that the secret settings cannot be decrypted, if empty ones would be valid.
+    fn mark_unreadable(&mut self) {}
 }
 
 impl Object for TrapRule {
@@ -112,6 +115,10 @@ impl Object for TrapReceiverSettings {
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
+
+    fn mark_unreadable(&mut self) {
+        self.has_unreadable_communities = true;
+    }
 }
 
 /// Converts a row. Secrets that cannot be decrypted are empty, and settings of later versions are ignored.
@@ -121,13 +128,16 @@ pub(super) async fn decode<T: Object>(
     (id, name, settings, secret): StoredRow,
 ) -> Result<T, sqlx::Error> {
     let mut values: SettingValues = from_json(&settings)?;
+    let mut object = T::named(id, &name);
     if let Some(column) = T::SECRET {
         let secret = codec.decrypt(c, column, &id.to_string(), secret).await?;
-        if !secret.is_empty() && !is_unreadable(&secret) {
+        if is_unreadable(&secret) {
+            object.mark_unreadable();
+        } else if !secret.is_empty() {
             values.extend(from_json::<SettingValues>(&secret)?);
         }
     }
-    elpis_monitor::trap::restore(T::settings(), T::named(id, &name), &values)
+    elpis_monitor::trap::restore(T::settings(), object, &values)
         .map_err(|why| sqlx::Error::Decode(format!("{} {name}: {why}", T::KIND).into()))
 }
 
@@ -229,11 +239,12 @@ impl Store {
         self.trap_objects().await
     }
 
-    /// Returns the settings of the trap servers, without the communities and users that cannot be decrypted.
+    /// Returns the settings of the trap servers, in which communities and users that cannot be decrypted are not accepted.
     pub async fn trap_receiver_settings(&self) -> Result<TrapReceiverSettings, StoreError> {
         let settings: TrapReceiverSettings = self.trap_objects().await?.pop().unwrap_or_default();
-        let mut users = self.trap_users().await?;
-        users.retain(|user| user.validate().is_ok());
-        Ok(TrapReceiverSettings { users, ..settings })
+        let (users, unreadable): (Vec<_>, Vec<_>) =
+            self.trap_users().await?.into_iter().partition(|user| user.validate().is_ok());
+        let unreadable_users = unreadable.into_iter().map(|user| user.name).collect();
+        Ok(TrapReceiverSettings { users, unreadable_users, ..settings })
     }
 }

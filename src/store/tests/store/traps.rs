@@ -177,11 +177,31 @@ async fn communities_and_passwords_are_encrypted_and_not_audited() {
 
     // A value that belongs to another row cannot be decrypted. The user must not be accepted without it.
     f.db.execute("UPDATE ttrap_user SET secret=(SELECT secret FROM ttrap_receiver)").await.unwrap();
-    assert!(f.store.trap_receiver_settings().await.unwrap().users.is_empty());
+    let unreadable = f.store.trap_receiver_settings().await.unwrap();
+    assert!(unreadable.users.is_empty() && unreadable.problem().unwrap().contains("user ops"));
     f.run(user()).await.unwrap();
     assert_eq!(f.store.trap_receiver_settings().await.unwrap(), settings);
     f.run(DeleteTrapUser("ops".into())).await.unwrap();
     assert_eq!(f.db.columns_containing("hush").await.unwrap(), [""; 0]);
+}
+
+#[tokio::test]
+async fn unreadable_communities_accept_nothing_until_they_are_replaced_or_cleared() {
+    let f = Fixture::new().await;
+    let user = values(&[("auth_protocol", "sha"), ("auth_password", "hush-hush")]);
+    f.run(PutTrapUser { name: "ops".into(), values: user }).await.unwrap();
+    f.run(SetTrapReceiver(values(&[("communities", "hush-1")]))).await.unwrap();
+    for replacement in ["hush-2", ""] {
+        f.db.execute("UPDATE ttrap_receiver SET secret=(SELECT secret FROM ttrap_user)").await.unwrap();
+        f.run(SetTrapReceiver(values(&[("storm_limit", &replacement.len().to_string())]))).await.unwrap();
+        let settings = f.store.trap_receiver_settings().await.unwrap();
+        assert!(!settings.accepts_any_community() && settings.communities.is_empty());
+        assert!(settings.problem().unwrap().contains("communities cannot be decrypted"));
+        f.run(SetTrapReceiver(values(&[("communities", replacement)]))).await.unwrap();
+        let settings = f.store.trap_receiver_settings().await.unwrap();
+        assert_eq!((settings.problem(), settings.communities.concat()), (None, replacement.to_owned()));
+        assert_eq!(settings.accepts_any_community(), replacement.is_empty());
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! The SNMP versions, their credentials, and invalid datagrams.
 
 use crate::support::{World, datagram, device};
+use async_snmp::message::CommunityMessage;
+use async_snmp::{NotificationPdu, Value, VarBind, Version, oid};
 use elpis_monitor::trap::{SnmpVersion, TrapReceiverSettings, TrapUser};
 use elpis_monitor::usm::{AuthProtocol, PrivProtocol};
 
@@ -103,7 +105,7 @@ async fn counts_wrong_credentials_by_reason_and_follows_changed_settings() {
         &valid.replace("auth-secret", "other-secret"),
         &valid.replace("priv-secret", "other-secret"),
         valid,
-        &valid.replace("5,1000", "5,100"),
+        &valid.replace("5,1000", "5,500"),
         "-v2c -c right",
     ] {
         world.send("snmptrap", options, LINK_DOWN).await.unwrap();
@@ -127,6 +129,51 @@ async fn counts_wrong_credentials_by_reason_and_follows_changed_settings() {
         (&reasons[..], statistics.last_rejection.as_str()),
         (&expected[..], "127.0.0.1: unknown user")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_communities_reject_every_community_and_are_reported() {
+    let settings = TrapReceiverSettings { has_unreadable_communities: true, ..Default::default() };
+    let world = World::started(settings).await;
+    world.device("127.0.0.1").send(&datagram(false, 1)).unwrap();
+    world.wait_until("the trap is rejected", |worker| worker.statistics.rejected == 1).await;
+    let statistics = world.worker().statistics.clone();
+    assert!(statistics.received == 0 && statistics.error.contains("cannot be decrypted"), "{statistics:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accepts_version_3_traps_after_an_uncounted_restart_and_with_the_reportable_flag() {
+    let users = vec![user("kim", Some("sha"), None), user("sam", None, None)];
+    let world = World::started(TrapReceiverSettings { users, ..Default::default() }).await;
+    let kim = "-v3 -e 0x8000000001020304 -u kim -l authNoPriv -a SHA -A auth-secret";
+    for clock in ["1,90000", "1,20"] {
+        world.send("snmptrap", &format!("{kim} -Z {clock}"), LINK_DOWN).await.unwrap();
+    }
+    world.traps(2).await;
+
+    let recorder = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let arguments = format!("-v3 -u sam -l noAuthNoPriv {} {LINK_DOWN}", recorder.local_addr().unwrap());
+    assert!(
+        crate::snmptrap::net_snmp("snmptrap", &arguments, world.directory.path()).status().unwrap().success()
+    );
+    let mut data = [0; 1000];
+    let length = recorder.recv(&mut data).unwrap();
+    // `msgFlags` and `msgSecurityModel`.
+    let flags = data.windows(6).position(|bytes| bytes == [4, 1, 0, 2, 1, 3]).unwrap() + 2;
+    data[flags] = 4;
+    world.device("127.0.0.1").send(&data[..length]).unwrap();
+    world.traps(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shortens_a_huge_trap_and_says_so() {
+    let world = World::started(TrapReceiverSettings::default()).await;
+    let variables = vec![VarBind::new(oid!(1, 3, 9), Value::OctetString("ä".repeat(10_000).into())); 3];
+    let pdu = NotificationPdu::trap_v2(Version::V2c, 1, 1, &oid!(1, 3, 9), variables).unwrap();
+    world.device("127.0.0.1").send(&CommunityMessage::v2c("public", pdu).unwrap().encode().unwrap()).unwrap();
+    let variables = world.traps(1).await.remove(0).variables;
+    assert_eq!((variables.len(), variables[0].value.len(), variables[1].value.len()), (3, 20_000, 12_558));
+    assert!(variables[2].value.starts_with("The trap is too large"), "{}", variables[2].value);
 }
 
 #[tokio::test(flavor = "multi_thread")]

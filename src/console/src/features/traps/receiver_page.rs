@@ -106,6 +106,7 @@ async fn render_settings(view: &View, app: &App, form: &FormState) -> Result<Res
             (view.csrf())
             p { @match servers::community_count(&settings) {
                 None => "SNMPv1 and SNMPv2c traps are accepted with any community.",
+                Some(0) => "The communities cannot be decrypted, so all SNMPv1 and SNMPv2c traps are rejected. Enter them again.",
                 Some(count) => { "The list of accepted communities has " (count_of(count, "item")) ". It is never shown; enter a new list to replace it." }
             } }
             (form.with_summary(&html! { @for setting in TRAP_RECEIVER_SETTINGS { (form.setting(setting, &settings)) } }))

@@ -7,7 +7,7 @@ use crate::http::error::ApiError;
 use crate::node_status::Node;
 use crate::ui::format::format_elapsed;
 use elpis_api::traps::TrapServer;
-use elpis_monitor::trap::{ANY_COMMUNITY, TrapReceiverSettings, engine_id};
+use elpis_monitor::trap::{TrapReceiverSettings, engine_id};
 use elpis_store::traps::TrapNodeRow;
 
 /// Seconds without statistics after which a trap server's state is unknown. It reports every five seconds.
@@ -28,8 +28,7 @@ pub(super) fn format_engine_id(app: &App) -> String {
 
 /// Returns the number of accepted communities; `None` = any community is accepted.
 pub(super) fn community_count(settings: &TrapReceiverSettings) -> Option<usize> {
-    let list = &settings.communities;
-    (!list.is_empty() && list.iter().all(|community| community != ANY_COMMUNITY)).then_some(list.len())
+    (!settings.accepts_any_community()).then_some(settings.communities.len())
 }
 
 /// Returns a server's state, and the reason if it is not `up`.
