@@ -189,6 +189,14 @@ async fn an_error_in_any_section_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invalid_check_is_identified_without_its_secrets() {
+    let world = start().await;
+    let checks = ["ping 127.0.0.1", "plugin check_ssh with password hush timeout never"];
+    let text = error(&world, &json!({"version": 1, "agents": [{"name": "web", "checks": checks}]})).await;
+    assert!(text.contains("agent web: item 2 of checks: ") && !text.contains("hush"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn downtimes_are_replaced_in_place_and_ended_ones_are_skipped() {
     let world = start().await;
     let file = |length: &str| {

@@ -33,13 +33,14 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         let (subject, mut modules, mut companions) = (format!("agent {name}"), Vec::new(), Vec::new());
         for key in MODULE_LISTS {
             let list = Plan::list(object.remove(key).unwrap_or_default());
-            for mut item in plan.check(&format!("{subject}: {key}"), list).unwrap_or_default() {
+            let list = plan.check(&format!("{subject}: {key}"), list).unwrap_or_default();
+            for (position, mut item) in (1..).zip(list) {
                 if let Err(why) = resolve_oid_names(&mut oids, &mut item).await? {
                     plan.errors.push(format!("{subject}: {why}"));
                     continue;
                 }
                 let text = definition_text(&item).to_owned();
-                let module = parse_module(plan, &name, item, &stored, &mut default_names);
+                let module = parse_module(plan, &name, (key, position), item, &stored, &mut default_names);
                 let Some(module) = plan.check(&subject, module) else { continue };
                 companions.extend(companions_of(&text, &module));
                 modules.push(module);
@@ -120,10 +121,12 @@ fn needs_stored_checks(agents: &[Value]) -> bool {
     lists.flatten().any(|module| has_reference(module) || sends_text(module))
 }
 
-/// Parses a module, given either by its type or, for a check, in check syntax: `check: ping 10.0.0.1`.
+/// Parses a module, given either by its type or, for a check, in check syntax: `check: ping 10.0.0.1`. An error
+/// identifies a definition by its list and position, because its text may contain secrets.
 fn parse_module(
     plan: &mut Plan,
     agent: &str,
+    (list, position): (&str, usize),
     item: Value,
     stored: &StoredChecks,
     default_names: &mut DefaultNames,
@@ -140,7 +143,8 @@ fn parse_module(
                     default_names.assign(agent, base);
                 }
             };
-            from_definition(&definition, name.as_deref(), assign_name)?
+            from_definition(&definition, name.as_deref(), assign_name)
+                .map_err(|error| ApiError::bad_request(format!("item {position} of {list}: {error}")))?
         }
         flag => {
             let name = name.ok_or_else(|| ApiError::bad_request("each module needs a name"))?;
@@ -159,9 +163,8 @@ fn from_definition(
     text: &str,
     name: Option<&str>,
     assign_name: impl FnOnce(&mut Module),
-) -> Result<ConfigModule, ApiError> {
-    let mut base = definition::parse(text, name, 0)
-        .map_err(|error| ApiError::bad_request(format!("{text}: {error}")))?;
+) -> Result<ConfigModule, String> {
+    let mut base = definition::parse(text, name, 0)?;
     assign_name(&mut base);
     Ok(with_implied_values(base))
 }
