@@ -26,17 +26,16 @@ pub const DEFAULT_TIMEOUT_S: u32 = 15;
 pub const MAX_TIMEOUT_S: u32 = 600;
 
 /// The Monitoring Plugins that need no upload. Those that can start other programs, such as `negate` and
-/// `check_by_ssh`, are omitted: they would let anybody who may add a check run any command.
+/// `check_by_ssh`, are omitted: they would let anybody who may add a check run any command. So are those that measure
+/// the local machine, such as `check_disk`: they would describe the sandbox of whichever node runs the check.
 const BUILTIN_NAMES: &[&str] = &[
     "check_clamd",
     "check_cluster",
-    "check_disk",
     "check_dummy",
     "check_ftp",
     "check_http",
     "check_imap",
     "check_jabber",
-    "check_load",
     "check_nntp",
     "check_nntps",
     "check_nt",
@@ -50,7 +49,6 @@ const BUILTIN_NAMES: &[&str] = &[
     "check_spop",
     "check_ssh",
     "check_ssmtp",
-    "check_swap",
     "check_tcp",
     "check_time",
     "check_udp",

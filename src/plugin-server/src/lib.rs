@@ -14,7 +14,7 @@ mod supervisor;
 pub use listener::listen;
 
 use elpis_monitor::plugin::protocol::{MAX_MESSAGE_BYTES, PluginExit, RunRequest, RunResponse};
-use elpis_monitor::plugin::{arguments, effective_timeout_s};
+use elpis_monitor::plugin::{PluginSource, arguments, effective_timeout_s};
 use program::Program;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -44,6 +44,9 @@ pub fn serve(mut client: UnixStream, directory: &Path) -> io::Result<()> {
 fn run(request: &RunRequest, directory: &Path, client: &UnixStream) -> RunResponse {
     let definition = program::read_definition(directory, &request.plugin)?;
     let arguments = arguments::build(&definition.parameters, &request.arguments, &request.macros)?;
+    if matches!(definition.source, PluginSource::BuiltIn { .. }) {
+        arguments::refuse_option_files(&arguments)?;
+    }
     let program = Program::open(directory, &definition)?;
     let mut command =
         program.command(request).map_err(|error| format!("cannot prepare the plugin: {error}"))?;

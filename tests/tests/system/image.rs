@@ -280,6 +280,7 @@ fn each_service_has_its_own_user_and_files() {
             assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
             assert_eq!(setting_values(&text, "BindReadOnlyPaths="), ["/var/lib/elpis/plugins"]);
             assert_eq!(setting_values(&text, "SupplementaryGroups="), ["elpis-plugin"]);
+            assert!(text.contains("\nInaccessiblePaths=-/run/dbus -/run/systemd/journal "));
             assert!(!text.contains("BindPaths=") && !text.contains("ReadWritePaths="));
             continue;
         }

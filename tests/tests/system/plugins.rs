@@ -164,6 +164,11 @@ async fn a_plugin_that_cannot_run_says_why() {
     let mut server = Server::start().await;
     server.assert_fails("plugin absent", "there is no plugin absent").await;
     server.assert_fails("plugin negate", "there is no plugin negate").await;
+    server.assert_fails("plugin check_disk -w 10%", "there is no plugin check_disk").await;
+    let options = server.dir.path().join("options.ini");
+    std::fs::write(&options, "[check_tcp]\nport=private\n").unwrap();
+    let check = format!("plugin check_tcp --extra-opts=@{}", options.display());
+    server.assert_fails(&check, "must not read a node's files").await;
     let file = server.install_script("changed", "echo 1");
     std::fs::write(file, "#!/bin/sh\necho 2\n").unwrap();
     server.assert_fails("plugin changed", "does not have the uploaded hash").await;

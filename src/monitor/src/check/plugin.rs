@@ -102,6 +102,11 @@ fn parse(definition: &Definition<'_>) -> Result<Module, String> {
         Some(at) => (&words[..at], &words[at + 1..]),
         None => (words, &[][..]),
     };
+    if has_misplaced_password(words) {
+        return invalid(
+            "the password would become a visible argument; write `with password SECRET` right after the arguments",
+        );
+    }
     let joined = arguments::join(words);
     let name =
         ellipsize(format!("{} {} {joined}", definition.keyword, definition.target).trim(), MAX_NAME_CHARS);
@@ -114,6 +119,15 @@ fn parse(definition: &Definition<'_>) -> Result<Module, String> {
     (ARGUMENTS.set)(&mut module, &joined)?;
     apply_settings(&mut module, settings, setting_name)?;
     Ok(module)
+}
+
+/// Returns whether a plugin's arguments contain the setting `password`, as they do if `with` is missing. After an option,
+/// the word is that option's value.
+fn has_misplaced_password(words: &[&str]) -> bool {
+    words.windows(2).enumerate().any(|(at, pair)| {
+        setting_name(pair[0]) == "plugin_password"
+            && !words[..at].last().is_some_and(|word| word.starts_with('-'))
+    })
 }
 
 /// Returns the setting that a word in a definition stands for.
@@ -191,7 +205,8 @@ mod tests {
 
     #[test]
     fn settings_follow_the_arguments() {
-        let text = r#"plugin check_x -s "down with it" with care with password s3cret timeout 5 critical 2.."#;
+        let text =
+            r#"plugin check_x -s "down with it" with care with password s3cret timeout 5 critical 2.."#;
         let module = definition::parse(text, None, 0).unwrap();
         assert_eq!(module.name, r#"plugin check_x -s "down with it" with care"#);
         assert!(!module.uses_plugin_status());
@@ -204,10 +219,13 @@ mod tests {
     fn rejects_paths_and_secrets_in_arguments() {
         for (text, part) in [
             ("plugin /bin/sh", "plugin's name"),
+            ("plugin a password s3cret", "visible argument"),
+            ("plugin a -H b with usr kim password s3cret", "visible argument"),
             ("plugin a -p ${credential:db}", "ELPIS_PLUGIN_PASSWORD"),
             ("plugin a with user ${credential:db}", ":user}"),
         ] {
             assert!(definition::parse(text, None, 0).unwrap_err().contains(part), "{text}");
         }
+        assert!(definition::parse("plugin check_http -s password -H a", None, 0).is_ok());
     }
 }

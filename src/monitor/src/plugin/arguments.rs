@@ -49,6 +49,23 @@ pub(crate) fn refuse_secrets(argument: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Verifies the final arguments of a built-in plugin.
+///
+/// # Errors
+/// If they name a file with further options. The plugin would repeat parts of that file in its error messages.
+pub fn refuse_option_files(arguments: &[String]) -> Result<(), String> {
+    let is_standard_input = |value: &str| {
+        let location = value.strip_prefix('=').and_then(|location| location.split_once('@'));
+        location.is_some_and(|(_, file)| file == "/dev/stdin")
+    };
+    if arguments.iter().filter_map(|word| word.strip_prefix("--extra-opts")).all(is_standard_input) {
+        return Ok(());
+    }
+    Err("a built-in plugin must not read a node's files; write --extra-opts=@/dev/stdin, and put the options in \
+         the check's plugin_input"
+        .to_owned())
+}
+
 /// Returns the text that [`split`] turns into these words.
 pub fn join(words: &[&str]) -> String {
     let quote = |word: &&str| match *word {
@@ -132,6 +149,16 @@ mod tests {
             [("'a", "not closed"), ("-p ${credential:db}", "plugin_password"), ("a\0", "control")]
         {
             assert!(split(text).unwrap_err().contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn further_options_come_only_from_standard_input() {
+        let verify = |text| refuse_option_files(&split(text).unwrap());
+        assert_eq!(verify("-H a --extra-opts=@/dev/stdin --extra-opts=web@/dev/stdin"), Ok(()));
+        for text in ["--extra-opts", "--extra-opts @a.ini", "--extra-opts=web", "--extra-opts=@a@/dev/stdin"]
+        {
+            assert!(verify(text).is_err(), "{text}");
         }
     }
 

@@ -84,9 +84,10 @@ fn interpret_nagios(exit: &PluginExit, module_type: ModuleType) -> Result<Plugin
     if !is_result && module_type.kind() != ValueKind::Boolean {
         return plain_value(text.trim(), exit);
     }
-    // Pandora FMS treats 4, "dependent", as OK.
     let (status, number, boolean) = match exit.code {
-        0 | 4 => (Status::Normal, "0", "1"),
+        0 => (Status::Normal, "0", "1"),
+        // Pandora FMS's boolean modules treat 4 as OK. It is not a Nagios code, and `wget` uses it for a network failure.
+        4 if !is_result => (Status::Normal, "0", "1"),
         1 => (Status::Warning, "1", "-1"),
         2 => (Status::Critical, "2", "0"),
         3 => {
@@ -143,14 +144,23 @@ fn parse_performance_data(text: &str) -> Vec<Metric> {
         let entry =
             rest.strip_prefix('\'').map_or_else(|| rest.split_once('='), |quoted| quoted.split_once("'="));
         let Some((label, after)) = entry else { break };
-        let (fields, next) = after.split_once(char::is_whitespace).unwrap_or((after, ""));
-        rest = next.trim_start();
+        let (fields, next) = after.split_at(fields_len(after));
+        rest = next.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
         let label: String =
             label.replace("''", "'").replace(char::is_control, " ").chars().take(MAX_LABEL_CHARS).collect();
         let is_new = metrics.iter().all(|known| known.label.to_lowercase() != label.trim().to_lowercase());
         metrics.extend(parse_metric(label.trim(), fields).filter(|_| is_new));
     }
     metrics
+}
+
+/// Returns the length of an entry's fields. Many plugins separate entries with commas, so a comma also ends the fields,
+/// unless it is a decimal comma.
+fn fields_len(text: &str) -> usize {
+    let is_end = |&(at, c): &(usize, char)| {
+        c.is_whitespace() || (c == ',' && !text[at + 1..].starts_with(|next: char| next.is_ascii_digit()))
+    };
+    text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at)
 }
 
 fn parse_metric(label: &str, fields: &str) -> Option<Metric> {
@@ -192,6 +202,7 @@ mod tests {
         }
         assert_eq!(nagios(3, "no route|x=1").unwrap_err(), "no route");
         assert_eq!(nagios(127, "oops").unwrap_err(), "the plugin failed (exit code 127): oops");
+        assert_eq!(nagios(4, "no network").unwrap_err(), "the plugin failed (exit code 4): no network");
     }
 
     #[test]
@@ -209,6 +220,13 @@ mod tests {
                 ("/a b", "3", "EB", false)
             ]
         );
+    }
+
+    #[test]
+    fn commas_may_separate_performance_values() {
+        let metrics = nagios(0, "OK|a=14kB, b=1,é=2,5s;1,5;3,'d e'=4 , f=5,").unwrap().details.metrics;
+        let found: Vec<_> = metrics.iter().map(|m| format!("{}={} {}", m.label, m.value, m.unit)).collect();
+        assert_eq!(found, ["a=14 kB", "b=1 ", "é=2.5 s", "d e=4 ", "f=5 "]);
     }
 
     #[test]

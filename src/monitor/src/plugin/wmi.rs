@@ -41,6 +41,11 @@ pub fn interpret(exit: &PluginExit, query: &str, column: usize, filter: &str) ->
             .position(|one| one.eq_ignore_ascii_case(name))
             .ok_or_else(|| format!("the WMI client's output has no column {name}; check the query"))?,
     };
+    // The client does not escape the delimiter, so this column could be a part of an earlier one.
+    if index + 1 < names.len() && row.split('|').count() > names.len() {
+        return Err("a value in the WMI query's result contains |, so the columns are ambiguous; select only one column"
+            .to_owned());
+    }
     let value = row.splitn(names.len(), '|').nth(index).map(str::trim);
     let value =
         value.ok_or_else(|| format!("the WMI client's output has no column {index}; check wmi_column"))?;
@@ -70,6 +75,7 @@ mod tests {
             interpret(&PluginExit { stdout: stdout.into(), ..PluginExit::default() }, query, column, "")
         };
         assert_eq!(run("CLASS: c\r\nA|B\r\n1|x|y\r\n", "select * from c", 1).unwrap(), "x|y");
+        assert!(run("CLASS: c\nA|B|C\nx|7|1|2", "SELECT B FROM c", 0).unwrap_err().contains("ambiguous"));
         assert!(run("CLASS: c\nA\n", "SELECT A FROM c", 0).unwrap_err().contains("no rows"));
         assert!(run("CLASS: c\nA\n1", "SELECT B FROM c", 0).unwrap_err().contains("no column B"));
     }
