@@ -113,7 +113,8 @@ test-iso: setup
 	@ELPIS_VERSION=$(VERSION).1 iso/build target/release/elpis target/iso/elpis-next.iso test
 	cargo build --workspace --bins --test system --features elpis/systemd
 	@scripts/timed test-iso cargo test --workspace --test system -- --include-ignored --nocapture boot::
-bench: setup
+bench:
+	@scripts/setup bench
 	$(PROGRAM)
 	$(TOOL) bench
 	@against=$(if $(AGAINST),$$(scripts/built-at $(AGAINST))) && \

@@ -3,13 +3,15 @@
 use crate::fake::{FakeNodeDaemon, query_number};
 use crate::process::Process;
 use crate::report::Report;
-use crate::snmp;
+use crate::{snmp, web};
 use anyhow::{Result, anyhow, bail, ensure};
+use elpis_monitor::check::definition;
 use elpis_monitor::{Agent, AgentId, Check, Module, ModuleType};
 use elpis_store::testdb::TestDb;
 use elpis_store::{Store, Writer};
 use std::ffi::OsStr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
@@ -40,6 +42,8 @@ pub(crate) struct Workload {
     target_rate: u32,
     /// Whether each check has its own target address instead of using its agent's.
     spread: bool,
+    /// Whether some web checks get no response.
+    has_hanging_checks: bool,
 }
 
 impl Workload {
@@ -47,6 +51,11 @@ impl Workload {
     /// keep their agent's address.
     pub(crate) fn spread(self, modules_per_target: u32) -> Workload {
         Workload { modules_per_target, spread: self.module_type != "remote_snmp", ..self }
+    }
+
+    /// Returns a workload with the given number of modules per target, some of which get no response.
+    pub(crate) fn with_hanging_checks(self, modules_per_target: u32) -> Workload {
+        Workload { modules_per_target, has_hanging_checks: true, ..self }
     }
 }
 
@@ -56,21 +65,19 @@ pub(crate) const TCP: Workload = Workload {
     modules_per_target: 48,
     target_rate: 5_000,
     spread: false,
+    has_hanging_checks: false,
 };
 pub(crate) const ICMP: Workload = Workload {
     name: "ICMP",
     module_type: "remote_icmp_proc",
     modules_per_target: 96,
     target_rate: 10_000,
-    spread: false,
+    ..TCP
 };
-pub(crate) const SNMP: Workload = Workload {
-    name: "SNMP",
-    module_type: "remote_snmp",
-    modules_per_target: 192,
-    target_rate: 3_000,
-    spread: false,
-};
+pub(crate) const SNMP: Workload =
+    Workload { name: "SNMP", module_type: "remote_snmp", modules_per_target: 192, target_rate: 3_000, ..TCP };
+pub(crate) const HTTP: Workload =
+    Workload { name: "HTTP", module_type: "web_proc", modules_per_target: 20, ..TCP };
 
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     for workload in [TCP, ICMP, SNMP] {
@@ -143,21 +150,23 @@ impl Servers {
 /// The check targets, and a database with modules that check them.
 pub(crate) struct Fixture {
     pub(crate) db: TestDb,
-    pub(crate) node: std::sync::Arc<FakeNodeDaemon>,
+    pub(crate) node: Arc<FakeNodeDaemon>,
     /// The workload, with the current number of modules per target.
     workload: Workload,
     interval_s: u32,
     pub(crate) port: u16,
+    pub(crate) request_log: Arc<web::RequestLog>,
     agents: Vec<AgentId>,
     _targets: JoinSet<()>,
 }
 
 impl Fixture {
     pub(crate) async fn new(workload: Workload, interval_s: u32) -> Result<Fixture> {
-        let mut targets = JoinSet::new();
+        let (mut targets, request_log) = (JoinSet::new(), Arc::default());
         let port = match workload.module_type {
             "remote_tcp_proc" => start_tcp_listener(&mut targets).await?,
             "remote_snmp" => reply(&mut targets).await?,
+            "web_proc" => web::serve(&mut targets, &request_log, workload.has_hanging_checks).await?,
             _ => 0,
         };
         let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
@@ -171,7 +180,8 @@ impl Fixture {
         }
         let node = FakeNodeDaemon::serve(db.endpoint());
         let empty = Workload { modules_per_target: 0, ..workload };
-        let mut fixture = Fixture { db, node, workload: empty, interval_s, port, agents, _targets: targets };
+        let mut fixture =
+            Fixture { db, node, workload: empty, interval_s, port, request_log, agents, _targets: targets };
         fixture.add_modules(workload.modules_per_target).await?;
         Ok(fixture)
     }
@@ -200,6 +210,12 @@ impl Fixture {
                     community: "public".into(),
                     ..Check::default()
                 });
+                if self.workload.module_type == HTTP.module_type {
+                    let text = format!("http {}", web::url(target, number, self.port));
+                    let parsed = definition::parse(&text, None, 0).expect("a valid definition");
+                    module =
+                        Module { agent: *agent, name: module.name, interval_s: self.interval_s, ..parsed };
+                }
                 module
             };
             let modules: Vec<Module> = numbers.clone().map(module).collect();
@@ -249,7 +265,7 @@ impl Fixture {
 
     /// Waits until every module has run once. A module's first result costs several times as much as later
     /// ones, and would distort the sustained rate.
-    async fn wait_for_first_results(&self) -> Result<()> {
+    pub(crate) async fn wait_for_first_results(&self) -> Result<()> {
         let (started, all) = (Instant::now(), i64::from(self.workload.modules_per_target * TARGETS));
         while query_number(&self.db, COUNT_MODULES_WITH_RESULT).await < all {
             ensure!(
