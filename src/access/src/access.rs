@@ -70,14 +70,17 @@ impl Access {
         self.scopes.get(&permission).cloned().unwrap_or_else(|| Scope::of([]))
     }
 
-    /// Returns whether every permission is held in all groups.
+    /// Returns whether every permission of the administrator preset is held in all groups.
     pub fn is_administrator(&self) -> bool {
-        Permission::GRANTABLE.into_iter().all(|permission| self.has_everywhere(permission))
+        Preset::Administrator.permissions().iter().all(|&permission| self.has_everywhere(permission))
     }
 
     /// Returns the first grantable permission that `other` holds in a group where this access does not. Whoever
-    /// lacks one must not grant `other`, or take over an account that has it.
+    /// lacks one must not grant `other`, or take over an account that has it. Administrators may grant anything.
     pub fn first_missing(&self, other: &Access) -> Option<Permission> {
+        if self.is_administrator() {
+            return None;
+        }
         Permission::GRANTABLE
             .into_iter()
             .find(|&permission| !self.scope(permission).covers(&other.scope(permission)))
@@ -146,6 +149,16 @@ mod tests {
         assert_eq!(grantor.first_missing(&access(&[(Preset::Viewer, Some(4))])), Some(View));
         assert_eq!(grantor.first_missing(&access(&[(Preset::Viewer, None)])), Some(View));
         assert_eq!(grantor.first_missing(&access(&[(Preset::Administrator, Some(3))])), Some(EditChecks));
+    }
+
+    #[test]
+    fn administrators_may_grant_plugin_uploads_but_do_not_have_them() {
+        let uploader = Access::in_all_groups(&[Permission::UploadPlugins]);
+        let administrator = Access::of_preset(Preset::Administrator);
+        assert!(!administrator.has(Permission::UploadPlugins) && administrator.has(ManageCluster));
+        assert_eq!(administrator.first_missing(&uploader), None);
+        let manager = Access::in_all_groups(&[Permission::ManageUsers]);
+        assert_eq!(manager.first_missing(&uploader), Some(Permission::UploadPlugins));
     }
 
     #[test]

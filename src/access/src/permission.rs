@@ -19,7 +19,7 @@ pub enum Permission {
     EditAlerts,
     /// Create enrollment tokens, and approve or revoke agents.
     EnrollAgents,
-    /// Change plugins, and the file collections and remote configurations that agents run.
+    /// Change the file collections and remote configurations that agents run.
     UploadExecutables,
     /// Add, change and delete named credentials.
     ManageCredentials,
@@ -33,11 +33,13 @@ pub enum Permission {
     ManageSecurity,
     /// Change the cluster, its settings, backups and updates, and apply configuration files.
     ManageCluster,
+    /// Upload, change and download the plugins that the nodes run. No preset has it.
+    UploadPlugins,
 }
 
 impl Permission {
-    /// The permissions that a role can contain, in display order.
-    pub const GRANTABLE: [Permission; 13] = [
+    /// The permissions that a role can contain, in display order. The last one is not part of any preset.
+    pub const GRANTABLE: [Permission; 14] = [
         Permission::View,
         Permission::Acknowledge,
         Permission::ScheduleDowntimes,
@@ -51,6 +53,7 @@ impl Permission {
         Permission::ViewAudit,
         Permission::ManageSecurity,
         Permission::ManageCluster,
+        Permission::UploadPlugins,
     ];
 
     /// Returns the name by which the permission is entered and stored.
@@ -71,6 +74,7 @@ impl Permission {
             Permission::ViewAudit => "view-audit",
             Permission::ManageSecurity => "manage-security",
             Permission::ManageCluster => "manage-cluster",
+            Permission::UploadPlugins => "upload-plugins",
         }
     }
 
@@ -86,7 +90,7 @@ impl Permission {
             Permission::EditAlerts => "Change alert rules, notification channels and on-call schedules",
             Permission::EnrollAgents => "Create enrollment tokens, and approve or revoke agents",
             Permission::UploadExecutables => {
-                "Change plugins, and the file collections and remote configurations that agents run"
+                "Change the file collections and remote configurations that agents run"
             }
             Permission::ManageCredentials => "Add, change and delete named credentials",
             Permission::ManageUsers => "Add users, and grant and revoke roles",
@@ -98,6 +102,7 @@ impl Permission {
             Permission::ManageCluster => {
                 "Change the cluster, its settings, backups and updates, and apply configuration files"
             }
+            Permission::UploadPlugins => "Upload, change and download the plugins that the nodes run",
         }
     }
 
@@ -115,6 +120,7 @@ impl Permission {
                 | Permission::ViewAudit
                 | Permission::ManageSecurity
                 | Permission::ManageCluster
+                | Permission::UploadPlugins
         )
     }
 

@@ -9,7 +9,7 @@ pub enum Preset {
     Viewer,
     /// Also handles problems.
     Operator,
-    /// Has every permission.
+    /// Has every permission except that to upload plugins, which runs code on the nodes and needs an explicit grant.
     Administrator,
 }
 
@@ -40,7 +40,7 @@ impl Preset {
         match self {
             Preset::Viewer => &[View, ViewSystem, ViewAudit],
             Preset::Operator => &[View, Acknowledge, ScheduleDowntimes, ViewSystem, ViewAudit],
-            Preset::Administrator => &Permission::GRANTABLE,
+            Preset::Administrator => &Permission::GRANTABLE[..Permission::GRANTABLE.len() - 1],
         }
     }
 }

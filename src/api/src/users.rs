@@ -13,7 +13,7 @@ pub struct User {
     pub name: String,
     /// Display name.
     pub full_name: String,
-    /// `admin` if the user has every permission in all groups, and `reader` for everybody else. It never has another
+    /// `admin` if the user is an administrator of all groups, and `reader` for everybody else. It never has another
     /// value, so `reader` does not mean read-only: it includes operators, administrators of a group, and users without
     /// any role. To review access, use `grants`.
     pub role: String,
@@ -56,7 +56,7 @@ pub struct AddUserRequest {
 pub struct AddedUser {
     /// User name.
     pub user: String,
-    /// `admin` if the user has every permission in all groups, and `reader` for everybody else, whatever they may
+    /// `admin` if the user is an administrator of all groups, and `reader` for everybody else, whatever they may
     /// change. This is not a role name: `grants` in `GET /api/v1/users/NAME` has the user's roles.
     pub role: String,
     /// The password, if it was generated. It is shown only this once.
@@ -88,7 +88,7 @@ pub struct SetUserRequest {
 pub struct UserRole {
     /// User name.
     pub user: String,
-    /// `admin` if the user has every permission in all groups, and `reader` for everybody else, whatever they may
+    /// `admin` if the user is an administrator of all groups, and `reader` for everybody else, whatever they may
     /// change. This is not a role name: `grants` in `GET /api/v1/users/NAME` has the user's roles.
     pub role: String,
     /// A warning that some of the role's permissions have no effect in a group.
@@ -149,7 +149,7 @@ pub struct ResetPassword {
 pub struct Session {
     /// User name.
     pub user: String,
-    /// `admin` if the user has every permission in all groups, and `reader` for everybody else, whatever they may
+    /// `admin` if the user is an administrator of all groups, and `reader` for everybody else, whatever they may
     /// change. This is not a role name: `grants` in `GET /api/v1/account/access` has the user's roles.
     pub role: String,
     /// The token for the X-CSRF-Token header.

@@ -70,7 +70,7 @@ pub fn routes() -> Vec<(&'static str, &'static str, &'static str, &'static opera
 
 use app::App;
 use auth::{secrets, sign_in};
-use elpis_access::Preset;
+use elpis_access::{Access, Permission, Preset};
 use elpis_node_api::NodeApiError;
 use elpis_tls::{CertResolver, custom_cert};
 use features::FEATURES;
@@ -251,8 +251,18 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             app.db.clone().follow(link.clone(), shutdown.clone()),
             cert_resolver.watch(shutdown.clone()),
             sign_in::bootstrap_admin(app.clone(), config.admin_password.clone(), origin),
-            serve::local(Some(local), Preset::Administrator, router::local(app.clone()), shutdown.clone()),
-            serve::local(viewer_socket, Preset::Viewer, router::local(app.clone()), shutdown.clone()),
+            serve::local(
+                Some(local),
+                Access::in_all_groups(&Permission::GRANTABLE),
+                router::local(app.clone()),
+                shutdown.clone()
+            ),
+            serve::local(
+                viewer_socket,
+                Access::of_preset(Preset::Viewer),
+                router::local(app.clone()),
+                shutdown.clone()
+            ),
             http::redirect::serve(&app, config.redirect_listen, config.listen.port()),
             http::access_log::report_omitted(&app),
             health::monitor(&app),

@@ -11,7 +11,7 @@ use crate::http::operation::{Field, NO_PARAMS, ParamLocation, body, op, operatio
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
-use elpis_access::Permission::{UploadExecutables, View};
+use elpis_access::Permission::{UploadPlugins, View};
 use elpis_api::common::{ChangesWithNotice, Deleted, PageQuery};
 use elpis_api::plugins::{Plugin, PluginContent};
 use elpis_monitor::plugin::MAX_FILE_BYTES;
@@ -64,17 +64,17 @@ operations! {
     SHOW = op!("plugin show", GET "/api/v1/plugins/{name}", View, api::show, || vec![NAME],
         "Show a plugin and the checks that run it")
         .response::<Plugin>();
-    ADD = op!("plugin add", POST "/api/v1/plugins", UploadExecutables, api::add,
+    ADD = op!("plugin add", POST "/api/v1/plugins", UploadPlugins, api::add,
         || with_settings([Field { location: ParamLocation::Body, ..NAME }, Field { required: true, ..CONTENT }]),
         "Upload a plugin to all nodes", false, |route| route.layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
         .response::<ChangesWithNotice>();
-    SET = op!("plugin set", PATCH "/api/v1/plugins/{name}", UploadExecutables, api::set, || with_settings([NAME, CONTENT]),
+    SET = op!("plugin set", PATCH "/api/v1/plugins/{name}", UploadPlugins, api::set, || with_settings([NAME, CONTENT]),
         "Change a plugin's settings or replace its file", false, |route| route.layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
         .response::<ChangesWithNotice>();
-    DOWNLOAD = op!("plugin download", GET "/api/v1/plugins/{name}/file", UploadExecutables, api::download, || vec![NAME],
+    DOWNLOAD = op!("plugin download", GET "/api/v1/plugins/{name}/file", UploadPlugins, api::download, || vec![NAME],
         "Get the file of an uploaded plugin")
         .response::<PluginContent>();
-    DELETE = op!("plugin delete", DELETE "/api/v1/plugins/{name}", UploadExecutables, api::delete, || vec![NAME],
+    DELETE = op!("plugin delete", DELETE "/api/v1/plugins/{name}", UploadPlugins, api::delete, || vec![NAME],
         "Delete a plugin that no check runs")
         .response::<Deleted>();
 }

@@ -7,7 +7,7 @@ use crate::auth::Principal;
 use crate::auth::providers::ClientCertificates;
 use axum::body::Body;
 use axum::{Extension, Router};
-use elpis_access::{Access, Preset};
+use elpis_access::Access;
 use elpis_node_api::{ClusterMap, NodeClient};
 use elpis_regex::Budget;
 use hyper::server::conn::http1;
@@ -56,14 +56,14 @@ pub(crate) fn bind_socket(path: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Serves a local socket, if there is one, until shutdown. Anyone who can open the socket gets `role`.
+/// Serves a local socket, if there is one, until shutdown. Anyone who can open the socket gets `access`.
 pub(crate) async fn local(
     listener: Option<UnixListener>,
-    role: Preset,
+    access: Access,
     routes: Router,
     stop: CancellationToken,
 ) {
-    let Some(listener) = listener else { return };
+    let (Some(listener), access) = (listener, Arc::new(access)) else { return };
     let (permits, tracker) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
     while let Some(permit) = acquire_permit(&permits, &stop).await {
         let Some(accepted) = stop.run_until_cancelled(listener.accept()).await else { break };
@@ -73,7 +73,7 @@ pub(crate) async fn local(
                     name: peer_user_name(&stream),
                     auth_method: "command",
                     address: String::new(),
-                    access: Arc::new(Access::of_preset(role)),
+                    access: Arc::clone(&access),
                     token: None,
                 };
                 let routes = routes.clone().layer(Extension(principal));

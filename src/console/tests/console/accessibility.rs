@@ -160,6 +160,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     crate::credentials::add_used_credential(&world).await;
     crate::mibs::add_file(&world).await;
     crate::plugins::add_used_plugin(&world).await;
+    crate::plugins::allow_uploads(&world).await;
     crate::providers::add_proxy(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;

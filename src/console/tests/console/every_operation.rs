@@ -240,6 +240,7 @@ async fn every_operation_matches_its_schemas() {
         ("$SERVER", serve_image().await),
         ("$PASSWORD", world.password().await),
     ];
+    crate::plugins::allow_uploads(&world).await;
     let mut web = WebClient::signed_in(&world).await;
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let mut failures = Vec::new();

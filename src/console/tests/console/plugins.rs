@@ -29,6 +29,13 @@ pub(crate) async fn add_used_plugin(world: &World) -> Value {
         .clone()
 }
 
+/// Lets the user `admin` upload plugins.
+pub(crate) async fn allow_uploads(world: &World) {
+    world.password().await;
+    ok(world, "POST", "roles", json!({ "name": "plugin-manager", "permissions": ["upload-plugins"] })).await;
+    ok(world, "POST", "users/admin/grant", json!({ "role": "plugin-manager" })).await;
+}
+
 /// Waits until the node has exactly the plugin "queue" with this script, or nothing.
 async fn wait_for_files(world: &World, script: Option<&str>) {
     let names = |script: &str| ["queue.json".to_owned(), format!("{}.bin", sha256_hex(script.as_bytes()))];
@@ -129,6 +136,7 @@ async fn mirroring_needs_no_console_role_and_survives_a_database_outage() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forms_upload_change_and_delete_a_plugin() {
     let world = World::start().await;
+    allow_uploads(&world).await;
     let mut web = WebClient::signed_in(&world).await;
     let csrf = input_value(&web.get("/plugins/new").await.text, "csrf");
     let mut submit = async |path: &str, csrf: &str, (file_name, content): (&str, &str), timeout: &str| {
@@ -183,12 +191,8 @@ async fn changing_or_reading_a_file_needs_the_permission_in_all_groups() {
     let world = roles::start().await;
     add_used_plugin(&world).await;
     ok(&world, "POST", "groups", json!({ "name": "Shop" })).await;
-    for (name, permissions) in
-        [("builder", &["edit-checks", "manage-cluster"][..]), ("uploader", &["upload-executables"])]
-    {
-        ok(&world, "POST", "roles", json!({ "name": name, "permissions": permissions })).await;
-    }
-    roles::add_user(&world, "kim", "builder", None).await;
+    ok(&world, "POST", "roles", json!({ "name": "uploader", "permissions": ["upload-plugins"] })).await;
+    roles::add_user(&world, "kim", "administrator", None).await;
     ok(&world, "POST", "users/kim/grant", json!({ "role": "uploader", "group": "Shop" })).await;
     let mut kim = Client::sign_in(&world, "kim", roles::PASSWORD).await;
     for (method, path, body) in [
@@ -202,9 +206,11 @@ async fn changing_or_reading_a_file_needs_the_permission_in_all_groups() {
     }
     let (_, export) = kim.call("GET", "config?section=plugins", Value::Null).await;
     assert!(export["plugins"][0]["sha256"].is_string() && !export.to_string().contains("hush"), "{export}");
+    assert_eq!(kim.call("POST", "config", export).await.1["changed"], 0);
     assert_eq!(kim.call("POST", "checks", json!({ "check": "plugin queue", "agent": "mx" })).await.0, 201);
 
-    roles::add_user(&world, "robin", "uploader", None).await;
+    roles::add_user(&world, "robin", "viewer", None).await;
+    assert_eq!(kim.call("POST", "users/robin/grant", json!({ "role": "uploader" })).await.0, 200);
     let mut robin = Client::sign_in(&world, "robin", roles::PASSWORD).await;
     assert_eq!(robin.call("POST", "plugins", upload("other", SCRIPT)).await.0, 201);
     roles::add_user(&world, "sasha", "viewer", Some("Shop")).await;

@@ -83,7 +83,7 @@ pub(crate) struct GrantOptions {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoleCommand {
-    /// List the roles and their permissions. The role administrator has all permissions
+    /// List the roles and their permissions. The role administrator has all permissions except upload-plugins
     List(PageOptions),
     /// Add a role
     ///

@@ -25,7 +25,7 @@ impl Role {
         let description = match preset {
             Preset::Viewer => "Views everything and changes nothing",
             Preset::Operator => "Also acknowledges problems and schedules downtimes",
-            Preset::Administrator => "Has every permission",
+            Preset::Administrator => "Has every permission except upload-plugins",
         };
         Role {
             name: preset.name().to_owned(),
@@ -178,15 +178,14 @@ impl Catalog {
         Access::from_grants(&grants, &tree)
     }
 
-    /// Returns whether the user has every permission in all groups.
+    /// Returns whether the user has the permissions of an administrator in all groups.
     pub fn is_administrator(&self, account: &Account) -> bool {
         self.access(account.grants.iter().filter(|grant| grant.group.is_none())).is_administrator()
     }
 
     /// Returns whether `actor` manages users in all of the user's groups, and has at least the same access.
     pub fn is_manageable(&self, account: &Account, actor: &Access) -> bool {
-        let is_covered =
-            || actor.is_administrator() || actor.first_missing(&self.access(&account.grants)).is_none();
+        let is_covered = || actor.first_missing(&self.access(&account.grants)).is_none();
         account.is_within(&actor.scope(Permission::ManageUsers)) && is_covered()
     }
 

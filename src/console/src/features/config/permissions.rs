@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use elpis_access::Access;
 use elpis_access::Permission::{
     self, EditAlerts, EditChecks, ManageCluster, ManageCredentials, ManageSecurity, ManageUsers,
-    ScheduleDowntimes, UploadExecutables, View, ViewSystem,
+    ScheduleDowntimes, View, ViewSystem,
 };
 
 /// Returns the permissions to export and to apply a section. A section that is not listed concerns security.
@@ -14,8 +14,8 @@ fn required(section: &str) -> (Permission, Permission) {
     match section {
         "groups" | "agents" => (View, EditChecks),
         "credentials" => (View, ManageCredentials),
-        "plugins" => (View, UploadExecutables),
-        "mibs" => (View, EditChecks),
+        // The plugins section checks its own permission for each change, so that an administrator can apply an export.
+        "plugins" | "mibs" => (View, EditChecks),
         "channels" | "compounds" | "rules" | "module_alerts" | "on_call_overrides" => (View, EditAlerts),
         "downtimes" => (View, ScheduleDowntimes),
         "trap_rules" | "trap_filters" => (View, EditAlerts),

@@ -3,7 +3,9 @@
 use super::service;
 use crate::config::{Exporter, Object, Plan, Section, schema, take_text};
 use crate::http::error::ApiError;
-use elpis_monitor::setting::FieldType;
+use axum::http::StatusCode;
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::{FieldType, apply_changes};
 use elpis_store::SettingsUpdate;
 use elpis_store::credentials::SaveMode;
 use elpis_store::plugins::{PLUGIN_SETTINGS, Plugin, PluginFile, Program, SavePlugin};
@@ -91,15 +93,35 @@ fn take_program(object: &mut Object, stored: Option<&PluginFile>) -> Result<Opti
     Err(ApiError::bad_request(problem))
 }
 
+fn is_unchanged(stored: &Plugin, program: Option<&Program>, values: &SettingValues) -> bool {
+    let mut changed = stored.clone();
+    let stored_hash = stored.file.as_ref().map(|file| file.sha256.as_str());
+    program.is_none_or(|program| Some(program.sha256()) == stored_hash)
+        && apply_changes(PLUGIN_SETTINGS, &mut changed, values).is_ok()
+        && changed == *stored
+}
+
 async fn plan_plugins(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let rows = plan.store.plugins().await?;
     for (name, mut object) in Plan::named_items(value)? {
         let subject = format!("plugin {name}");
-        let stored = rows.iter().find(|row| row.plugin.name == name).and_then(|row| row.plugin.file.as_ref());
-        let Some(program) = plan.check(&subject, take_program(&mut object, stored)) else { continue };
+        let stored = rows.iter().map(|row| &row.plugin).find(|plugin| plugin.name == name);
+        let file = stored.and_then(|plugin| plugin.file.as_ref());
+        let Some(program) = plan.check(&subject, take_program(&mut object, file)) else { continue };
+        let values = plan.values(&subject, PLUGIN_SETTINGS, None, object);
+        if !service::may_manage(&plan.caller) {
+            if stored.is_some_and(|plugin| is_unchanged(plugin, program.as_ref(), &values)) {
+                continue;
+            }
+            let text = format!(
+                "Permission denied: changing {subject} requires the permission upload-plugins. Leave it out, or ask \
+                 an administrator to grant it"
+            );
+            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+        }
         plan.notices
             .extend(program.iter().flat_map(service::notices).map(|notice| format!("{subject}: {notice}")));
-        let update = SettingsUpdate::new(name, plan.values(&subject, PLUGIN_SETTINGS, None, object));
+        let update = SettingsUpdate::new(name, values);
         let uploader = plan.caller.name().to_owned();
         plan.inventory.plugins.push(SavePlugin { update, program, uploader, mode: SaveMode::AddOrChange });
     }

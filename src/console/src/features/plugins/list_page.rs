@@ -89,6 +89,7 @@ pub(super) async fn show(
         div.head {
             h1 { "Plugins" } span.sub { "add a check such as " code { "plugin NAME ARGUMENTS" } " to run one" }
             @if service::may_manage(&view.caller) { div.tools.end { a.button.main href="/plugins/new" { "Upload plugin" } } }
+            @else { div.tools.end { a href="/manual/how-to/plugins#upload-a-plugin" { "Uploading needs the permission upload-plugins" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };

@@ -144,7 +144,7 @@ pub(crate) async fn confirm_switch(
     let (noun, effect) = match role {
         Preset::Administrator => (
             "an administrator",
-            "have every permission in all groups, including those to manage users and the cluster",
+            "have every permission in all groups except upload-plugins, and can manage users and the cluster",
         ),
         _ => ("a viewer", "still see all groups, but will no longer be able to make changes"),
     };

@@ -33,10 +33,8 @@ const FOR_ALL_GROUPS: &[&str] = &[
     "group delete",
     "trap filter",
     "trap rule",
-    "plugin add",
-    "plugin set",
-    "plugin download",
-    "plugin delete",
+    "mib add",
+    "mib delete",
 ];
 
 /// The paths below which each object that has a name is unique in the cluster, and is created by `PUT`. Using another
