@@ -161,7 +161,7 @@
     if (!(target instanceof HTMLInputElement) || !target.closest(".mark")) return;
     const boxes = [...(target.closest("table")?.querySelectorAll("td.mark input") ?? [])].filter((box) => box instanceof HTMLInputElement);
     if (target.matches("[data-select-page]")) for (const box of boxes) box.checked = target.checked;
-    const selected = boxes.filter((box) => box.checked).length, selectPage = document.querySelector("[data-select-page]");
+    const selected = boxes.filter((box) => box.checked).length, selectPage = target.closest("table")?.querySelector("[data-select-page]");
     if (selectPage instanceof HTMLInputElement) {
       selectPage.checked = selected === boxes.length;
       selectPage.indeterminate = selected > 0 && selected < boxes.length;

@@ -50,7 +50,8 @@ pub(crate) use cluster::{
 pub(crate) use credentials::CredentialCommand;
 pub(crate) use daemons::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
-    NetworkServerOptions, NodeDaemon, Profile, PluginServerOptions, RunCommandOptions, TentacleServerOptions, TrapServerOptions, WorkerOptions,
+    NetworkServerOptions, NodeDaemon, PluginServerOptions, Profile, RunCommandOptions, TentacleServerOptions,
+    TrapServerOptions, WorkerOptions,
 };
 pub(crate) use dev::{Demo, Dev, Feed, Up};
 pub(crate) use encryption::SecretCommand;
@@ -62,8 +63,8 @@ pub(crate) use monitor::{
     Agent, Audit, Check, CheckAdd, CheckFiles, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
 };
 pub(crate) use on_call::{OnCall, OnCallOverride};
-pub(crate) use plugins::PluginCommand;
 pub(crate) use paging::PageOptions;
+pub(crate) use plugins::PluginCommand;
 pub(crate) use remote::RemoteOptions;
 pub(crate) use settings::Settings;
 pub(crate) use sign_in::{SessionCommand, SignInCommand, UserSignInCommand};

@@ -18,8 +18,17 @@ use crate::{Check, Module, ModuleType};
 use definition::Definition;
 
 /// All check types.
-pub static CHECK_TYPES: &[&CheckType] =
-    &[&http::TYPE, &certificate::TYPE, &dns::TYPE, &icmp::TYPE, &tcp::TYPE, &udp::TYPE, &snmp::TYPE, &plugin::TYPE, &wmi::TYPE];
+pub static CHECK_TYPES: &[&CheckType] = &[
+    &http::TYPE,
+    &certificate::TYPE,
+    &dns::TYPE,
+    &icmp::TYPE,
+    &tcp::TYPE,
+    &udp::TYPE,
+    &snmp::TYPE,
+    &plugin::TYPE,
+    &wmi::TYPE,
+];
 
 /// Maximum total size of a check's parameters, in bytes. Their JSON must fit the column that stores it.
 const MAX_PARAMETER_BYTES: usize = 7_500;

@@ -229,8 +229,8 @@ pub struct Check {
     pub target: String,
     /// TCP, UDP or SNMP port; 0 = the default for the check type.
     pub port: u16,
-    /// The data to send (`|` separates exchanges, `\|` does not, `^M` = CR LF). For SNMP: the version, 1, 2
-    /// or 2c.
+    /// The data to send (`|` separates exchanges, `\|` does not, `^M` = CR LF). For SNMP: the version, 1, 2,
+    /// 2c or 3.
     pub send: String,
     /// The expected response as a regular expression, one per exchange; empty = a successful connection is
     /// enough.

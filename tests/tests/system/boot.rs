@@ -200,9 +200,13 @@ fn check_plugins(guest: &Guest, key: &SshKey) {
     let upload = "printf '#!/bin/sh\\necho \"$(id -Gn) sees $(ls /var/lib/elpis).\"\\n' >/run/probe && \
                   elpis plugin add probe --file /run/probe";
     key.run(guest, upload).unwrap();
-    for (check, expected) in [("plugin check_dummy 1 low", "WARNING: low"), ("plugin-text probe", "elpis-plugin sees plugins.")] {
+    for (check, expected) in
+        [("plugin check_dummy 1 low", "WARNING: low"), ("plugin-text probe", "elpis-plugin sees plugins.")]
+    {
         let test = format!("elpis check test '{check} with target localhost timeout 50' 2>&1");
-        guest.wait_until(check, BOOT_TIMEOUT, || key.run(guest, &test).unwrap_or_else(|error| error).contains(expected));
+        guest.wait_until(check, BOOT_TIMEOUT, || {
+            key.run(guest, &test).unwrap_or_else(|error| error).contains(expected)
+        });
     }
 }
 

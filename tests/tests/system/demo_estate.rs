@@ -29,9 +29,14 @@ fn demo_has_history_live_values_problems_and_notifications() {
         dev.read("notifications.log").contains("db-2")
     });
 
-    dev.wait_for_json("the web and plugin checks pass", TIMEOUT, &["module", "list", "--agent", "console"], |modules| {
-        modules.as_array().unwrap().iter().filter(|module| module["status"] == "normal").count() == 5
-    });
+    dev.wait_for_json(
+        "the web and plugin checks pass",
+        TIMEOUT,
+        &["module", "list", "--agent", "console"],
+        |modules| {
+            modules.as_array().unwrap().iter().filter(|module| module["status"] == "normal").count() == 5
+        },
+    );
 
     dev.wait_for_json("the example traps are stored", TIMEOUT, &["trap", "list"], |traps| {
         traps.as_array().unwrap().len() == 6

@@ -51,10 +51,10 @@ mod scopes;
 mod second_factor;
 mod secrets;
 mod sign_in;
-mod sso;
 mod snmp;
 #[path = "../../../probe/tests/local/snmpd.rs"]
 mod snmpd;
+mod sso;
 mod support;
 mod sync;
 mod traps;

@@ -47,7 +47,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Returns the units that a reset stops, in this order, and then starts again.
 fn units() -> Vec<String> {
     let services = Role::ALL.into_iter().rev().map(Role::as_str);
-    ["form", "trap-server"].into_iter().chain(services).chain(["node"]).map(|name| format!("elpis-{name}")).collect()
+    ["form", "trap-server"]
+        .into_iter()
+        .chain(services)
+        .chain(["node"])
+        .map(|name| format!("elpis-{name}"))
+        .collect()
 }
 
 fn state_path(name: &str) -> PathBuf {

@@ -271,7 +271,8 @@ pub(crate) struct CheckAdd {
     /// A URL adds checks of its availability, response time and certificate; `http URL` adds only the first. After
     /// either you can add settings, such as `expect TEXT`.
     ///
-    /// After tcp and udp you can add `send TEXT` and `expect REGEX`, and after snmp the community. After
+    /// After tcp and udp you can add `send TEXT` and `expect REGEX`, and after snmp the community or
+    /// SNMPv3 settings, and `row NAME` to follow an interface or disk by name. After
     /// ping, `packets N` sets how many requests may be lost before the host is down (default 2). After the
     /// others, `retries N` sets how often a failed connection or request is retried (default 1). Variants
     /// such as tcp-number, udp-text and snmp-rate store the response.

@@ -52,7 +52,8 @@ impl Definition<'_> {
 /// Applies pairs of a setting's name and its value. `retries N` sets the attempts, and `header LINE` may be repeated.
 pub(super) fn apply_arguments(module: &mut Module, arguments: &[&str]) -> Result<(), String> {
     let own = module.check_type().map_or(&[][..], |check_type| check_type.settings);
-    let names = || own.iter().map(|setting| setting.name).chain(["warning", "critical", "unit", "multiply_by"]);
+    let names =
+        || own.iter().map(|setting| setting.name).chain(["warning", "critical", "unit", "multiply_by"]);
     let mut values = SettingValues::new();
     for (number, pair) in (1..).zip(arguments.chunks(2)) {
         let word = pair[0].to_lowercase().replace('-', "_");

@@ -13,8 +13,8 @@ mod snmptrap;
 mod audit;
 mod delivery;
 mod secrets;
-mod trap_rules;
 mod trap_intake;
+mod trap_rules;
 
 use elpis_command_runner::{RunPolicy, Runner, serve};
 use elpis_monitor::alert::AlertPayload;
