@@ -101,7 +101,7 @@ const PAGES: &[&str] = &[
     "/settings/groups/4",
     "/settings/groups/4/delete",
     "/settings/users",
-    "/settings/users/role?name=admin",
+    "/settings/users/role?name=sam",
     "/settings/users/delete?name=admin",
     "/settings/users/access?name=admin",
     "/settings/roles",
@@ -161,6 +161,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     crate::mibs::add_file(&world).await;
     crate::plugins::add_used_plugin(&world).await;
     crate::plugins::allow_uploads(&world).await;
+    crate::roles::add_user(&world, "sam", "viewer", None).await;
     crate::providers::add_proxy(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;

@@ -390,10 +390,9 @@ async fn openapi_document_describes_every_public_operation() {
                 FieldType::Number => json!("integer"),
                 FieldType::Duration | FieldType::Time => json!(["integer", "string"]),
                 FieldType::Boolean => json!("boolean"),
-                // Lists, and the version of a configuration document, have no field type of their own.
-                _ if schema["items"].is_object() || field.name == "version" || field.name == "omitted" => {
-                    continue;
-                }
+                // Lists, objects and the version of a configuration document have no field type of their own.
+                _ if schema["items"].is_object() || schema["properties"].is_object() => continue,
+                _ if field.name == "version" || field.name == "omitted" => continue,
                 _ => json!("string"),
             };
             let is_match = schema["type"] == kind || schema["type"] == json!([kind, "null"]);

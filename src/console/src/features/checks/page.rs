@@ -208,8 +208,8 @@ fn render(
             section.panel { form.pad method="post" action="/checks/add" data-live-preview { (form.with_summary(&fields)) } }
             section.panel.check-examples {
                 header { h2 { "Examples" } }
-                dl.pad.stack { @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono { (text) } dd.muted.small { (description) } } } }
                 p.pad { "To choose from the interfaces, storage and sensors of an SNMP device, " a href={"/snmp/browse?agent=" (url_encode(form.get("agent")))} { "browse the device" } "." }
+                dl.pad.stack { @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono { (text) } dd.muted.small { (description) } } } }
                 p.pad.muted.small { "To add many checks at once, run " code { "elpis check add --from FILE" } "." }
             }
         }
