@@ -203,9 +203,12 @@ fn check_plugins(guest: &Guest, key: &SshKey) {
     for (check, expected) in
         [("plugin check_dummy 1 low", "WARNING: low"), ("plugin-text probe", "elpis-plugin sees plugins.")]
     {
-        let test = format!("elpis check test '{check} with target localhost timeout 50' 2>&1");
+        // The command fails if the status is not normal.
+        let test = format!("elpis check test '{check} with target localhost timeout 50' 2>&1 || true");
         guest.wait_until(check, BOOT_TIMEOUT, || {
-            key.run(guest, &test).unwrap_or_else(|error| error).contains(expected)
+            let output = key.run(guest, &test).unwrap_or_else(|error| error);
+            println!("{check}: {}", output.trim());
+            output.contains(expected)
         });
     }
 }
