@@ -161,7 +161,6 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     crate::mibs::add_file(&world).await;
     crate::plugins::add_used_plugin(&world).await;
     crate::plugins::allow_uploads(&world).await;
-    crate::roles::add_user(&world, "sam", "viewer", None).await;
     crate::providers::add_proxy(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
@@ -173,6 +172,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     let base = format!("https://{}", world.listen);
     driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
+    crate::roles::add_user(&world, "sam", "viewer", None).await;
     crate::api_tokens::create_token(&world, serde_json::json!({ "name": "ci", "user": "admin" })).await;
     driver.wait_text("Fault tolerance").await;
     let mut pages: Vec<String> = PAGES.iter().map(|page| (*page).to_owned()).collect();
