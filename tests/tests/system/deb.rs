@@ -83,7 +83,7 @@ fn package_installs_sets_up_a_node_and_purges() {
     }
     let enabled_units =
         std::fs::read_dir(debian.path("etc/systemd/system/elpis.target.wants")).unwrap().count();
-    assert_eq!(enabled_units, 13, "units that start at boot");
+    assert_eq!(enabled_units, 14, "units that start at boot");
     assert!(debian.path("etc/systemd/system/multi-user.target.wants/elpis.target").is_symlink());
     let config_file = debian.path("etc/elpis/elpis.txt");
     assert_eq!(config_file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
