@@ -6,7 +6,7 @@ use super::{CheckType, Variant};
 use crate::format::ellipsize;
 use crate::plugin::{arguments, validate_name};
 use crate::setting::{FieldType, Setting, parse_line};
-use crate::{Agent, Check, Module, Status, Threshold, ValueKind, effective_interval};
+use crate::{Agent, Check, Module, Status, Threshold, ValueKind, effective_interval, threshold};
 use std::collections::BTreeMap;
 
 /// The ID of the module type that takes a Nagios plugin's status, or another plugin's number.
@@ -187,21 +187,37 @@ pub fn macros(check: &Check, target: &str) -> BTreeMap<String, String> {
 }
 
 impl Module {
-    /// Returns whether a Nagios plugin's exit code determines the status. Setting a threshold ends this.
-    pub fn uses_plugin_status(&self) -> bool {
-        let is_off = |threshold: &Threshold| threshold.min == threshold.max;
-        self.module_type.id() == RESULT_ID && is_off(&self.warning) && is_off(&self.critical)
-    }
-
-    /// Returns the status that a plugin reported, unless the module's thresholds determine it.
-    pub fn plugin_status(&self, reported: Option<Status>) -> Option<Status> {
-        reported.filter(|_| self.uses_plugin_status())
+    /// Returns the status for a Nagios plugin that reported one. Thresholds on its exit code can make the status
+    /// worse, but never better.
+    pub fn plugin_status(&self, reported: Option<Status>, exit_code: &str) -> Option<Status> {
+        let reported = reported?;
+        Some(match threshold::evaluate(self, exit_code, exit_code.parse().ok(), None, "") {
+            Ok(Status::Critical) => Status::Critical,
+            Ok(Status::Warning) if reported == Status::Normal => Status::Warning,
+            _ => reported,
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use crate::Status::{Critical, Normal, Warning};
     use crate::check::definition;
+
+    #[test]
+    fn thresholds_can_only_make_a_reported_status_worse() {
+        for (settings, code, reported, expected) in [
+            ("warning 5..", "2", Critical, Critical),
+            ("warning 1..", "2", Critical, Critical),
+            ("critical 5..", "1", Warning, Warning),
+            ("critical 1..", "1", Warning, Critical),
+            ("critical 1..", "0", Normal, Normal),
+        ] {
+            let module = definition::parse(&format!("plugin a with {settings}"), None, 0).unwrap();
+            assert_eq!(module.plugin_status(Some(reported), code), Some(expected), "{settings}");
+            assert_eq!(module.plugin_status(None, code), None);
+        }
+    }
 
     #[test]
     fn settings_follow_the_arguments() {
@@ -209,7 +225,7 @@ mod tests {
             r#"plugin check_x -s "down with it" with care with password s3cret timeout 5 critical 2.."#;
         let module = definition::parse(text, None, 0).unwrap();
         assert_eq!(module.name, r#"plugin check_x -s "down with it" with care"#);
-        assert!(!module.uses_plugin_status());
+        assert_eq!(module.critical.min, 2.0);
         let check = module.check.unwrap();
         assert_eq!((check.parameter("plugin_password"), check.timeout_s), ("s3cret", 5));
         assert_eq!(check.other_hosts().len(), 1);

@@ -61,7 +61,7 @@ pub(super) async fn run(
     let probe = Box::pin(prober.run(&resolved, new.module.module_type, target));
     let result = match timeout(TEST_TIMEOUT, probe).await {
         Ok(ProbeResult { outcome: Outcome::Data(raw), note, details, .. }) => {
-            let status = details.and_then(|details| new.module.plugin_status(details.status));
+            let status = details.and_then(|details| new.module.plugin_status(details.status, &raw));
             evaluate(&new.module, raw, status, &note, app.now())
         }
         Ok(ProbeResult { outcome: Outcome::Error(why), .. }) => without_value(&why),
