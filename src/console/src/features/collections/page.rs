@@ -7,6 +7,7 @@ use crate::auth::CsrfForm;
 use crate::auth::sign_in::{EmptyForm, check_csrf};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::list::{Column, List, ListQuery};
@@ -249,24 +250,16 @@ pub(super) async fn confirm_deletion(
     Path((collection, name)): Path<(String, String)>,
 ) -> Result<Response, ErrorPage> {
     let usage = service::usage(&view.caller, &app, &collection, &name).await?;
-    let title = format!("Delete {collection}/{name}?");
-    let body = html! {
-        form.panel.sheet method="post" action={(file_url(&collection, &name)) "/delete"} aria-labelledby="sheet-title" {
-            header { h1 #sheet-title { (title) } }
-            div.pad {
-                (view.csrf())
-                p {
-                    "This file is used by " (usage.describe()) "."
-                    @if usage.agents > 0 { " Agents will remove it, and modules that need it will fail." }
-                }
-                div.tools {
-                    button.button.danger disabled[!view.writable] { "Delete file" }
-                    a.button.quiet href=(PAGE) data-close { "Cancel" }
-                }
-            }
-        }
+    let effect =
+        if usage.agents > 0 { " Agents will remove it, and modules that need it will fail." } else { "" };
+    let dialog = DeletionDialog {
+        title: &format!("Delete {collection}/{name}?"),
+        consequence: &format!("This file is used by {}.{effect}", usage.describe()),
+        button: "Delete file",
+        action: &format!("{}/delete", file_url(&collection, &name)),
+        back: PAGE,
     };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(dialog.render(&view, "Settings"))
 }
 
 /// Deletes the active or the pending file, depending on the operation.

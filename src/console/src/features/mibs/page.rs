@@ -6,6 +6,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::{EmptyForm, check_csrf};
 use crate::http::error::ApiError;
+use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::list::{Column, List, ListQuery};
@@ -209,21 +210,15 @@ pub(super) async fn confirm_deletion(
     if view.caller.store(&app)?.mib_list().await?.iter().all(|row| row.name != name) {
         return Err(ApiError::not_found(format!("MIB file {name} does not exist")).into());
     }
-    let title = format!("Delete {name}?");
-    let body = html! {
-        form.panel.sheet method="post" action={(file_url(&name)) "/delete"} aria-labelledby="sheet-title" {
-            header { h1 #sheet-title { (title) } }
-            div.pad {
-                (view.csrf())
-                p { "Its names, and those of the files that import it, can no longer be entered or shown. Existing checks keep working." }
-                div.tools {
-                    button.button.danger disabled[!view.writable] { "Delete file" }
-                    a.button.quiet href=(PAGE) data-close { "Cancel" }
-                }
-            }
-        }
+    let dialog = DeletionDialog {
+        title: &format!("Delete {name}?"),
+        consequence: "Its names, and those of the files that import it, can no longer be entered or shown. Existing \
+                      checks keep working.",
+        button: "Delete file",
+        action: &format!("{}/delete", file_url(&name)),
+        back: PAGE,
     };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(dialog.render(&view, "Settings"))
 }
 
 pub(super) async fn delete(

@@ -1,6 +1,5 @@
 //! The page of one trap, and its deletion.
 
-use super::object_pages::deletion_dialog;
 use super::service::{self, printable};
 use super::tabs::NAV_ENTRY;
 use super::{ACKNOWLEDGE, DELETE, SET_FILTER, SET_RULE};
@@ -8,6 +7,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::features::mibs;
+use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, badge, ellipsize, flash, url_encode};
 use axum::extract::{Path, State};
@@ -139,7 +139,9 @@ pub(super) async fn confirm_deletion(
     let (title, page) =
         (format!("Delete trap {} from {}?", trap.id, trap.source), format!("/traps/{}", trap.id));
     let consequence = "The trap will be deleted permanently. An alert that it raised remains open.";
-    Ok(deletion_dialog(&view, &title, consequence, &format!("{page}/delete"), &page))
+    let action = &format!("{page}/delete");
+    Ok(DeletionDialog { title: &title, consequence, button: "Delete", action, back: &page }
+        .render(&view, NAV_ENTRY))
 }
 
 pub(super) async fn delete(

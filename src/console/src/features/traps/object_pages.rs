@@ -9,6 +9,7 @@ use crate::auth::sign_in::EmptyForm;
 use crate::features::mibs;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::form::{self, FormState, Picker};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
@@ -211,31 +212,15 @@ pub(super) async fn confirm_deletion<T: TrapObject>(
 ) -> Result<Response, ErrorPage> {
     let (kind, entry) = (T::object_type(), object::find::<T>(&view.caller, &app, &query.name).await?);
     let title = format!("Delete the {} {}?", kind.noun, entry.object.name());
-    Ok(deletion_dialog(&view, &title, kind.deletion, &url(kind, "delete", entry.object.name()), kind.path))
-}
-
-/// Renders a confirmation that submits to `action`, or returns to `back`.
-pub(super) fn deletion_dialog(
-    view: &View,
-    title: &str,
-    consequence: &str,
-    action: &str,
-    back: &str,
-) -> Response {
-    let body = html! {
-        form.panel.sheet method="post" action=(action) aria-labelledby="sheet-title" {
-            header { h1 #sheet-title { (title) } }
-            div.pad {
-                (view.csrf())
-                p { (consequence) }
-                div.tools {
-                    button.button.danger disabled[!view.writable] { "Delete" }
-                    a.button.quiet href=(back) data-close { "Cancel" }
-                }
-            }
-        }
+    let action = &url(kind, "delete", entry.object.name());
+    let dialog = DeletionDialog {
+        title: &title,
+        consequence: kind.deletion,
+        button: "Delete",
+        action,
+        back: kind.path,
     };
-    view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body)
+    Ok(dialog.render(&view, NAV_ENTRY))
 }
 
 pub(super) async fn delete<T: TrapObject>(
