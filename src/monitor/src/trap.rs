@@ -53,11 +53,13 @@ const SNMP_TRAP_OID: &str = "1.3.6.1.6.3.1.1.4.1.0";
 /// The protocol version of a trap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs)] // self-explanatory
 pub enum SnmpVersion {
+    /// SNMPv1.
     V1,
+    /// Community-based SNMPv2.
     #[default]
     V2c,
+    /// SNMPv3 with the user-based security model.
     V3,
 }
 

@@ -1,6 +1,6 @@
 //! Runs a plugin, and stops it when it exceeds a limit.
 //!
-//! Memory and processes are polled, which works without privileges and tells which limit was exceeded. The systemd unit has
+//! Memory and processes are polled, which works without privileges and shows which limit was exceeded. The systemd unit has
 //! slightly higher limits, which the kernel enforces between two polls.
 
 use crate::descendants::{Descendants, reap};

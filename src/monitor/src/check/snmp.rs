@@ -78,7 +78,7 @@ pub(super) static TYPE: CheckType = CheckType {
 static OID: Setting<Module> = Setting {
     name: "oid",
     label: "OID",
-    help: "Numeric OID, such as 1.3.6.1.2.1.1.3.0",
+    help: "OID with its index, such as 1.3.6.1.2.1.1.3.0 or sysUpTime.0",
     field_type: FieldType::Text,
     applies_to: |m| has_setting(m, "oid"),
     get: |m| get_check(m, |check| check.oid.clone()),
@@ -101,7 +101,7 @@ static ROW: Setting<Module> = parameter!(
 static ROW_COLUMN: Setting<Module> = parameter!(
     "row_column",
     "Name column",
-    "Column that holds the row's name: ifName, ifDescr, hrStorageDescr or a numeric OID. Empty = ifName for interfaces, \
+    "Column that holds the row's name: ifName, ifDescr, hrStorageDescr or another OID. Empty = ifName for interfaces, \
         hrStorageDescr for storage",
     FieldType::Text,
     |input| match NAME_COLUMNS.iter().find(|(name, _)| name.eq_ignore_ascii_case(input.trim())) {
@@ -113,7 +113,7 @@ static ROW_COLUMN: Setting<Module> = parameter!(
 static PERCENT_OF: Setting<Module> = parameter!(
     "percent_of",
     "Percentage of",
-    "Numeric OID of a total, such as a disk's size. The value is then a percentage of that total",
+    "OID of a total, such as a disk's size. The value is then a percentage of that total",
     FieldType::Text,
     parse_oid
 );

@@ -19,9 +19,10 @@ const OTHER_TYPE: u8 = 5;
 /// The severity of a trap rule's alerts. The discriminants are stored, and are those of [`crate::Severity`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-#[allow(missing_docs)] // self-explanatory
 pub enum TrapSeverity {
+    /// The alert's module turns warning.
     Warning = 3,
+    /// The alert's module turns critical.
     #[default]
     Critical = 4,
 }
@@ -297,7 +298,7 @@ impl TrapRule {
         let is_always_cleared = self.clear_variables.is_empty() || self.clear_variables == self.variables;
         if has_clearing_trap && self.clear_oid == self.oid && is_always_cleared {
             return Err(
-                "clear_variables: the same trap raises and clears the alert; add a condition that tells them apart"
+                "clear_variables: the same trap raises and clears the alert; add a condition that distinguishes them"
                     .to_owned(),
             );
         }

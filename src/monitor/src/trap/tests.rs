@@ -191,7 +191,7 @@ fn settings_round_trip_and_invalid_ones_are_explained() {
         rule(1, &[("oid", "1.3"), ("clear_oid", ".1.3")])
             .validate()
             .unwrap_err()
-            .contains("tells them apart")
+            .contains("distinguishes them")
     );
     let user = configure(TRAP_USER_SETTINGS, &[("auth_password", "hush-hush")]).unwrap();
     assert!(

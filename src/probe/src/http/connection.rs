@@ -100,7 +100,7 @@ async fn open_tunnel(stream: &mut TcpStream, proxy: &Proxy, authority: &str) -> 
     let code = response.strip_prefix(b"HTTP/1.").and_then(|rest| rest.get(2..5));
     match code.and_then(|code| StatusCode::from_bytes(code).ok()) {
         Some(status) if status.is_success() => Ok(()),
-        Some(status) => Err(format!("the proxy answered {}", super::exchange::describe_status(status))),
+        Some(status) => Err(format!("the proxy responded with {}", super::exchange::describe_status(status))),
         None => Err("the proxy's response is not HTTP".to_owned()),
     }
 }

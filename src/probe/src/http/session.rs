@@ -152,7 +152,7 @@ impl<'a> Session<'a> {
         if transaction.proxy.is_some() && head.status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Err(Error::target(
                 "proxy",
-                format!("the proxy answered {}", exchange::describe_status(head.status)),
+                format!("the proxy responded with {}", exchange::describe_status(head.status)),
             ));
         }
         if step.use_cookies {

@@ -117,7 +117,7 @@ impl Device<'_> {
     pub(super) fn ensure_not_ignored(&self, start: Instant) -> Result<(), Failure> {
         match &self.access {
             Access::User(_, session) if session.is_ignoring_requests(start) => Err(Failure::failed(format!(
-                "{} responds to SNMPv3 discovery, but did not answer the request within {} s; check priv_password, \
+                "{} responds to SNMPv3 discovery, but did not respond to the request within {} s; check priv_password, \
                  priv_protocol and context",
                 self.peer,
                 self.timeout.as_secs_f32()

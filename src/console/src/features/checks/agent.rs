@@ -54,7 +54,7 @@ impl AgentIndex {
             None => match module.check.as_ref().map_or("", |check| check.target.as_str()) {
                 "auto" if module.check_type().is_some_and(|one| one.name == "plugin") => {
                     Err(ApiError::bad_request(
-                        "a plugin check needs an agent; specify one, or end the check in: with target HOST",
+                        "a plugin check needs an agent; choose one (--agent NAME), or append `with target HOST`",
                     ))
                 }
                 target => Ok(target.to_owned()),
