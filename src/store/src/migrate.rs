@@ -65,6 +65,10 @@ const MAIN_MIGRATIONS: &[(i64, &str, &str)] = &[
     (41, "report schedules", include_str!("../migrations/main/0041_report_schedules.sql")),
     (42, "share links", include_str!("../migrations/main/0042_share_links.sql")),
     (43, "agent contacts", include_str!("../migrations/main/0043_agent_contacts.sql")),
+    (44, "templates", include_str!("../migrations/main/0044_templates.sql")),
+    (45, "discovery", include_str!("../migrations/main/0045_discovery.sql")),
+    (46, "derived modules", include_str!("../migrations/main/0046_derived_modules.sql")),
+    (47, "export", include_str!("../migrations/main/0047_export.sql")),
 ];
 
 const HISTORY_MIGRATIONS: &[(i64, &str, &str)] = &[

@@ -17,6 +17,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-monitor", &["elpis-regex"]),
     ("elpis-api", &["elpis-monitor"]),
     ("elpis-availability", &["elpis-monitor"]),
+    ("elpis-derived", &["elpis-monitor"]),
+    ("elpis-templates", &["elpis-monitor", "elpis-regex"]),
+    ("elpis-discovery", &["elpis-monitor", "elpis-probe", "elpis-templates"]),
+    ("elpis-export", &["elpis-monitor", "elpis-tentacle", "elpis-tls"]),
     ("elpis-tls", &["elpis-node-api"]),
     ("elpis-tentacle", &["elpis-node-api", "elpis-tls"]),
     ("elpis-tentacle-cli", &["elpis-tentacle"]),
@@ -38,6 +42,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "elpis-regex",
             "elpis-remote-protocol",
             "elpis-secrets",
+            "elpis-derived",
+            "elpis-templates",
         ],
     ),
     ("elpis-probe", &["elpis-monitor", "elpis-regex", "elpis-tls"]),
@@ -54,6 +60,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-worker",
         &[
+            "elpis-templates",
+            "elpis-derived",
+            "elpis-discovery",
+            "elpis-export",
+            "elpis-probe",
             "elpis-mib",
             "elpis-trap-server",
             "elpis-log-forwarder",
@@ -84,6 +95,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis-console",
         &[
+            "elpis-templates",
+            "elpis-derived",
+            "elpis-discovery",
+            "elpis-export",
             "elpis-availability",
             "elpis-mib",
             "elpis-log-forwarder",

@@ -1,0 +1,3 @@
+//! Network discovery: scans address ranges, identifies devices and finds their parents.
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
