@@ -1,4 +1,4 @@
-//! Real SSH, Telnet and VNC servers for tests.
+//! Real SSH, Telnet and VNC servers for tests, and an SNMP agent that serves recordings of real devices.
 //!
 //! Each server listens on a free port of 127.0.0.1, is ready when its constructor returns, and stops when it is
 //! dropped. All functions block, and panic on failure. `scripts/setup` installs the programs.
@@ -9,6 +9,7 @@ mod desktop;
 mod listener;
 mod process;
 mod repeater;
+mod snmp_agent;
 mod sshd;
 mod telnetd;
 mod vnc;
@@ -16,6 +17,7 @@ mod vnc;
 pub use desktop::Desktop;
 pub use process::free_port;
 pub use repeater::Repeater;
+pub use snmp_agent::{Recording, SnmpAgent};
 pub use sshd::Sshd;
 pub use telnetd::Telnetd;
 pub use vnc::{TigerVnc, VNC_PASSWORD, X11vnc};
