@@ -10,7 +10,7 @@ const DELIMITER: char = '\0';
 const REPLACEMENT: &[u8] = b"[redacted]";
 
 /// Returns the reason why the check must not run, if one of its credentials cannot be used.
-pub(crate) fn refusal(check: &Check) -> Option<&str> {
+pub fn refusal(check: &Check) -> Option<&str> {
     check.community.strip_prefix(DELIMITER)?.strip_prefix('e')
 }
 

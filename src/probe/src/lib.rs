@@ -34,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub use batching::{ProbeRequest, batch_requests};
+pub use credentials::refusal as credential_refusal;
 pub use snmp::{SnmpColumn, SnmpWalk};
 
 /// A running probe. Boxing keeps a waiting check as small as its own protocol needs.

@@ -1,7 +1,7 @@
 //! Reads several tables of a device, so that a user can choose what to monitor.
 
 use super::query::parse_oid;
-use super::walk::{SnmpColumn, WalkError, walk};
+use super::walk::{SnmpColumn, WalkError, walk_first};
 use super::{Connection, Job};
 use crate::credentials::{self, Secrets};
 use crate::{Failure, ProbeJob, ProbeRequest, Prober};
@@ -34,6 +34,20 @@ impl Prober {
         roots: &[String],
         time_limit: Duration,
     ) -> Result<SnmpWalk, String> {
+        self.walk_snmp_first(request, roots, u32::MAX, time_limit).await
+    }
+
+    /// Like [`Prober::walk_snmp`], but reads only the first `limit` objects below each root.
+    ///
+    /// # Errors
+    /// If the first root cannot be read.
+    pub async fn walk_snmp_first(
+        &self,
+        request: ProbeRequest<'_>,
+        roots: &[String],
+        limit: u32,
+        time_limit: Duration,
+    ) -> Result<SnmpWalk, String> {
         if let Some(reason) = credentials::refusal(request.check) {
             return Err(reason.to_owned());
         }
@@ -50,10 +64,10 @@ impl Prober {
         let secrets = Secrets::of(request.check);
         let mut result = SnmpWalk::default();
         let Some((first, others)) = roots.split_first() else { return Ok(result) };
-        let column = read_column(&connection, first, &secrets, deadline).await?;
+        let column = read_column(&connection, first, limit, &secrets, deadline).await?;
         result.columns.insert(first.clone(), column);
         let walks: Vec<_> =
-            others.iter().map(|root| read_column(&connection, root, &secrets, deadline)).collect();
+            others.iter().map(|root| read_column(&connection, root, limit, &secrets, deadline)).collect();
         let columns: Vec<_> = stream::iter(walks).buffered(CONCURRENT_WALKS).collect().await;
         for (root, column) in others.iter().zip(columns) {
             match column {
@@ -68,11 +82,12 @@ impl Prober {
 async fn read_column(
     connection: &Connection<'_>,
     root: &str,
+    limit: u32,
     secrets: &Secrets,
     deadline: Instant,
 ) -> Result<SnmpColumn, String> {
     let root = parse_oid(root).map_err(|failure| failure.to_string())?;
-    let mut column = walk(connection, &root, deadline).await.map_err(|error| match error {
+    let mut column = walk_first(connection, &root, limit, deadline).await.map_err(|error| match error {
         WalkError::NoResponse(why) => format!("{why}; check the address, the SNMP version and the community"),
         WalkError::Failed(failure) => failure.to_string(),
     })?;

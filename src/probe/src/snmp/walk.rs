@@ -38,12 +38,22 @@ pub(super) async fn walk(
     root: &Oid,
     deadline: Instant,
 ) -> Result<SnmpColumn, WalkError> {
-    let too_slow = |_| Failure::failed(format!("the device took too long to list {root}"));
-    timeout_at(deadline, read_all(connection, root)).await.map_err(too_slow)?
+    walk_first(connection, root, u32::MAX, deadline).await
 }
 
-async fn read_all(connection: &Connection<'_>, root: &Oid) -> Result<SnmpColumn, WalkError> {
-    let (mut column, mut last, mut count) = (SnmpColumn::new(), root.clone(), OBJECTS_PER_REQUEST);
+/// Like [`walk`], but stops after `limit` objects.
+pub(super) async fn walk_first(
+    connection: &Connection<'_>,
+    root: &Oid,
+    limit: u32,
+    deadline: Instant,
+) -> Result<SnmpColumn, WalkError> {
+    let too_slow = |_| Failure::failed(format!("the device took too long to list {root}"));
+    timeout_at(deadline, read(connection, root, limit)).await.map_err(too_slow)?
+}
+
+async fn read(connection: &Connection<'_>, root: &Oid, limit: u32) -> Result<SnmpColumn, WalkError> {
+    let (mut column, mut last, mut count) = (SnmpColumn::new(), root.clone(), OBJECTS_PER_REQUEST.min(limit));
     // The number of failed requests, which selects the address, and of those since the last response.
     let (mut failures, mut recent_failures) = (0, 0);
     loop {
@@ -84,6 +94,9 @@ async fn read_all(connection: &Connection<'_>, root: &Oid) -> Result<SnmpColumn,
             }
             if column.len() > MAX_OBJECTS {
                 return failed(format!("it has more than {MAX_OBJECTS} objects"));
+            }
+            if column.len() >= limit as usize {
+                return Ok(column);
             }
             last = binding.oid;
         }
