@@ -2,6 +2,7 @@
 
 use crate::{Agent, GroupId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// A selection of modules. Names are comma-separated and case-insensitive, and `*` is a wildcard. An empty
 /// field matches everything.
@@ -13,6 +14,9 @@ pub struct Scope {
     pub agents: String,
     /// The selected group and all its subgroups.
     pub groups: Vec<GroupId>,
+    /// The names of the agents, if `agents` refers to a policy instead of listing patterns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_agents: Option<BTreeSet<String>>,
 }
 
 impl Scope {
@@ -25,7 +29,10 @@ impl Scope {
             |list: &str, name: &str| list.is_empty() || matches_wildcard(list, name) || is_listed(list, name);
         (self.groups.is_empty() || self.groups.contains(&agent.group))
             && matches_list(&self.modules, module)
-            && (matches_list(&self.agents, &agent.name) || matches_list(&self.agents, &agent.alias))
+            && match &self.policy_agents {
+                Some(names) => names.contains(&agent.name),
+                None => matches_list(&self.agents, &agent.name) || matches_list(&self.agents, &agent.alias),
+            }
     }
 }
 
@@ -65,7 +72,7 @@ mod tests {
             ("", "", &[3], false),
         ] {
             let groups = groups.iter().copied().map(GroupId).collect();
-            let scope = Scope { modules: modules.into(), agents: agents.into(), groups };
+            let scope = Scope { modules: modules.into(), agents: agents.into(), groups, policy_agents: None };
             assert_eq!(scope.covers(&agent, "disk /"), covers, "{scope:?}");
         }
     }

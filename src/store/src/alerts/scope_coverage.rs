@@ -79,12 +79,9 @@ pub(crate) async fn read(
     view: &crate::Scope,
 ) -> Result<ScopeCoverage, sqlx::Error> {
     let rows: Vec<(u32, String, String, u32)> = sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
-    let by_agent = |agents: &str| Scope {
-        agents: agents.to_owned(),
-        groups: scope.groups.clone(),
-        modules: String::new(),
-    };
-    let (selection, mut agents) = (by_agent(&scope.agents), Vec::new());
+    let by_agent =
+        |agents: &str| Scope { agents: agents.to_owned(), groups: scope.groups.clone(), ..Scope::default() };
+    let (selection, mut agents) = (Scope { modules: String::new(), ..scope.clone() }, Vec::new());
     for (id, name, alias, group) in rows {
         let agent = Agent { name, alias, group: GroupId(group), ..Agent::default() };
         if view.contains(group) && selection.covers(&agent, "") {
@@ -95,7 +92,8 @@ pub(crate) async fn read(
         let entry = by_agent(entry);
         agents.iter().any(|(_, agent)| entry.covers(agent, ""))
     };
-    let is_name = agents.iter().any(|(_, agent)| agent.name == scope.agents || agent.alias == scope.agents);
+    let is_name = scope.policy_agents.is_some() && !agents.is_empty()
+        || agents.iter().any(|(_, agent)| agent.name == scope.agents || agent.alias == scope.agents);
     let mut unmatched = unmatched_entries(&scope.agents, matches_agent, is_name);
 
     let ids = serde_json::Value::from(agents.iter().map(|(id, _)| *id).collect::<Vec<_>>()).to_string();

@@ -87,7 +87,7 @@ async fn read_downtimes(
     for (id, replaced_at, modules, agents, group, from, to, cron, length_s) in rows {
         let since =
             versions.last().filter(|(_, previous)| previous.id == id).map_or(0, |(valid, _)| valid.end);
-        let scope = Scope { modules, agents, groups: with_descendants(&groups, group) };
+        let scope = Scope { modules, agents, groups: with_descendants(&groups, group), policy_agents: None };
         versions.push((
             since..replaced_at,
             Downtime { id, scope, from, to, cron, length_s, ..Downtime::default() },

@@ -77,7 +77,7 @@ impl AddDowntime {
         }
         let [name, modules, agents] =
             [&self.reason, &self.modules, &self.agents].map(|text| text.trim().to_owned());
-        let scope = Scope { modules, agents, groups: Vec::new() };
+        let scope = Scope { modules, agents, ..Scope::default() };
         let (user, cron) = (self.user.clone(), self.cron.clone());
         Ok(Downtime { id: 0, name, user, scope, from, to, cron, length_s: self.duration_s })
     }

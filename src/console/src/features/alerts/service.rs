@@ -78,10 +78,12 @@ pub(crate) async fn rule_coverage(
             }
         },
     };
+    let is_same_selection = value("agents", &stored.rule.scope.agents) == stored.rule.scope.agents;
     let scope = Scope {
         modules: value("modules", &stored.rule.scope.modules),
         agents: value("agents", &stored.rule.scope.agents),
         groups,
+        policy_agents: stored.rule.scope.policy_agents.clone().filter(|_| is_same_selection),
     };
     Ok(store.scope_coverage(&scope).await?)
 }

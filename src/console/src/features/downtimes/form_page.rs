@@ -152,7 +152,11 @@ impl<'a> Editor<'a> {
                 None
             }
             (Some(agents), Some(modules)) => Some(
-                self.view.caller.store(self.app)?.scope_coverage(&Scope { modules, agents, groups }).await?,
+                self.view
+                    .caller
+                    .store(self.app)?
+                    .scope_coverage(&Scope { modules, agents, groups, policy_agents: None })
+                    .await?,
             ),
             _ => None,
         };

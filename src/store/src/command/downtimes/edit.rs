@@ -31,7 +31,16 @@ pub(super) async fn lock(c: &mut MySqlConnection, id: u32) -> Result<Downtime, T
     let (name, user, modules, agents, group, from, to, cron, length_s) = row.ok_or_else(|| not_found(id))?;
     CommandScope::current().require(group, || not_found(id))?;
     let groups = (group != 0).then_some(GroupId(group)).into_iter().collect();
-    Ok(Downtime { id, name, user, scope: Scope { modules, agents, groups }, from, to, cron, length_s })
+    Ok(Downtime {
+        id,
+        name,
+        user,
+        scope: Scope { modules, agents, groups, policy_agents: None },
+        from,
+        to,
+        cron,
+        length_s,
+    })
 }
 
 /// Stores a changed downtime, and returns the audit record of its differences from `before`.
