@@ -1,0 +1,220 @@
+//! Reads the YAML document of a template.
+
+use crate::variables::replace_placeholders;
+use crate::{CheckItem, DeviceMatch, ModuleItem, RuleItem, Table, Template, Values, Variable};
+use elpis_monitor::setting::compat::released_key;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use std::fmt;
+use std::marker::PhantomData;
+
+/// Maximum size of a document, in bytes.
+pub const MAX_TEMPLATE_BYTES: usize = 64 * 1024;
+/// Limits what YAML aliases can expand to.
+const MAX_NODES: usize = 50_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    name: String,
+    description: Option<String>,
+    variables: Option<Vec<Variable>>,
+    #[serde(rename = "match")]
+    matches: Option<OneOrMany<DeviceMatch>>,
+    checks: Option<Vec<Entry>>,
+    modules: Option<Vec<Entry>>,
+    tables: Option<Vec<TableEntry>>,
+    rules: Option<Vec<Entry>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TableEntry {
+    name: String,
+    name_column: Option<OneOrMany<String>>,
+    columns: Option<Values>,
+    #[serde(rename = "where")]
+    filter: Option<Values>,
+    add_when: Option<Values>,
+    checks: Vec<Entry>,
+}
+
+/// A single value, or a list of them.
+struct OneOrMany<T>(Vec<T>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for OneOrMany<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(OneOrManyVisitor(PhantomData)).map(OneOrMany)
+    }
+}
+
+struct OneOrManyVisitor<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for OneOrManyVisitor<T> {
+    type Value = Vec<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("one value or a list")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Vec<T>, E> {
+        T::deserialize(text.into_deserializer()).map(|one| vec![one])
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Vec<T>, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(map)).map(|one| vec![one])
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Vec<T>, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(list))
+    }
+}
+
+/// An item with arbitrary settings. Its values are read as they are written, so `1.10` and `on` stay texts.
+#[derive(Default)]
+struct Entry {
+    name: String,
+    settings: Values,
+    filter: Values,
+}
+
+impl<'de> Deserialize<'de> for Entry {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Entry::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Entry {
+    type Value = Entry;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an item with a name and settings")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Entry, A::Error> {
+        while let Some(key) = map.next_key::<String>()? {
+            if key == "where" {
+                self.filter = map.next_value()?;
+                continue;
+            }
+            let value = map.next_value::<Option<String>>()?.unwrap_or_default().trim().to_owned();
+            if self.settings.insert(released_key(&key).to_owned(), value).is_some() {
+                return Err(A::Error::custom(format!("{key} is set twice")));
+            }
+        }
+        self.name = self.take("name");
+        if self.name.is_empty() { Err(A::Error::missing_field("name")) } else { Ok(self) }
+    }
+}
+
+impl Entry {
+    fn take(&mut self, key: &str) -> String {
+        self.settings.remove(key).unwrap_or_default()
+    }
+
+    fn without_filter(self) -> Result<Entry, String> {
+        match self.filter.is_empty() {
+            true => Ok(self),
+            false => Err(format!("{}: only the checks of a table can have `where`", self.name)),
+        }
+    }
+
+    fn into_check(mut self) -> CheckItem {
+        let (check, reason) = (self.take("check"), self.take("reason"));
+        CheckItem { name: self.name, check, reason, filter: self.filter, settings: self.settings }
+    }
+}
+
+fn parse_oid(input: &mut String) -> Result<(), String> {
+    *input = input.trim().trim_start_matches('.').to_owned();
+    let is_arc = |arc: &str| arc.bytes().all(|b| b.is_ascii_digit()) && arc.parse::<u32>().is_ok();
+    match input.contains('.') && input.split('.').all(is_arc) {
+        true => Ok(()),
+        false => Err(format!("{input:?} is not a numeric OID such as 1.3.6.1.2.1.2.2.1.2")),
+    }
+}
+
+impl TableEntry {
+    fn into_table(self) -> Result<Table, String> {
+        let mut table = Table {
+            name: self.name.trim().to_owned(),
+            name_columns: self.name_column.map_or_else(Vec::new, |list| list.0),
+            columns: self.columns.unwrap_or_default(),
+            filter: self.filter.unwrap_or_default(),
+            add_when: self.add_when.unwrap_or_default(),
+            checks: self.checks.into_iter().map(Entry::into_check).collect(),
+        };
+        let parsed = table.name_columns.iter_mut().chain(table.columns.values_mut()).try_for_each(parse_oid);
+        parsed.map_err(|why| format!("table {}: {why}", table.name))?;
+        Ok(table)
+    }
+}
+
+/// Returns patterns that match the names of all of a template's modules.
+fn module_patterns(template: &Template) -> Result<String, String> {
+    let checks = template.checks.iter().chain(template.tables.iter().flat_map(|table| &table.checks));
+    let mut patterns = Vec::new();
+    for name in checks.map(|item| &item.name).chain(template.modules.iter().map(|item| &item.name)) {
+        let pattern = replace_placeholders(name, |_, _, _| Ok("*".to_owned()))?.replace(',', "*");
+        if !patterns.contains(&pattern) {
+            patterns.push(pattern);
+        }
+    }
+    Ok(patterns.join(", "))
+}
+
+impl Template {
+    /// Parses and validates a template.
+    ///
+    /// # Errors
+    /// If the document is invalid. The message names the line or the item.
+    pub fn parse(yaml: &str) -> Result<Template, String> {
+        if yaml.len() > MAX_TEMPLATE_BYTES {
+            return Err(format!(
+                "the template has {} bytes; the maximum is {MAX_TEMPLATE_BYTES}",
+                yaml.len()
+            ));
+        }
+        let source = yaml.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: MAX_NODES } };
+        let document: Document = serde_saphyr::from_str_with_options(&source, options)
+            .map_err(|error| error.without_snippet().to_string())?;
+        let entries = |list: Option<Vec<Entry>>| {
+            list.into_iter().flatten().map(Entry::without_filter).collect::<Result<Vec<_>, _>>()
+        };
+        let to_module = |mut entry: Entry| ModuleItem {
+            reason: entry.take("reason"),
+            name: entry.name,
+            settings: entry.settings,
+        };
+        let mut template = Template {
+            name: document.name.trim().to_owned(),
+            description: document.description.unwrap_or_default().trim().to_owned(),
+            variables: document.variables.unwrap_or_default(),
+            matches: document.matches.map_or_else(Vec::new, |list| list.0),
+            checks: entries(document.checks)?.into_iter().map(Entry::into_check).collect(),
+            modules: entries(document.modules)?.into_iter().map(to_module).collect(),
+            tables: document
+                .tables
+                .into_iter()
+                .flatten()
+                .map(TableEntry::into_table)
+                .collect::<Result<_, _>>()?,
+            rules: Vec::new(),
+            source,
+        };
+        for mut entry in entries(document.rules)? {
+            let modules = match entry.take("modules") {
+                modules if modules.is_empty() => module_patterns(&template)?,
+                modules => modules,
+            };
+            template.rules.push(RuleItem { name: entry.name, modules, settings: entry.settings });
+        }
+        let mut oids =
+            template.matches.iter_mut().flat_map(|one| one.oids.iter_mut().chain(&mut one.sys_object_ids));
+        oids.try_for_each(parse_oid).map_err(|why| format!("match: {why}"))?;
+        template.validate()?;
+        Ok(template)
+    }
+}

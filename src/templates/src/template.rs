@@ -1,0 +1,99 @@
+//! The parts of a template.
+
+use crate::{DeviceMatch, Table, Values, Variable};
+
+/// A named set of checks, module settings and alert rules.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Template {
+    /// The name, unique regardless of case.
+    pub name: String,
+    /// What the template monitors.
+    pub description: String,
+    /// The declared variables. [`Template::all_variables`] adds those for SNMP access.
+    pub variables: Vec<Variable>,
+    /// Discovery suggests the template for a device that meets any of these.
+    pub matches: Vec<DeviceMatch>,
+    /// The checks that each agent gets.
+    pub checks: Vec<CheckItem>,
+    /// Settings for the modules that agents report.
+    pub modules: Vec<ModuleItem>,
+    /// Checks that repeat for each row of an SNMP table.
+    pub tables: Vec<Table>,
+    /// Alert rules.
+    pub rules: Vec<RuleItem>,
+    /// The YAML document.
+    pub source: String,
+}
+
+/// A check, whose texts may contain placeholders.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CheckItem {
+    /// The module's name.
+    pub name: String,
+    /// The check's definition.
+    pub check: String,
+    /// Why the thresholds were chosen.
+    pub reason: String,
+    /// In a table, the conditions that a row must meet to get this check.
+    pub filter: Values,
+    /// Module settings, by their released keys.
+    pub settings: Values,
+}
+
+/// Settings for the reported modules whose names match a pattern.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ModuleItem {
+    /// A module name, in which `*` stands for any text.
+    pub name: String,
+    /// Why the thresholds were chosen.
+    pub reason: String,
+    /// Module settings, by their released keys.
+    pub settings: Values,
+}
+
+/// An alert rule for the agents of a policy.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RuleItem {
+    /// The rule's name, without that of the policy.
+    pub name: String,
+    /// Module name patterns, separated by commas.
+    pub modules: String,
+    /// Rule settings, by their released keys.
+    pub settings: Values,
+}
+
+impl CheckItem {
+    /// Returns every text that may contain placeholders.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
+        [&self.name, &self.check].into_iter().chain(self.settings.values()).chain(self.filter.values())
+    }
+}
+
+impl Template {
+    /// Returns whether the template has an SNMP check or a table.
+    pub fn uses_snmp(&self) -> bool {
+        let is_snmp =
+            |item: &CheckItem| item.check.get(..4).is_some_and(|word| word.eq_ignore_ascii_case("snmp"));
+        !self.tables.is_empty() || self.checks.iter().any(is_snmp)
+    }
+
+    /// Returns the document with another name. Its comments and layout are preserved.
+    pub fn renamed_source(&self, name: &str) -> String {
+        let name = serde_json::Value::from(name);
+        let mut lines: Vec<String> = self.source.lines().map(str::to_owned).collect();
+        match lines.iter_mut().find(|line| line.starts_with("name:")) {
+            Some(line) => {
+                *line = format!("name: {name}");
+                lines.join("\n") + "\n"
+            }
+            // The document is in flow style, such as JSON.
+            None => match serde_saphyr::from_str(&self.source) {
+                Ok(serde_json::Value::Object(mut document)) => {
+                    document.insert("name".to_owned(), name);
+                    format!("{:#}\n", serde_json::Value::Object(document))
+                }
+                _ => self.source.clone(),
+            },
+        }
+    }
+}
