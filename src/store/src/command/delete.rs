@@ -1,7 +1,8 @@
 //! Commands that delete modules and agents. They disappear from the console immediately; their stored samples
 //! expire with the retention period.
 
-use super::{Applied, AuditAction, AuditChange, Command, record_change};
+use super::modules::{AGENTS, REQUEST_RECOUNT, STATES};
+use super::{Applied, AuditAction, AuditChange, Command, json_ids, record_change};
 use super::{CommandScope, GroupTargets, agent_scope, compound_scope};
 use crate::StoreError;
 use crate::audit::values;
@@ -10,22 +11,25 @@ use crate::columns::{self, Reader};
 use crate::create::{COUNT_ROW, LOCK, schedule};
 use crate::credentials::usage::forget_checks;
 use crate::statements::statements;
-use elpis_monitor::{AgentId, ModuleId, Status, StatusCounts};
+use elpis_monitor::{Agent, AgentId, ModuleId, Status, StatusCounts};
 use sqlx::mysql::MySqlConnection;
+use std::collections::{BTreeMap, HashMap};
 
 statements! {
-    MODULE_STATE = "SELECT status FROM tmodule_state WHERE id_agent_module=? FOR UPDATE";
+    MODULE_ROWS = "SELECT m.id_agent_module, m.id_agent, m.disabled, m.id_module FROM JSON_TABLE(?, '$[*]' \
+        COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id WHERE m.delete_pending=0";
     AGENT_STATES = "SELECT id_agent_module FROM tmodule_state WHERE id_agent=? ORDER BY id_agent_module FOR UPDATE";
-    MODULE_AGENT = "SELECT m.id_agent, m.disabled, m.id_module, m.name, a.id_group FROM tagent_module m \
+    MODULE_AGENT = "SELECT m.id_agent, m.id_module, m.name, a.id_group FROM tagent_module m \
         LEFT JOIN tagent a ON a.id_agent=m.id_agent WHERE m.id_agent_module=? AND m.delete_pending=0";
     AGENT_CHECKS = "SELECT id_agent_module FROM tagent_module WHERE id_agent=? AND id_module=2 AND delete_pending=0 \
         ORDER BY id_agent_module";
-    REQUEST_RECOUNT = "UPDATE tagent SET update_module_count=? WHERE id_agent=?";
-    MARK_MODULE_DELETED = "UPDATE tagent_module SET delete_pending=1, disabled=1, name=CONCAT('deleted ', id_agent_module) \
-        WHERE id_agent_module=? AND delete_pending=0";
+    MARK_LISTED_DELETED = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
+        SET m.delete_pending=1, m.disabled=1, m.name=CONCAT('deleted ', m.id_agent_module) WHERE m.delete_pending=0";
     MARK_MODULES_DELETED = "UPDATE tagent_module SET delete_pending=1, disabled=1, name=CONCAT('deleted ', id_agent_module) \
         WHERE id_agent=? AND delete_pending=0";
-    DELETE_STATE = "DELETE FROM tmodule_state WHERE id_agent_module=?";
+    DELETE_LISTED_STATES = "DELETE s FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=v.id";
     DELETE_STATES = "DELETE FROM tmodule_state WHERE id_agent=?";
     DELETE_CONTACTS = "DELETE FROM tagent_contact WHERE id_agent=?";
     DELETE_COUNTS = "DELETE FROM tagent_count WHERE id_agent=?";
@@ -35,7 +39,6 @@ statements! {
 /// A module that exists and is not pending deletion.
 pub(super) struct ExistingModule {
     pub(super) agent: AgentId,
-    pub(super) disabled: bool,
     /// The server kind, as stored in `tagent_module.id_module`.
     pub(super) kind: u16,
     pub(super) name: String,
@@ -46,12 +49,12 @@ pub(super) async fn existing_module(
     c: &mut MySqlConnection,
     module: ModuleId,
 ) -> Result<ExistingModule, TxAbort> {
-    let row: Option<(u32, u8, u16, String, Option<u32>)> =
+    let row: Option<(u32, u16, String, Option<u32>)> =
         sqlx::query_as(MODULE_AGENT).bind(module.0).fetch_optional(&mut *c).await?;
     let not_found = || StoreError::NotFound(format!("module {module}"));
-    let (agent, disabled, kind, name, group) = row.ok_or_else(not_found)?;
+    let (agent, kind, name, group) = row.ok_or_else(not_found)?;
     CommandScope::current().require(group.unwrap_or(0), not_found)?;
-    Ok(ExistingModule { agent: AgentId(agent), disabled: disabled != 0, kind, name })
+    Ok(ExistingModule { agent: AgentId(agent), kind, name })
 }
 
 /// Locks the agent's row, records a change for the services, and returns the agent's alias.
@@ -61,6 +64,45 @@ pub(super) async fn touch_agent(c: &mut MySqlConnection, agent: AgentId) -> Resu
     let (agent, _) = columns::agent(&mut Reader::new(&row))?;
     record_change(c, std::iter::once(&agent)).await?;
     Ok(agent.alias)
+}
+
+/// Deletes those of the modules that exist, and returns their agents.
+pub(crate) async fn delete_modules(
+    c: &mut MySqlConnection,
+    modules: &[ModuleId],
+    now: i64,
+) -> Result<Vec<Agent>, TxAbort> {
+    if modules.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = json_ids(modules.iter().map(|module| module.0));
+    let states: Vec<(u32, u8)> = sqlx::query_as(STATES).bind(&ids).fetch_all(&mut *c).await?;
+    let states: HashMap<u32, u8> = states.into_iter().collect();
+    let rows: Vec<(u32, u32, u8, u16)> = sqlx::query_as(MODULE_ROWS).bind(&ids).fetch_all(&mut *c).await?;
+    let mut counts = BTreeMap::<AgentId, StatusCounts>::new();
+    for (module, agent, disabled, _) in &rows {
+        if let Some(status) =
+            states.get(module).copied().and_then(Status::from_number).filter(|_| *disabled == 0)
+        {
+            counts.entry(AgentId(*agent)).or_default().add(status, -1);
+        }
+    }
+    sqlx::query(DELETE_LISTED_STATES).bind(&ids).execute(&mut *c).await?;
+    write::counts(c, &counts.into_iter().collect::<Vec<_>>()).await?;
+    // The data server may commit one more change to a module within the next second, so the purge job recounts these
+    // agents' modules.
+    let agent_ids = json_ids(rows.iter().map(|(_, agent, ..)| *agent));
+    sqlx::query(REQUEST_RECOUNT).bind(&agent_ids).bind(now).execute(&mut *c).await?;
+    let agents = sqlx::query(AGENTS).bind(&agent_ids).fetch_all(&mut *c).await?;
+    let agents = agents.iter().map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| agent));
+    let agents: Vec<Agent> = agents.collect::<Result<_, _>>()?;
+    record_change(c, agents.iter()).await?;
+    sqlx::query(MARK_LISTED_DELETED).bind(&ids).execute(&mut *c).await?;
+    let checks: Vec<u32> = rows.iter().filter(|(.., kind)| *kind == 2).map(|(module, ..)| *module).collect();
+    schedule(c, &checks.iter().map(|id| (ModuleId(*id), now, 0)).collect::<Vec<_>>()).await?;
+    forget_checks(c, &checks).await?;
+    crate::plugins::usage::forget_checks(c, &checks).await?;
+    Ok(agents)
 }
 
 /// Deletes a module.
@@ -77,32 +119,11 @@ impl Command for DeleteModule {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let module = self.0;
-        let ExistingModule { agent, disabled, kind, name } = existing_module(c, module).await?;
+        let name = existing_module(c, module).await?.name;
         compound_scope::require_modules(c, &[module]).await?;
-        let status: Option<u8> =
-            sqlx::query_scalar(MODULE_STATE).bind(module.0).fetch_optional(&mut *c).await?;
-        if let Some(status) = status.and_then(Status::from_number) {
-            sqlx::query(DELETE_STATE).bind(module.0).execute(&mut *c).await?;
-            if !disabled {
-                let mut counts = StatusCounts::default();
-                counts.add(status, -1);
-                write::counts(c, &[(agent, counts)]).await?;
-            }
-        }
-        // The data server may commit one more change to the module within the next second, so the purge job
-        // recounts this agent's modules.
-        sqlx::query(REQUEST_RECOUNT).bind(now).bind(agent.0).execute(&mut *c).await?;
-        let alias = touch_agent(c, agent).await?;
         let values = values::of_modules(c, &[module.0]).await?.remove(&module.0).unwrap_or_default();
-        let marked = sqlx::query(MARK_MODULE_DELETED).bind(module.0).execute(&mut *c).await?;
-        if marked.rows_affected() == 0 {
-            return Err(StoreError::NotFound(format!("module {module}")).into());
-        }
-        if kind == 2 {
-            schedule(c, &[(module, now, 0)]).await?;
-            forget_checks(c, &[module.0]).await?;
-            crate::plugins::usage::forget_checks(c, &[module.0]).await?;
-        }
+        let agent = delete_modules(c, &[module], now).await?.pop();
+        let alias = agent.ok_or_else(|| StoreError::NotFound(format!("module {module}")))?.alias;
         Ok(Applied::single(
             (),
             AuditChange::new(AuditAction::Deleted, "module", module.0, &name)
