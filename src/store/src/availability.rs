@@ -8,6 +8,8 @@ mod retention;
 mod selection;
 mod write;
 
+#[cfg(feature = "testdb")]
+pub(crate) use disabled::STATEMENTS as DISABLED_STATEMENTS;
 pub(crate) use disabled::{read_agent_periods, record_disabled};
 pub use read::{AvailabilityData, RecordedHistory};
 pub use selection::{ModuleSelection, SelectedModules};

@@ -54,22 +54,23 @@ mod compound_scope;
 mod compounds;
 mod config;
 mod create_only;
-mod delete;
+pub(crate) mod delete;
 mod delivery;
 mod downtimes;
 mod events;
+mod export;
 mod groups;
 mod history;
 mod jobs;
 mod lookup;
 mod module_alerts;
-mod modules;
+pub(crate) mod modules;
 mod notifications;
 mod on_call;
 mod problems;
 mod restore;
 mod rotation;
-mod rules;
+pub(crate) mod rules;
 mod scope;
 mod settings;
 mod sync;
@@ -80,6 +81,7 @@ pub use ack_link::{AcknowledgeByLink, LinkedProblem};
 pub use agents::{AddAgent, SetAgents};
 pub use audit_stream::{AUDIT_STREAM_SETTINGS, AuditStreamSettings, SetAuditStream};
 pub use channels::{CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, PutChannel, TestChannels};
+pub(crate) use checks::default_agent;
 pub use checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use compounds::{COMPOUND_SETTINGS, DeleteCompound, PutCompound};
 pub use config::{
@@ -91,6 +93,7 @@ pub use delete::{DeleteAgent, DeleteModule};
 pub use delivery::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
 pub use downtimes::{AddDowntime, EndDowntime, EndOccurrence, ExtendDowntime, SetDowntime};
 pub use events::{EventStatus, UpdateEvents};
+pub use export::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget, find_export_target};
 pub use groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, GroupSettings, SetGroup};
 pub use history::{
     HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, HistoryRetention, HistorySettings, ReleaseRetentionHold,
@@ -99,7 +102,8 @@ pub use history::{
 pub(crate) use jobs::REQUEST_JOB_RUN;
 pub use jobs::{COMPACTION_JOB, HOUSEKEEPING_JOBS, RunHousekeeping, RunJob};
 pub(crate) use lookup::{
-    agent as writable_agent, group as find_group, top_group, with_default_group, writable_group,
+    DEFAULT_GROUP, agent as writable_agent, group as find_group, top_group, with_default_group,
+    writable_group,
 };
 pub use module_alerts::{AlertMode, ForceAlert, SetAlertMode};
 pub use modules::{HIDDEN_VALUE, SetModules, displayed_value};
@@ -148,6 +152,7 @@ pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
     downtimes::EDIT_STATEMENTS,
     on_call::STATEMENTS,
     events::STATEMENTS,
+    export::STATEMENTS,
     settings::STATEMENTS,
     sync::STATEMENTS,
     groups::STATEMENTS,

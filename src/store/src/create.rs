@@ -55,7 +55,7 @@ pub(crate) const COUNT_ROWS: Bulk = Bulk {
     idempotent: true,
 };
 
-const CHANGES: Bulk = Bulk {
+pub(crate) const CHANGES: Bulk = Bulk {
     head: "INSERT INTO tchange (shard, kind, id, utimestamp) VALUES ",
     row: "(?,1,?,UNIX_TIMESTAMP())",
     tail: "",
@@ -69,7 +69,7 @@ pub(crate) const MODULES: Bulk = Bulk {
     idempotent: false,
 };
 
-const SCHEDULE: Bulk = Bulk {
+pub(crate) const SCHEDULE: Bulk = Bulk {
     head: "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) VALUES ",
     row: "(?,?,?)",
     tail: "",
@@ -81,6 +81,13 @@ pub(crate) fn sql_texts() -> Vec<String> {
     let lists = [BY_NAME, MODULES_OF].map(|head| in_list_sql(head, "", SHORT_LIST_KEYS));
     let bulks = [AGENTS, COUNT_ROWS, CHANGES, MODULES, SCHEDULE].map(|bulk| bulk.sql(2));
     [lists.as_slice(), &bulks].concat()
+}
+
+/// Returns the statements of [`insert_agents`].
+#[cfg(feature = "testdb")]
+pub(crate) fn agent_sql_texts() -> Vec<String> {
+    let bulks = [AGENTS, COUNT_ROWS, CHANGES].map(|bulk| bulk.sql(2));
+    bulks.into_iter().chain([in_list_sql(BY_NAME, "", SHORT_LIST_KEYS)]).collect()
 }
 
 /// Maximum number of modules per INSERT. A module has about fifty columns, the server caches the statement
@@ -254,7 +261,7 @@ pub(crate) async fn insert_agent(
 }
 
 /// Like [`insert_agent`] for many agents. The ids are in input order.
-async fn insert_agents(
+pub(crate) async fn insert_agents(
     c: &mut MySqlConnection,
     agents: &[Agent],
     by: &str,
@@ -373,7 +380,7 @@ pub(crate) async fn add_modules(
 
 /// Like [`add_modules`] for many agents. Locks their counters and then their rows, in key order, as every
 /// writer does.
-async fn add_modules_to(
+pub(crate) async fn add_modules_to(
     c: &mut MySqlConnection,
     requests: &[(AgentId, &[Module])],
     now: i64,

@@ -9,8 +9,10 @@ pub(crate) mod usage;
 
 pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential, SaveMode};
 pub use private_key::is_private_key;
+#[cfg(feature = "testdb")]
+pub(crate) use read::SHARE_CREDENTIALS;
 pub use read::{CredentialRow, CredentialUse, TargetUse, find_credential};
-pub(crate) use read::{load_for_agents, lock_for_use, read_one};
+pub(crate) use read::{load, load_for_agents, lock_for_use, lock_shared, read_one};
 pub use references::{CredentialSet, is_only_references, referenced_names};
 pub use targets::AllowedTargets;
 
@@ -59,7 +61,7 @@ impl Credential {
 }
 
 /// Returns whether a name fits into a reference, a URL and a word of a check definition.
-fn is_valid_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))

@@ -2,7 +2,7 @@
 
 mod commands;
 mod program;
-mod read;
+pub(crate) mod read;
 pub(crate) mod usage;
 
 pub use commands::{DeletePlugin, PLUGIN_SETTINGS, SavePlugin};

@@ -127,7 +127,7 @@ impl ScopedStore {
     }
 
     /// Returns the scope in which a command runs, or fails if it needs all groups.
-    async fn command_scope(&self, command: &impl Command) -> Result<CommandScope, CommitError> {
+    pub(crate) async fn command_scope(&self, command: &impl Command) -> Result<CommandScope, CommitError> {
         // A token's limit must not conceal what its owner would gain by a move.
         let user_access = match &self.token_owner {
             Some(owner) => {
@@ -161,6 +161,7 @@ impl ScopedStore {
         data_sources() -> Result<crate::DataSources>;
         delivery_settings() -> Result<DeliverySettings>;
         diagnostics() -> Result<DatabaseDiagnostics>;
+        export_targets() -> Result<Vec<crate::export::ExportTargetRow>>;
         first_scheduled() -> Result<Option<i64>>;
         general_settings() -> Result<GeneralSettings>;
         history_progress(history: &HistorySettings) -> Result<HistoryProgress>;

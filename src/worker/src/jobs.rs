@@ -4,12 +4,17 @@ mod alerts;
 mod audit;
 mod backup;
 mod compaction;
+mod derived;
+mod discovery;
 mod events;
+mod export;
 mod heartbeat;
 mod history;
+mod policies;
 mod purge;
 mod reports;
 mod self_monitoring;
+mod source;
 mod sync;
 mod traps;
 
@@ -26,9 +31,11 @@ pub fn all(runner: Option<Runner>) -> Vec<Arc<dyn Job>> {
         Arc::new(alerts::Alerts(runner.clone())),
         Arc::new(backup::Backup),
         Arc::new(compaction::Compaction),
+        Arc::new(derived::Derived::default()),
         Arc::new(events::Events),
         Arc::new(heartbeat::Heartbeat),
         Arc::new(history::History),
+        Arc::new(policies::Policies),
         Arc::new(purge::Purge),
         Arc::new(traps::Traps),
     ];
@@ -37,6 +44,8 @@ pub fn all(runner: Option<Runner>) -> Vec<Arc<dyn Job>> {
     jobs.push(Arc::new(sync::SyncServer));
     // These jobs have their own modules too.
     jobs.push(Arc::new(audit::Audit));
+    jobs.push(Arc::new(discovery::Discovery));
     jobs.push(Arc::new(reports::Reports));
+    jobs.push(Arc::new(export::Export));
     jobs
 }

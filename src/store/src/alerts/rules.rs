@@ -63,7 +63,7 @@ fn severity_from_number(number: u8) -> Severity {
 
 fn parse_scope(r: &mut Reader<'_>, groups: &[(u32, u32, u8)]) -> Result<Scope, sqlx::Error> {
     let (modules, agents) = (r.take()?, r.take()?);
-    Ok(Scope { modules, agents, groups: with_descendants(groups, r.take()?) })
+    Ok(Scope { modules, agents, groups: with_descendants(groups, r.take()?), policy_agents: None })
 }
 
 fn parse_rule(row: &MySqlRow, groups: &[(u32, u32, u8)]) -> Result<Rule, StoreError> {
@@ -156,6 +156,7 @@ pub(crate) async fn load_alerting(
         Err(error) if is_schema_outdated(&error) => {}
         added => added?,
     }
+    crate::policies::resolve_policy_agents(c, &mut rules).await?;
     Ok(Some(AlertingConfig {
         revision,
         rules,

@@ -345,8 +345,11 @@ impl Command for DeleteGroup {
         references.extend(crate::incidents::active_in_group(c, id.0).await?);
         references.extend(crate::saved_graphs::names_in_group(c, id).await?);
         references.extend(crate::dashboards::names_in_group(c, id).await?);
+        references.extend(crate::discovery::names_in_group(c, id).await?);
         references.extend(crate::maps::names_in_group(c, id).await?);
+        references.extend(crate::export::names_in_group(c, id).await?);
         references.extend(crate::reports::names_in_group(c, id).await?);
+        references.extend(Box::pin(crate::policies::names_in_group(c, id.0)).await?);
         if !references.is_empty() {
             return Err(not_deleted(format!("it is used by {}", references.join(", "))));
         }

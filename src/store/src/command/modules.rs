@@ -40,7 +40,7 @@ statements! {
 }
 
 /// Updates the settings of existing modules. Columns that a service maintains automatically are not included.
-pub(super) const UPDATE: Bulk = Bulk {
+pub(crate) const UPDATE: Bulk = Bulk {
     head: concat!("INSERT INTO tagent_module (id_agent_module, ", module_names!(), ") VALUES "),
     row: MODULE_PLACEHOLDERS_WITH_ID,
     tail: " ON DUPLICATE KEY UPDATE name=VALUES(name), description=VALUES(description), \
@@ -152,7 +152,7 @@ pub fn displayed_value(setting: &Setting<Module>, module: &Module) -> String {
 }
 
 /// Applies the updates and returns the modules that changed.
-pub(super) async fn update_modules(
+pub(crate) async fn update_modules(
     c: &mut MySqlConnection,
     changes: &[SettingsUpdate<ModuleId>],
     now: i64,

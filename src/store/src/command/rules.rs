@@ -87,7 +87,7 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "agents",
         "Agents",
         ..=255,
-        "Agent names, separated by commas; * is a wildcard, empty = all agents",
+        "Agent names, separated by commas; * is a wildcard, policy:NAME = the agents of a policy, empty = all agents",
         |r| r.rule.scope.agents
     ),
     setting!(

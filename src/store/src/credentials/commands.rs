@@ -310,6 +310,15 @@ impl Command for DeleteCredential {
                 targets.iter().map(|one| format!("{} on {}", one.protocol.label(), one.alias)).collect();
             return Err(in_use(&name, count, "remote target", &names));
         }
+        let tasks = crate::discovery::names_using_credential(c, &name).await?;
+        if !tasks.is_empty() {
+            return Err(in_use(&name, tasks.len() as u64, "discovery task", &tasks));
+        }
+        let policies = Box::pin(crate::policies::names_using_credential(c, &name)).await?;
+        if !policies.is_empty() {
+            let text = format!("the credential {name} is used by {}; change that first", policies.join(", "));
+            return Err(StoreError::Conflict(text).into());
+        }
         sqlx::query(DELETE_CREDENTIAL).bind(id).execute(&mut *c).await?;
         Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, id, &name).with_values(values)))
     }

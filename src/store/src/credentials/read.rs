@@ -145,7 +145,7 @@ pub(super) async fn lock(c: &mut MySqlConnection, name: &str) -> Result<Option<C
 
 /// Reads the visible credentials with these names, and prevents their change or deletion until the transaction ends. Fails
 /// unless the caller may use them.
-pub(super) async fn lock_shared(
+pub(crate) async fn lock_shared(
     c: &mut MySqlConnection,
     names: &BTreeSet<String>,
 ) -> Result<CredentialSet, StoreError> {
@@ -181,7 +181,8 @@ fn empty_if_outdated(result: Result<Vec<Credential>, StoreError>) -> Result<Vec<
     }
 }
 
-async fn load(
+/// Reads those of the credentials with these names whose owner is in `scope`.
+pub(crate) async fn load(
     c: &mut MySqlConnection,
     names: &BTreeSet<String>,
     scope: &Scope,

@@ -100,7 +100,7 @@ impl CredentialSet {
         ))
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Credential> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Credential> {
         self.0.get(&name.to_ascii_lowercase())
     }
 
@@ -130,7 +130,7 @@ impl CredentialSet {
     }
 
     /// Fails with the reason if the check cannot use its credentials. A check that has no target yet may be saved.
-    pub(super) fn verify(&self, check: &Check, address: &str) -> Result<(), String> {
+    pub(crate) fn verify(&self, check: &Check, address: &str) -> Result<(), String> {
         let mut hosts = recipients(check, effective_target(check, address));
         hosts.retain(|host| !host.is_empty());
         check.credential_texts().try_for_each(|text| self.substitute(text, &hosts).map(drop))

@@ -25,7 +25,7 @@ statements! {
         FROM tcredential_use u JOIN tagent_module m ON m.id_agent_module=u.id_agent_module WHERE u.id_credential=?)");
 }
 
-pub(super) const INSERT_USES: Bulk = Bulk {
+pub(crate) const INSERT_USES: Bulk = Bulk {
     head: "INSERT INTO tcredential_use (id_credential, id_agent_module) VALUES ",
     row: "(?,?)",
     tail: "",

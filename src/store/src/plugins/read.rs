@@ -89,6 +89,11 @@ pub(super) async fn lock(c: &mut MySqlConnection, sql: &'static str) -> Result<V
     Ok(from_rows(rows)?)
 }
 
+/// Returns the uploaded and built-in plugins.
+pub(crate) async fn all(c: &mut MySqlConnection) -> Result<Vec<Plugin>, StoreError> {
+    Ok(with_builtin(from_rows(fetch(c, ALL).await?.unwrap_or_default())?))
+}
+
 /// Appends the built-in plugins that no uploaded one replaces.
 pub(super) fn with_builtin(mut plugins: Vec<Plugin>) -> Vec<Plugin> {
     let mut builtin = builtin_plugins();

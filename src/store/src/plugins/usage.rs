@@ -43,6 +43,16 @@ fn explain_unknown(name: &str, plugins: &[Plugin]) -> String {
     )
 }
 
+/// Fails with the reason if a check names a plugin that is not among `plugins`.
+pub(crate) fn verify(module: &Module, plugins: &[Plugin]) -> Result<(), String> {
+    match named_plugin(module) {
+        Some(name) if !name.is_empty() && plugins.iter().all(|one| one.name != name) => {
+            Err(explain_unknown(name, plugins))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Verifies and records the plugins of modules that have just been stored.
 pub(crate) async fn record_new(
     c: &mut MySqlConnection,
@@ -57,12 +67,8 @@ pub(crate) async fn record_new(
     let plugins = read::with_builtin(read::lock(c, read::SHARE_ALL).await?);
     let mut uses = Vec::with_capacity(checks.len());
     for (agent, module, name) in checks {
-        if !name.is_empty() && plugins.iter().all(|one| one.name != name) {
-            let why = explain_unknown(name, &plugins);
-            return Err(
-                StoreError::Invalid(format!("check {} of {}: {why}", module.name, agent.alias)).into()
-            );
-        }
+        verify(module, &plugins)
+            .map_err(|why| StoreError::Invalid(format!("check {} of {}: {why}", module.name, agent.alias)))?;
         uses.push((module.id.0, module.check.as_ref().filter(|_| name.is_empty()).map_or(name, wmi::client)));
     }
     sqlx::query(RECORD).bind(serde_json::json!(uses).to_string()).execute(c).await?;

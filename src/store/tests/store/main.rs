@@ -14,6 +14,7 @@ mod fence;
 mod history;
 mod operations;
 mod plugins;
+mod policies;
 mod purge;
 mod remote;
 mod samples;

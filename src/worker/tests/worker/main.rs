@@ -7,11 +7,16 @@ mod fake;
 #[allow(dead_code)] // the system tests use more of this module
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
 mod recorder;
+#[path = "../../../probe/tests/local/snmpd.rs"]
+mod snmpd;
 #[path = "../../../../tests/tests/system/support/snmptrap.rs"]
 mod snmptrap;
 
 mod audit;
 mod delivery;
+mod derived;
+mod export;
+mod policies;
 mod secrets;
 mod trap_intake;
 mod trap_rules;
