@@ -1,3 +1,19 @@
 //! Derived modules: services, synthetic modules and predictions. No I/O.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
+
+mod definition;
+mod evaluation;
+mod expression;
+mod graph;
+mod prediction;
+mod service;
+mod snapshot;
+
+pub use definition::{Definition, Formula, Input, InputName, Kind, MAX_INPUTS, Pattern, Reference};
+pub use evaluation::{Evaluation, Member, evaluate, prediction_source};
+pub use expression::{Expression, in_braces};
+pub use graph::{Definitions, Graph, MAX_DEPTH};
+pub use prediction::{NEVER_DAYS, Prediction, Trend, Window};
+pub use service::Service;
+pub use snapshot::{AgentInfo, GroupTree, MAX_MATCHES, ModuleInfo, Selector, Snapshot};
