@@ -62,7 +62,11 @@ fn has_minute(masks: &MinuteMasks, at: i64) -> bool {
 impl ContactHistory<'_> {
     /// Returns the rate in the last `hours` hours, including the current one.
     pub fn rate(&self, hours: u32, now: i64) -> ContactRate {
-        let regular = || self.modules.iter().filter(|module| !module.disabled && module.is_synchronous());
+        let regular = || {
+            self.modules
+                .iter()
+                .filter(|module| !module.disabled && !module.is_derived && module.is_synchronous())
+        };
         let check_names: BTreeSet<&str> = self
             .modules
             .iter()

@@ -16,6 +16,8 @@ mod convert;
 mod crashes;
 mod dedup;
 mod deferred;
+mod derived;
+pub(crate) mod export;
 mod held;
 mod incoming;
 mod intake_sync;
@@ -161,7 +163,7 @@ impl Server {
         stop: &CancellationToken,
     ) -> SessionEnd {
         let context = &self.context;
-        let (seq, settings, alerting) = match context.load_initial_state(&writer, stop).await {
+        let (seq, settings, alerting, targets) = match context.load_initial_state(&writer, stop).await {
             Ok(read) => read,
             Err(session_end) => return session_end,
         };
@@ -180,6 +182,9 @@ impl Server {
             session.clone(),
             storage_format::follow_compatibility_level(context.clone(), writer.clone()),
         ));
+        let (to_exporters, export_targets) = tokio::sync::watch::channel(targets);
+        let following = export::follow_targets(context.clone(), writer.clone(), to_exporters);
+        tokio::task::spawn_local(run_in_session(session.clone(), following));
         let mut lanes = JoinSet::new();
         let (mut progress_counters, mut to_lanes) = (Vec::new(), Vec::new());
         for number in 0..LANES {
@@ -195,6 +200,7 @@ impl Server {
                 stopping: stopping.clone(),
                 settings: settings.clone(),
                 alerting: alerting.clone(),
+                exporter: export::Exporter::new(export_targets.clone()),
                 flush_counter: self.flush_counter.clone(),
                 poison: self.poison.clone(),
                 intake: self.intake.clone(),

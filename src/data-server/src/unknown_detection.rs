@@ -11,6 +11,7 @@ use unsupported::{UnsupportedChecks, detect_unsupported, unsupported_type_reason
 
 /// Number of ticks over which a full scan is spread.
 const TICKS_PER_SCAN: usize = 10;
+const NOT_CALCULATED: &str = "No new value was calculated; check the job \"derived\" under Cluster > Jobs";
 
 /// Whether data can arrive for a module. Times are cluster time in Unix seconds.
 #[derive(Clone, Debug)]
@@ -108,7 +109,12 @@ impl UnknownDetector {
                     Some(cause) => detect_unsupported(&cached.agent, &full_module, &module.state, cause, ctx),
                     None => detect_unknown(&cached.agent, &full_module, &module.state, ctx),
                 };
-                found.extend(outcome.map(|outcome| (index, outcome)));
+                let Some(mut outcome) = outcome else { continue };
+                if full_module.is_derived {
+                    // The previous status text would look like a current result.
+                    NOT_CALCULATED.clone_into(&mut outcome.state.last_error);
+                }
+                found.push((index, outcome));
             }
             merge_unknown_events(cached, &mut found, ctx);
             for (index, outcome) in found {
@@ -130,7 +136,7 @@ impl UnknownDetector {
 /// reporting, even if the modules time out at different times.
 fn merge_unknown_events(cached: &mut CachedAgent, found: &mut [(usize, Outcome)], ctx: &Context<'_>) {
     let is_report_fed =
-        |index: usize| cached.modules.get(index).is_some_and(|cached| !cached.settings.is_check());
+        |index: usize| cached.modules.get(index).is_some_and(|cached| cached.settings.is_reported());
     let mut found: Vec<_> = found.iter_mut().filter(|(index, _)| is_report_fed(*index)).collect();
     let is_unknown = |event: &Event| event.event_type == EventType::GoingUnknown;
     if !cached.is_overdue(ctx.now) || !found.iter().any(|(_, outcome)| outcome.events.iter().any(is_unknown))

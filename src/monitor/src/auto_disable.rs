@@ -15,7 +15,7 @@ pub fn auto_disable<'a>(
         return None;
     }
     let is_relevant = |(module, status): &(&Module, Status)| {
-        module.is_synchronous() && !module.disabled && *status != Status::NotInit
+        module.is_synchronous() && !module.is_derived && !module.disabled && *status != Status::NotInit
     };
     let mut modules = modules.filter(is_relevant).peekable();
     let are_unknown = modules.peek().is_some() && modules.all(|(_, status)| status == Status::Unknown);

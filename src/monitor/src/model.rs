@@ -220,6 +220,9 @@ pub struct Module {
     pub unknown_instructions: String,
     /// The check that the network server runs; `None` for data modules.
     pub check: Option<Check>,
+    /// Whether the value is calculated from other modules (`prediction_module`).
+    #[serde(default)]
+    pub is_derived: bool,
 }
 
 /// A network check (`ip_target`, `tcp_*`, `snmp_*` columns).

@@ -15,6 +15,8 @@ pub const UNCHANGED_STORE_INTERVAL_S: i64 = 86_400;
 pub struct Outcome {
     /// The new state.
     pub state: ModuleState,
+    /// The accepted sample's time and value, even if it needs no row.
+    pub sample: Option<(i64, Value)>,
     /// The sample row to store.
     pub row: Option<(i64, Value)>,
     /// Whether `state.increment` has changed (`tagent_data_inc`).
@@ -150,13 +152,13 @@ pub fn process(
             return discarded_outcome(next, reason, base, alive, interval, time, ctx.now);
         }
     };
-    let value = number.map_or_else(|| Value::Text(text.clone()), Value::Number);
+    let sample = Some((time, number.map_or_else(|| Value::Text(text.clone()), Value::Number)));
     let increment_changed = base.is_some();
     next.increment = base.or(next.increment);
 
     if stale {
-        let row = module.history_data.then_some((time, value));
-        return Outcome { state: next, row, increment_changed, ..Outcome::default() };
+        let row = if module.history_data { sample.clone() } else { None };
+        return Outcome { state: next, sample, row, increment_changed, ..Outcome::default() };
     }
     let due = text != state.data || state.last_try < time - UNCHANGED_STORE_INTERVAL_S;
     let save = module.history_data && (due || module.module_type.is_async());
@@ -164,10 +166,15 @@ pub fn process(
     if save {
         next.last_try = time;
     }
-    let row = save.then_some((time, value));
+    let row = if save { sample.clone() } else { None };
     let raw = match threshold::evaluate(module, &text, number, reading.given_status, &state.data) {
         Ok(raw) => raw,
-        Err(why) => return evaluation_failed(agent, module, state, next, (text, why), row, ctx),
+        Err(why) => {
+            return Outcome {
+                sample,
+                ..evaluation_failed(agent, module, state, next, (text, why), row, ctx)
+            };
+        }
     };
     let raw = flip_flop::escalate(module, &mut next, raw);
     next.current_interval = next_interval(agent, module, ctx);
@@ -188,7 +195,7 @@ pub fn process(
     (next.last_status, next.last_known_status) = (raw, raw);
     next.data = text;
     next.last_error.clear();
-    build_outcome(state, next, row, increment_changed, events, ctx.now)
+    Outcome { sample, ..build_outcome(state, next, row, increment_changed, events, ctx.now) }
 }
 
 /// Handles a value that could not be evaluated: the module is unknown until its pattern is fixed.
@@ -262,6 +269,7 @@ pub(crate) fn build_outcome(
         is_newer && matches!(row, Some((_, Value::Number(_)))) && next.is_same_except_value(before);
     Outcome {
         state: next,
+        sample: None,
         row,
         increment_changed,
         events,
@@ -414,11 +422,16 @@ impl Module {
             warning_instructions: String::new(),
             unknown_instructions: String::new(),
             check: None,
+            is_derived: false,
         }
     }
 
-    /// Returns whether the network server runs this module. All other modules get their data from agent
-    /// reports, whatever their type.
+    /// Returns whether the module's values come from its agent's reports.
+    pub fn is_reported(&self) -> bool {
+        !self.is_check() && !self.is_derived
+    }
+
+    /// Returns whether the network server runs this module, whatever its type.
     pub fn is_check(&self) -> bool {
         self.check.is_some()
     }

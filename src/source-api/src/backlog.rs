@@ -206,7 +206,7 @@ mod tests {
         let slots = |readings: &[Reading]| -> Vec<i64> {
             let slot = |reading: &Reading| match reading {
                 Reading::Check(checked) | Reading::DetailedCheck(checked, _) => checked.slot,
-                Reading::Report(_) | Reading::Cluster(_) | Reading::TrapAlert(_) => 0,
+                Reading::Report(_) | Reading::Cluster(_) | Reading::TrapAlert(_) | Reading::Derived(_) => 0,
             };
             readings.iter().map(slot).collect()
         };

@@ -240,6 +240,13 @@ impl DataServerClient {
         self.push(Reading::Cluster(ClusterReport { number: self.last_report_number, time, measurements }));
     }
 
+    /// Queues values for the derived modules of the named agent, calculated at `time` (Unix seconds).
+    pub fn report_derived(&mut self, agent: String, time: i64, values: Vec<crate::DerivedValue>) {
+        self.last_report_number += 1;
+        let number = self.last_report_number;
+        self.push(Reading::Derived(crate::DerivedReport { number, agent, time, values }));
+    }
+
     /// Queues the list of long-running checks that are still in progress.
     pub fn in_progress(&mut self, checks: &[(u16, ModuleId)]) {
         if self.outgoing.is_none() {

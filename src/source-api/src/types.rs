@@ -1,7 +1,7 @@
 //! The messages exchanged between a source and the data server.
 
 use elpis_monitor::plugin::output::CheckDetails;
-use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement};
+use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement, Observation};
 use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -124,6 +124,9 @@ pub enum Reading {
     /// The result of a trap rule. Traps are stored only after an update has finished, so no data server of an earlier
     /// version receives this variant.
     TrapAlert(TrapAlertUpdate),
+    /// The values of derived modules. They can be defined only after an update has finished, so no data server of an
+    /// earlier version receives this variant.
+    Derived(DerivedReport),
 }
 
 impl Reading {
@@ -133,6 +136,7 @@ impl Reading {
             Reading::Check(result) | Reading::DetailedCheck(result, _) => result.shard,
             Reading::Report(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),
             Reading::TrapAlert(update) => elpis_monitor::Shard::of_agent(&update.agent).number(),
+            Reading::Derived(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),
             Reading::Cluster(_) => elpis_monitor::Shard::of_agent(AGENT_NAME).number(),
         }
     }
@@ -193,6 +197,30 @@ pub struct TrapAlertUpdate {
     pub status: elpis_monitor::Status,
     /// The module's new value.
     pub text: String,
+}
+
+/// New values for the derived modules of one agent. The report is deduplicated by its number.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DerivedReport {
+    /// The report's number, unique within the source's run.
+    pub number: u64,
+    /// The agent's name.
+    pub agent: String,
+    /// Time of the calculation, in Unix seconds.
+    pub time: i64,
+    /// One entry for each module that has a new value.
+    pub values: Vec<DerivedValue>,
+}
+
+/// The calculated value of a derived module.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DerivedValue {
+    /// The module's ID.
+    pub module: ModuleId,
+    /// The value, or that there is none.
+    pub observation: Observation,
+    /// The module's status text. May be empty.
+    pub note: String,
 }
 
 /// A value for a module that is identified by name.

@@ -31,7 +31,7 @@ macro_rules! module_columns {
          m.module_ff_interval, m.history_data, m.disabled, m.quiet, m.ignore_unknown, m.disabled_types_event, \
          m.unit, m.custom_id, m.id_module_group, m.critical_instructions, m.warning_instructions, \
          m.unknown_instructions, m.ip_target, m.tcp_port, m.tcp_send, m.tcp_rcv, m.snmp_community, m.snmp_oid, \
-         m.max_timeout, m.max_retries, m.flag"
+         m.max_timeout, m.max_retries, m.flag, m.prediction_module"
     };
 }
 /// The columns of `tmodule_state s` and `tagent_data_inc i`, in the order that [`state`] reads them.
@@ -158,6 +158,7 @@ pub(crate) fn module(r: &mut Reader<'_>) -> Result<Module, sqlx::Error> {
         warning_instructions: r.take()?,
         unknown_instructions: r.take()?,
         check: None,
+        is_derived: false,
     };
     let check = Check {
         target: r.take()?,
@@ -172,6 +173,7 @@ pub(crate) fn module(r: &mut Reader<'_>) -> Result<Module, sqlx::Error> {
         ..Check::default()
     };
     module.check = is_check.then_some(check);
+    module.is_derived = r.flag()?;
     Ok(module)
 }
 

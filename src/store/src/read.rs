@@ -23,7 +23,7 @@ macro_rules! shown_agent {
             ", COALESCE(g.name, ''), COALESCE(n.normal_count, 0), COALESCE(n.critical_count, 0), \
              COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), COALESCE(n.notinit_count, 0), \
              EXISTS (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent \
-             AND m.delete_pending=0 AND m.disabled=0 AND m.id_type_module NOT IN (21, 22, 23, 100))"
+             AND m.delete_pending=0 AND m.disabled=0 AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100))"
         )
     };
 }
@@ -106,7 +106,7 @@ statements! {
         COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
         COALESCE(n.notinit_count, 0), a.last_contact+3*a.`interval`>=? OR EXISTS (SELECT 1 FROM tagent_module m \
         WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
-        AND m.id_type_module NOT IN (21, 22, 23, 100)) \
+        AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100)) \
         FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0 AND ", in_scope!("a.id_group"));
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn contains_pattern(text: &str) -> String {
 }
 
 /// Converts a glob such as `disk*` to a LIKE pattern. All other wildcards are escaped.
-fn glob_pattern(text: &str) -> String {
+pub(crate) fn glob_pattern(text: &str) -> String {
     text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_").replace('*', "%")
 }
 

@@ -57,7 +57,7 @@ impl AgentOutages {
         let state = self.state(module);
         let ongoing =
             state.filter(|state| state.is_unknown && state.since > 0).map(|state| (state.since, OPEN_END));
-        if module.is_check() || !module.is_synchronous() || module.ignore_unknown {
+        if !module.is_reported() || !module.is_synchronous() || module.ignore_unknown {
             return ongoing.into_iter().collect();
         }
         // A module with a longer interval than its agent's becomes unknown later, or not at all.

@@ -10,7 +10,7 @@ use elpis_agentxml::{AgentReport, Limits, PackedReport, ReportItem, ReportModule
 use elpis_monitor::Shard;
 use elpis_monitor::self_monitoring::Measurement;
 use elpis_regex::Budget;
-use elpis_source_api::{ClusterReport, Report, TrapAlertUpdate};
+use elpis_source_api::{ClusterReport, DerivedReport, DerivedValue, Report, TrapAlertUpdate};
 use elpis_store::admission::HeldReport;
 use elpis_tentacle::spool::{Entry, Header};
 use std::sync::Arc;
@@ -44,6 +44,8 @@ pub(super) struct IncomingReport {
     pub(super) measurements: Option<Vec<Measurement>>,
     /// Present only if this is an update from a trap rule. The content then names only the agent.
     pub(super) trap_alert: Option<Box<TrapAlertUpdate>>,
+    /// Present only if these are values of derived modules, with their time. The content then names only the agent.
+    pub(super) derived: Option<Box<(i64, Vec<DerivedValue>)>>,
 }
 
 /// The origin of a report, which determines how it is acknowledged.
@@ -134,6 +136,7 @@ impl IncomingReport {
             permit: None,
             measurements: None,
             trap_alert: None,
+            derived: None,
         }
     }
 
@@ -160,6 +163,7 @@ impl IncomingReport {
             permit: None,
             measurements: None,
             trap_alert: None,
+            derived: None,
         }
     }
 
@@ -182,6 +186,7 @@ impl IncomingReport {
             permit: None,
             measurements: None,
             trap_alert: None,
+            derived: None,
         }
     }
 
@@ -207,6 +212,14 @@ impl IncomingReport {
                     key: ReportKeys { unique, content: None },
                     bytes: update.module.len() + update.text.len(),
                     trap_alert: Some(Box::new(update)),
+                    ..IncomingReport::from_named_values(receipt, run, header, now_ms)
+                }
+            }
+            SourceReport::Derived(DerivedReport { number, agent, time, values }) => {
+                let header = Report { number, agent, time, values: Vec::new() };
+                IncomingReport {
+                    bytes: values.iter().map(|value| size_of::<DerivedValue>() + value.note.len()).sum(),
+                    derived: Some(Box::new((time, values))),
                     ..IncomingReport::from_named_values(receipt, run, header, now_ms)
                 }
             }
@@ -258,6 +271,7 @@ impl IncomingReport {
             permit: None,
             measurements: None,
             trap_alert: None,
+            derived: None,
         }
     }
 

@@ -141,7 +141,7 @@ impl Lane {
                 continue;
             };
             let cached = agent.modules.get(index)?;
-            if cached.settings.disabled || cached.settings.is_check() || slot <= cached.state.timestamp {
+            if cached.settings.disabled || !cached.settings.is_reported() || slot <= cached.state.timestamp {
                 continue;
             }
             // The next value is due when the check runs again.

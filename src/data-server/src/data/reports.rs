@@ -344,6 +344,11 @@ impl Lane {
             self.reject(parsed, rejection);
             return Ok(ReportOutcome::Done);
         }
+        if let Some((time, values)) = parsed.derived.as_deref() {
+            self.record_derived(&header.name, *time, values);
+            self.acknowledge(parsed.origin);
+            return Ok(ReportOutcome::Done);
+        }
         let placement = match self.decide_admission(&parsed, &header) {
             Decision::Accept(placement) => placement,
             Decision::Hold => {

@@ -54,7 +54,7 @@ impl<'a> ModuleIndex<'a> {
 
     fn find(&self, name: &str) -> Option<&'a CachedModule> {
         let next = self.next.get();
-        let is_next = |cached: &CachedModule| cached.settings.name == name && !cached.settings.is_check();
+        let is_next = |cached: &CachedModule| cached.settings.name == name && cached.settings.is_reported();
         let index = if self.modules.get(next).is_some_and(is_next) { next } else { self.look_up(name)? };
         self.next.set(index + 1);
         self.modules.get(index)
@@ -62,7 +62,7 @@ impl<'a> ModuleIndex<'a> {
 
     fn look_up(&self, name: &str) -> Option<usize> {
         let report_modules =
-            || self.modules.iter().enumerate().filter(|(_, cached)| !cached.settings.is_check());
+            || self.modules.iter().enumerate().filter(|(_, cached)| cached.settings.is_reported());
         let exact =
             || report_modules().map(|(index, cached)| (cached.settings.name.as_str(), index)).collect();
         let normalized = || {
@@ -186,7 +186,11 @@ impl Lane {
         let cached = self.cache.get_mut(id)?;
         let interval_s = cached.agent.interval_s;
         let report_time = ReportTime { reported: header.time, received };
-        let timing = cached.clock_skew.record(report_time, interval_s);
+        let timing = match header.agent.agent_version == elpis_monitor::export::EXPORTED_AGENT_VERSION {
+            // A steady export lag would look like a wrong clock, and the samples' times would be shifted.
+            true => ReportTiming::Late,
+            false => cached.clock_skew.record(report_time, interval_s),
+        };
         let mut values = Vec::with_capacity(report.modules().len());
         let mut seen = foldhash::HashSet::with_capacity(report.modules().len());
         let (mut changes, mut parents) = (Vec::new(), Vec::new());
@@ -417,14 +421,20 @@ pub(super) fn missing_modules(
     }
     let is_overridden = cached.overrides.is_pinned(ModuleId(0), "interval");
     let interval_s = header.interval_s.filter(|_| !is_overridden).unwrap_or(cached.agent.interval_s);
-    let checks = cached.modules.iter().filter(|cached| cached.settings.is_check());
+    let checks = cached.modules.iter().filter(|cached| !cached.settings.is_reported());
     let checks: HashSet<String> = checks.map(|cached| normalize_name(&cached.settings.name)).collect();
     let is_check = |name: &str| checks.contains(&normalize_name(name));
     let (missing_modules, mut remarks) =
         collect_modules(report, interval_s, |name| is_new(name) && !is_check(name));
-    let text = "a network check already has this name, so the module in the report is ignored";
+    let text = |name: &str| {
+        let is_derived = |one: &CachedModule| {
+            one.settings.is_derived && normalize_name(&one.settings.name) == normalize_name(name)
+        };
+        let owner = if cached.modules.iter().any(is_derived) { "derived module" } else { "network check" };
+        format!("a {owner} already has this name, so the module in the report is ignored")
+    };
     let name_conflicts = report.modules().filter(|module| is_new(module.name()) && is_check(module.name()));
-    remarks.extend(name_conflicts.map(|module| remark(module.name(), "file", text.to_owned())));
+    remarks.extend(name_conflicts.map(|module| remark(module.name(), "file", text(module.name()))));
     (missing_modules, remarks)
 }
 

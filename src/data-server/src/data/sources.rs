@@ -61,6 +61,7 @@ pub(super) enum SourceReport {
     Agent(Report),
     Cluster(ClusterReport),
     TrapAlert(elpis_source_api::TrapAlertUpdate),
+    Derived(elpis_source_api::DerivedReport),
 }
 
 /// The sending half of a source's connection.
@@ -290,6 +291,7 @@ fn split_by_lane(
                     Reading::DetailedCheck(checked, details) => checks.push((checked, Some(details))),
                     Reading::Report(report) => reports.push(SourceReport::Agent(report)),
                     Reading::TrapAlert(update) => reports.push(SourceReport::TrapAlert(update)),
+                    Reading::Derived(report) => reports.push(SourceReport::Derived(report)),
                     Reading::Cluster(report) => reports.push(SourceReport::Cluster(report)),
                 }
             }

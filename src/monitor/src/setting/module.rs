@@ -16,8 +16,8 @@ fn always(_: &Module) -> bool {
     true
 }
 
-fn is_check(module: &Module) -> bool {
-    module.is_check()
+fn can_be_renamed(module: &Module) -> bool {
+    !module.is_reported()
 }
 
 fn is_number(module: &Module) -> bool {
@@ -39,10 +39,10 @@ static COMMON: &[Setting<Module>] = &[
     Setting {
         name: "name",
         label: "Name",
-        help: "Unique within the agent. Only checks can be renamed; other modules get their names from the \
-            agent's reports",
+        help: "Unique within the agent. Only checks and derived modules can be renamed; other modules get their \
+            names from the agent's reports",
         field_type: FieldType::Text,
-        applies_to: is_check,
+        applies_to: can_be_renamed,
         get: |m| m.name.clone(),
         set: |m, input| match parse_line(input, 600)? {
             name if name.is_empty() => Err("the name must not be empty".to_owned()),

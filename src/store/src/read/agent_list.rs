@@ -13,7 +13,7 @@ macro_rules! summary_select {
          COALESCE(n.normal_count, 0), COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), \
          COALESCE(n.unknown_count, 0), COALESCE(n.notinit_count, 0), a.last_contact+2*a.`interval`>=? OR EXISTS \
          (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
-         AND m.id_type_module NOT IN (21, 22, 23, 100)) FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent "
+         AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100)) FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent "
     };
 }
 

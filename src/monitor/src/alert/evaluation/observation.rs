@@ -93,7 +93,7 @@ impl Subject<'_> {
     /// Returns whether the module is unknown because its whole agent has stopped reporting.
     pub(super) fn is_agent_not_reporting(&self, now: i64) -> bool {
         let is_overdue = self.agent.last_contact + 2 * i64::from(self.agent.interval_s) < now;
-        is_overdue && self.has_no_value() && !self.module.is_check()
+        is_overdue && self.has_no_value() && self.module.is_reported()
     }
 
     /// Returns when the value of an asynchronous module expires. Its status returns to normal at the same
