@@ -17,7 +17,7 @@ const DOWN: u8 = 2;
 const UP: u8 = 3;
 const SWITCH: &str = "10.0.0.5";
 
-fn values(list: &[(&str, &str)]) -> SettingValues {
+pub(crate) fn values(list: &[(&str, &str)]) -> SettingValues {
     list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -53,7 +53,7 @@ async fn start() -> World {
 }
 
 impl World {
-    fn start_data_server(&self) -> (DropGuard, Intake, tempfile::TempDir) {
+    pub(crate) fn start_data_server(&self) -> (DropGuard, Intake, tempfile::TempDir) {
         let (dir, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
         let intake = Intake::open(Spool::open(dir.path(), Limits::default()).unwrap(), ME).unwrap();
         intake.spool().set_readiness(&(0..4096).map(|shard| (shard, 1)).collect()).unwrap();

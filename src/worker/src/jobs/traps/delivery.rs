@@ -2,12 +2,9 @@
 
 use crate::RunContext;
 use crate::job::JobError;
-use elpis_monitor::Shard;
+use crate::jobs::source::{connect, owner};
 use elpis_node_api::{ClusterMap, NodeClient, NodeId};
-use elpis_source_api::{
-    DataServerClient, Reading, Route, SourceEvent, TrapAlertUpdate, data_server_socket_path,
-    relay_socket_path,
-};
+use elpis_source_api::{DataServerClient, Reading, SourceEvent, TrapAlertUpdate};
 use elpis_store::traps::QueuedUpdate;
 use futures_util::future::try_join_all;
 use std::collections::BTreeMap;
@@ -22,10 +19,6 @@ pub(super) struct Delivery {
     link: NodeClient,
     /// Connections without uncommitted updates.
     idle: BTreeMap<NodeId, DataServerClient>,
-}
-
-fn owner(map: &ClusterMap, agent: &str) -> NodeId {
-    map.shards.get(usize::from(Shard::of_agent(agent).number())).map_or(0, |shard| shard.node)
 }
 
 impl Delivery {
@@ -77,14 +70,7 @@ impl Delivery {
     }
 
     fn connection(&mut self, node: NodeId) -> DataServerClient {
-        self.idle.remove(&node).unwrap_or_else(|| {
-            let (me, socket) = (self.link.welcome(), self.link.socket());
-            let route = match node == me.node {
-                true => Route::Local(data_server_socket_path(socket)),
-                false => Route::Relay(relay_socket_path(socket), node),
-            };
-            DataServerClient::open(route, "trap rules", &me.name)
-        })
+        self.idle.remove(&node).unwrap_or_else(|| connect(&self.link, node, "trap rules"))
     }
 }
 

@@ -1,0 +1,130 @@
+//! Delivers the values of derived modules to the data servers that own their agents. A data server gets new values only
+//! after it has committed the previous ones, so a slow one delays no other and nothing piles up.
+
+use crate::jobs::source::{connect, owner};
+use elpis_derived::{Evaluation, Snapshot};
+use elpis_monitor::{ModuleId, Status};
+use elpis_node_api::{NodeClient, NodeId};
+use elpis_source_api::{DataServerClient, DerivedValue, SourceEvent};
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// If values are not committed within this time, the run fails, which shows the reason on the Jobs page.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// A data server ignores a module for up to a second after it is created or enabled, so its first value is repeated after
+/// this many seconds.
+const REPEAT_DELAY_S: i64 = 3;
+
+/// The last value that was queued for a module.
+struct Sent {
+    value: DerivedValue,
+    /// When it was queued, in Unix seconds.
+    at: i64,
+    is_first: bool,
+}
+
+impl Sent {
+    fn is_outdated(&self, value: &DerivedValue, stored: Status, interval_s: u32, now: i64) -> bool {
+        let may_be_lost = self.is_first || stored == Status::NotInit;
+        let delay_s = if may_be_lost { REPEAT_DELAY_S.min(interval_s.into()) } else { interval_s.into() };
+        self.value != *value || now - self.at >= delay_s
+    }
+}
+
+struct Connection {
+    client: DataServerClient,
+    /// The agents whose values are uncommitted, with their modules.
+    pending: Vec<(String, Vec<ModuleId>)>,
+    queued_at: Instant,
+    last_error: Option<String>,
+}
+
+impl Connection {
+    async fn wait_for_commit(&mut self) {
+        self.client.send();
+        while self.client.backlog() > 0 {
+            if let SourceEvent::Disconnected(error) = self.client.next_event().await {
+                self.last_error = Some(error.to_string());
+            }
+        }
+        self.pending.clear();
+        self.last_error = None;
+    }
+}
+
+pub(super) struct Delivery {
+    link: NodeClient,
+    connections: BTreeMap<NodeId, Connection>,
+    sent: HashMap<ModuleId, Sent>,
+}
+
+impl Delivery {
+    pub(super) fn new(link: NodeClient) -> Delivery {
+        Delivery { link, connections: BTreeMap::new(), sent: HashMap::new() }
+    }
+
+    /// Queues the results that have changed or were last sent an interval ago. Returns their number.
+    pub(super) fn queue(
+        &mut self,
+        results: &HashMap<ModuleId, Evaluation>,
+        snapshot: &Snapshot,
+        now: i64,
+    ) -> usize {
+        let map = self.link.map().borrow().clone();
+        self.connections.retain(|node, connection| {
+            let has_moved = connection.pending.iter().any(|(agent, _)| owner(&map, agent) != *node);
+            for module in connection.pending.iter().flat_map(|(_, modules)| modules).filter(|_| has_moved) {
+                self.sent.remove(module);
+            }
+            !has_moved
+        });
+        let enabled = |id: &ModuleId| snapshot.modules.get(id).filter(|module| !module.is_disabled);
+        self.sent.retain(|id, _| enabled(id).is_some());
+        let mut due: BTreeMap<(NodeId, &str), Vec<DerivedValue>> = BTreeMap::new();
+        for (id, result) in results {
+            let Some(module) = enabled(id) else { continue };
+            let value =
+                DerivedValue { module: *id, observation: result.observation(), note: result.note.clone() };
+            let (node, sent) = (owner(&map, &module.agent_name), self.sent.get(id));
+            let is_busy =
+                self.connections.get(&node).is_some_and(|connection| !connection.pending.is_empty());
+            if !is_busy
+                && sent.is_none_or(|sent| sent.is_outdated(&value, module.status, module.interval_s, now))
+            {
+                let is_first = sent.is_none();
+                self.sent.insert(*id, Sent { value: value.clone(), at: now, is_first });
+                due.entry((node, &module.agent_name)).or_default().push(value);
+            }
+        }
+        let count = due.values().map(Vec::len).sum();
+        for ((node, agent), values) in due {
+            let connection = self.connections.entry(node).or_insert_with(|| Connection {
+                client: connect(&self.link, node, "derived modules"),
+                pending: Vec::new(),
+                queued_at: Instant::now(),
+                last_error: None,
+            });
+            connection.queued_at = Instant::now();
+            connection.pending.push((agent.to_owned(), values.iter().map(|value| value.module).collect()));
+            connection.client.report_derived(agent.to_owned(), now, values);
+        }
+        count
+    }
+
+    /// Sends the queued values, and returns at `deadline`. Fails if some have been waiting for too long.
+    pub(super) async fn send_until(&mut self, deadline: Instant) -> Result<(), String> {
+        let committed = join_all(self.connections.values_mut().map(Connection::wait_for_commit));
+        if timeout_at(deadline, committed).await.is_ok() {
+            sleep_until(deadline).await;
+        }
+        let is_stuck = |one: &&Connection| !one.pending.is_empty() && one.queued_at.elapsed() > TIMEOUT;
+        let Some(stuck) = self.connections.values().find(is_stuck) else { return Ok(()) };
+        let why = match &stuck.last_error {
+            Some(error) => format!("a data server is unreachable: {error}"),
+            None => format!("a data server did not store their values within {} s", TIMEOUT.as_secs()),
+        };
+        Err(format!("derived modules are delayed, because {why}. Check `elpis cluster status`"))
+    }
+}

@@ -1,0 +1,124 @@
+//! Calculates each prediction once per interval, one at a time.
+
+use super::POLL_INTERVAL;
+use super::catalog::Catalog;
+use crate::RunContext;
+use crate::job::JobError;
+use elpis_derived::{
+    Definition, Definitions, Evaluation, Formula, Kind, Prediction, Snapshot, prediction_source,
+};
+use elpis_monitor::ModuleId;
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// A prediction without a value is tried again after this many seconds, if its interval is longer.
+const RETRY_DELAY_S: i64 = 60;
+/// A result is delivered until this many seconds after its successor was due.
+const GRACE_S: i64 = 60;
+
+struct Calculated {
+    definition: Definition,
+    /// When the next calculation is due, in Unix seconds.
+    due: i64,
+    /// `None` = the module is disabled or was deleted.
+    result: Option<Evaluation>,
+}
+
+/// The latest result of each prediction.
+#[derive(Default)]
+pub(super) struct Predictions(Mutex<HashMap<ModuleId, Calculated>>);
+
+impl Predictions {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ModuleId, Calculated>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the results that are still valid. A prediction turns unknown together with its source.
+    pub(super) fn current(
+        &self,
+        definitions: &Definitions,
+        snapshot: &Snapshot,
+        now: i64,
+    ) -> HashMap<ModuleId, Evaluation> {
+        let current = |(id, calculated): (&ModuleId, &Calculated)| {
+            let definition =
+                definitions.get(id).filter(|definition| **definition == calculated.definition)?;
+            match prediction_source(definition, snapshot.modules.get(id)?, snapshot) {
+                Ok(_) => Some((*id, calculated.result.clone().filter(|_| now <= calculated.due + GRACE_S)?)),
+                Err(why) => Some((*id, Evaluation::unknown(&why))),
+            }
+        };
+        self.lock().iter().filter_map(current).collect()
+    }
+
+    /// Returns the prediction that has been due the longest. New and changed ones come first.
+    fn next_due(&self, definitions: &Definitions, now: i64) -> Option<(ModuleId, Definition)> {
+        let mut results = self.lock();
+        results.retain(|id, calculated| definitions.get(id) == Some(&calculated.definition));
+        let predictions = definitions.iter().filter(|(_, definition)| definition.kind() == Kind::Prediction);
+        let with_due =
+            predictions.map(|(id, definition)| (results.get(id).map_or(0, |one| one.due), *id, definition));
+        let (due, id, definition) = with_due.min_by_key(|(due, ..)| *due)?;
+        (due <= now).then(|| (id, definition.clone()))
+    }
+
+    pub(super) async fn calculate_continuously(
+        &self,
+        run: &RunContext,
+        catalog: watch::Receiver<Arc<Catalog>>,
+    ) -> Result<Infallible, JobError> {
+        loop {
+            let (started, now) = (Instant::now(), run.now_ms().div_euclid(1000));
+            let next = self.next_due(&catalog.borrow().definitions, now);
+            let Some((id, definition)) = next else {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            };
+            let snapshot =
+                run.store.derived_snapshot(&[(id, definition.clone())].into(), Vec::new(), now).await?;
+            let module = snapshot.modules.get(&id).filter(|module| !module.is_disabled);
+            let result = match (&definition.formula, module) {
+                (Formula::Prediction(prediction), Some(module)) => {
+                    Some(match prediction_source(&definition, module, &snapshot) {
+                        Ok(source) => predict(run, prediction, source, now).await?,
+                        Err(why) => Evaluation::unknown(&why),
+                    })
+                }
+                _ => None,
+            };
+            let interval_s = module.map_or(RETRY_DELAY_S, |module| module.interval_s.into());
+            let has_value = result.as_ref().is_some_and(|result| result.value.is_some());
+            let due = now + if has_value { interval_s } else { interval_s.min(RETRY_DELAY_S) };
+            self.lock().insert(id, Calculated { definition, due, result });
+            // The pause limits predictions to half of one connection.
+            sleep(started.elapsed()).await;
+        }
+    }
+}
+
+async fn predict(
+    run: &RunContext,
+    prediction: &Prediction,
+    (id, source, value): (ModuleId, &elpis_derived::ModuleInfo, f64),
+    now: i64,
+) -> Result<Evaluation, JobError> {
+    let mut windows = Vec::new();
+    for range in prediction.ranges(now, &run.store.time_zone().await?) {
+        match run.store.prediction_window(id, range).await {
+            Ok(Some(window)) => windows.push(window),
+            Ok(None) => return Ok(Evaluation::unknown("the history database is unreachable")),
+            Err(error) if error.is_transient() => return Err(error.into()),
+            // A history that is too slow to read must not stop the other modules.
+            Err(error) => {
+                tracing::warn!(module = id.0, %error, "cannot read the samples for a prediction");
+                return Ok(Evaluation::unknown(
+                    "reading the source's samples failed; the worker's log has the reason",
+                ));
+            }
+        }
+    }
+    Ok(prediction.evaluate(source, value, &windows))
+}
