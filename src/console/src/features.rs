@@ -26,11 +26,14 @@ pub(crate) mod config;
 pub(crate) mod credentials;
 pub(crate) mod custom_fields;
 pub(crate) mod dashboards;
+pub(crate) mod derived;
+pub(crate) mod discovery;
 pub(crate) mod downtimes;
 pub(crate) mod drills;
 pub(crate) mod emergency;
 pub(crate) mod enrollment;
 pub(crate) mod events;
+pub(crate) mod export;
 pub(crate) mod graphs;
 pub(crate) mod groups;
 pub(crate) mod history;
@@ -51,6 +54,7 @@ pub(crate) mod openapi;
 pub(crate) mod password_policy;
 pub(crate) mod pinning;
 pub(crate) mod plugins;
+pub(crate) mod policies;
 pub(crate) mod problems;
 pub(crate) mod remote_access;
 pub(crate) mod remote_sessions;
@@ -73,6 +77,7 @@ pub(crate) mod snmp;
 pub(crate) mod storage;
 pub(crate) mod suggestions;
 pub(crate) mod sync;
+pub(crate) mod templates;
 pub(crate) mod time;
 pub(crate) mod traps;
 pub(crate) mod update;
@@ -95,16 +100,20 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &graphs::FEATURE,
     &checks::FEATURE,
     &snmp::FEATURE,
+    &templates::FEATURE,
+    &policies::FEATURE,
     &credentials::FEATURE,
     &custom_fields::FEATURE,
     &plugins::FEATURE,
     &identity_providers::FEATURE,
     &groups::FEATURE,
     &problems::FEATURE,
+    &discovery::FEATURE,
     &downtimes::FEATURE,
     &on_call::FEATURE,
     &pinning::FEATURE,
     &sync::FEATURE,
+    &export::FEATURE,
     &alerts::FEATURE,
     &notifications::FEATURE,
     &module_alerts::FEATURE,
@@ -149,6 +158,7 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &news::FEATURE,
     &saved_graphs::FEATURE,
     &dashboards::FEATURE,
+    &derived::FEATURE,
     &maps::FEATURE,
     &share_links::FEATURE,
     &search::FEATURE,

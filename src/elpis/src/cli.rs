@@ -15,8 +15,11 @@ mod credentials;
 mod custom_fields;
 mod daemons;
 mod dashboards;
+mod derived;
 mod dev;
+mod discovery;
 mod encryption;
+mod export;
 pub(crate) mod enrollment;
 mod help;
 mod history;
@@ -31,6 +34,7 @@ mod news;
 mod on_call;
 mod paging;
 mod plugins;
+mod policies;
 #[cfg(test)]
 mod reference_tests;
 mod remote;
@@ -43,6 +47,7 @@ mod share_links;
 mod sign_in;
 mod snmp;
 mod sync;
+mod templates;
 mod traps;
 mod users;
 
@@ -66,8 +71,11 @@ pub(crate) use daemons::{
     TentacleServerOptions, TrapServerOptions, WorkerOptions,
 };
 pub(crate) use dashboards::{DashboardCommand, WidgetCommand, WidgetOptions};
+pub(crate) use derived::{DerivedCommand, PredictionOptions, ServiceOptions, SyntheticOptions};
 pub(crate) use dev::{Demo, Dev, Feed, Up};
+pub(crate) use discovery::{DiscoveryCommand, HostOptions};
 pub(crate) use encryption::SecretCommand;
+pub(crate) use export::ExportCommand;
 pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
 pub(crate) use identity_providers::ProviderCommand;
@@ -82,6 +90,7 @@ pub(crate) use news::NewsCommand;
 pub(crate) use on_call::{OnCall, OnCallOverride};
 pub(crate) use paging::PageOptions;
 pub(crate) use plugins::PluginCommand;
+pub(crate) use policies::{PolicyCommand, PolicyOptions};
 pub(crate) use remote::RemoteOptions;
 pub(crate) use report_schedules::{ReportScheduleCommand, ReportScheduleOptions};
 pub(crate) use reports::{
@@ -93,6 +102,7 @@ pub(crate) use share_links::ShareCommand;
 pub(crate) use sign_in::{SessionCommand, SignInCommand, UserSignInCommand};
 pub(crate) use snmp::{SnmpBrowse, SnmpCommand};
 pub(crate) use sync::SyncCommand;
+pub(crate) use templates::TemplateCommand;
 pub(crate) use traps::{
     TrapAlertCommand, TrapCommand, TrapFilterCommand, TrapIds, TrapListOptions, TrapRuleCommand,
     TrapSettingsCommand, TrapUserCommand,
@@ -222,9 +232,18 @@ pub(crate) enum Command {
     /// Store passwords and SNMP communities that checks refer to by name
     #[command(subcommand)]
     Credential(CredentialCommand),
+    /// Scan networks for hosts, and monitor them
+    #[command(subcommand)]
+    Discovery(DiscoveryCommand),
     /// Find what can be monitored on an SNMP device
     #[command(subcommand)]
     Snmp(SnmpCommand),
+    /// Manage templates: reusable sets of checks, thresholds and alert rules
+    #[command(subcommand)]
+    Template(TemplateCommand),
+    /// Apply templates to current and future agents
+    #[command(subcommand)]
+    Policy(PolicyCommand),
     /// Upload and manage the scripts and Nagios plugins that checks run
     #[command(subcommand)]
     Plugin(PluginCommand),
@@ -234,6 +253,21 @@ pub(crate) enum Command {
     /// Define custom fields, such as links and TeamViewer IDs, and set them on agents
     #[command(subcommand)]
     CustomField(CustomFieldCommand),
+    /// Combine modules, agents and other services into one status
+    ///
+    /// Example: `elpis service add Shop --member web-1/HTTP --member web-2/HTTP --rule "at least 1"`
+    #[command(subcommand)]
+    Service(DerivedCommand<ServiceOptions>),
+    /// Calculate modules from other modules
+    ///
+    /// Example: `elpis synthetic add "All requests" --expression "sum({web-*/Requests})" --group Web`
+    #[command(subcommand)]
+    Synthetic(DerivedCommand<SyntheticOptions>),
+    /// Predict when a module reaches a limit, or detect unusual values
+    ///
+    /// Example: `elpis prediction add "Disk full" --source "db-1/Disk used" --limit 100`
+    #[command(subcommand)]
+    Prediction(DerivedCommand<PredictionOptions>),
     /// Save graphs that combine several modules
     #[command(subcommand)]
     Graph(GraphCommand),
@@ -255,6 +289,9 @@ pub(crate) enum Command {
     /// Fetch reports from collection points in isolated networks
     #[command(subcommand)]
     Sync(SyncCommand),
+    /// Send samples to Prometheus, InfluxDB, or another Elpis or Pandora FMS server
+    #[command(subcommand)]
+    Export(ExportCommand),
     /// List events, validate them and add notes
     #[command(subcommand)]
     Event(Event),

@@ -16,10 +16,13 @@ mod custom_fields;
 mod custom_reports;
 mod dashboards;
 pub(crate) mod database;
+mod derived;
+mod discovery;
 mod drill;
 mod edit;
 mod encryption;
 mod enrollment;
+mod export;
 mod history;
 mod housekeeping;
 mod identity_providers;
@@ -34,6 +37,7 @@ mod overview;
 mod paging;
 mod pins;
 mod plugins;
+mod policies;
 mod problem_table;
 pub(crate) mod recover;
 mod remote_access;
@@ -48,6 +52,7 @@ mod snmp;
 pub(crate) mod status;
 mod sync;
 mod table;
+mod templates;
 mod tentacle;
 mod text_file;
 pub(crate) mod time;
@@ -79,11 +84,17 @@ pub(crate) enum AdminCommand {
     Downtime(cli::Downtime),
     OnCall(cli::OnCall),
     Credential(cli::CredentialCommand),
+    Discovery(cli::DiscoveryCommand),
     Snmp(cli::SnmpCommand),
+    Template(cli::TemplateCommand),
+    Policy(cli::PolicyCommand),
     Plugin(cli::PluginCommand),
     Incident(cli::IncidentCommand),
     Mib(cli::MibCommand),
     CustomField(cli::CustomFieldCommand),
+    Service(cli::DerivedCommand<cli::ServiceOptions>),
+    Synthetic(cli::DerivedCommand<cli::SyntheticOptions>),
+    Prediction(cli::DerivedCommand<cli::PredictionOptions>),
     Graph(cli::GraphCommand),
     Dashboard(cli::DashboardCommand),
     Map(cli::MapCommand),
@@ -92,6 +103,7 @@ pub(crate) enum AdminCommand {
     MenuLink(cli::MenuLinkCommand),
     IdentityProvider(cli::ProviderCommand),
     Sync(cli::SyncCommand),
+    Export(cli::ExportCommand),
     History(cli::History),
     Group(cli::Group),
     Settings(Option<cli::SettingsAction>),
@@ -197,7 +209,16 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::IdentityProvider(command) => {
             identity_providers::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
+        AdminCommand::Discovery(command) => {
+            Box::pin(discovery::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        }
         AdminCommand::Snmp(command) => snmp::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Template(command) => {
+            Box::pin(templates::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        }
+        AdminCommand::Policy(command) => {
+            Box::pin(policies::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        }
         AdminCommand::Credential(command) => {
             credentials::run(&ClusterClient::locate(scope)?, scope, command).await?;
         }
@@ -206,6 +227,15 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         }
         AdminCommand::Dashboard(command) => {
             Box::pin(dashboards::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        }
+        AdminCommand::Service(command) => {
+            Box::pin(derived::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        }
+        AdminCommand::Synthetic(command) => {
+            Box::pin(derived::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        }
+        AdminCommand::Prediction(command) => {
+            Box::pin(derived::run(&ClusterClient::locate(scope)?, scope, command)).await?;
         }
         AdminCommand::Graph(command) => {
             saved_graphs::run(&ClusterClient::locate(scope)?, scope, command).await?;
@@ -225,6 +255,7 @@ async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
         }
         AdminCommand::Mib(command) => mibs::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Plugin(command) => plugins::run(&ClusterClient::locate(scope)?, scope, command).await?,
+        AdminCommand::Export(command) => export::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::Sync(command) => sync::run(&ClusterClient::locate(scope)?, scope, command).await?,
         AdminCommand::History(command) => {
             history::run(&ClusterClient::locate(scope)?, scope, command).await?;

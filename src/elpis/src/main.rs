@@ -109,6 +109,9 @@ fn main() -> ExitCode {
         Command::Remote(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::Remote(subcommand))
         }
+        Command::Discovery(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Discovery(subcommand))
+        }
         Command::Credential(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::Credential(subcommand))
         }
@@ -116,6 +119,21 @@ fn main() -> ExitCode {
             commands::main(&cli.globals, commands::AdminCommand::CustomField(subcommand))
         }
         Command::Graph(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Graph(subcommand)),
+        Command::Template(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Template(subcommand))
+        }
+        Command::Policy(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Policy(subcommand))
+        }
+        Command::Service(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Service(subcommand))
+        }
+        Command::Synthetic(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Synthetic(subcommand))
+        }
+        Command::Prediction(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Prediction(subcommand))
+        }
         Command::Dashboard(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::Dashboard(subcommand))
         }
@@ -131,6 +149,9 @@ fn main() -> ExitCode {
         Command::Mib(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Mib(subcommand)),
         Command::Plugin(subcommand) => {
             commands::main(&cli.globals, commands::AdminCommand::Plugin(subcommand))
+        }
+        Command::Export(subcommand) => {
+            commands::main(&cli.globals, commands::AdminCommand::Export(subcommand))
         }
         Command::Sync(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Sync(subcommand)),
         Command::Event(subcommand) => commands::main(&cli.globals, commands::AdminCommand::Event(subcommand)),

@@ -42,6 +42,11 @@ fn demo_has_history_live_values_problems_and_notifications() {
         traps.as_array().unwrap().len() == 6
     });
 
+    dev.wait_for_json("the shop has a root cause", TIMEOUT, &["service", "show", "online shop"], |service| {
+        service["status"] == "warning"
+            && service["status_text"].as_str().unwrap().contains("db-2 is critical")
+    });
+
     // A second start adds nothing.
     dev.run(&["dev", "up", "--detach", "--demo"]);
     assert_eq!(dev.json(&["downtime", "list"]).as_array().unwrap().len(), 1);

@@ -18,6 +18,9 @@ const PAGES: &[&str] = &[
     "/",
     "/agents",
     "/agents/1",
+    "/discovery",
+    "/discovery/new",
+    "/discovery/tasks/office",
     "/agents/1/settings",
     "/agents/change?id=1&id=2",
     "/agents/install",
@@ -52,6 +55,12 @@ const PAGES: &[&str] = &[
     "/modules/change?name=CPU*",
     "/checks/add",
     "/snmp/browse",
+    "/templates",
+    "/templates/Switch%20or%20router",
+    "/add-template",
+    "/policies",
+    "/policies/Shop",
+    "/policies/Shop/edit",
     "/?state=suppressed",
     "/availability?agent=id:1&target=99.9",
     "/reports/schedules",
@@ -89,6 +98,12 @@ const PAGES: &[&str] = &[
     "/agents/id:1/fields",
     "/graphs/1",
     "/graphs/1/edit",
+    "/services",
+    "/services/900001",
+    "/services/900002/edit",
+    "/synthetic-modules/new",
+    "/predictions/new?source=23",
+    "/modules/900003",
     "/dashboards/1",
     "/dashboards/1/edit",
     "/reports/1/edit",
@@ -105,6 +120,9 @@ const PAGES: &[&str] = &[
     "/credentials/new",
     "/credentials/lab/edit",
     "/credentials/lab/delete",
+    "/export",
+    "/export/new?type=influxdb2",
+    "/export/metrics",
     "/sync",
     "/sync/new",
     "/sync/plant/delete",
@@ -218,15 +236,19 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     fixtures::fill(&world, 60).await;
     fixtures::add_alerts(&world).await;
     crate::sync::add_remotes(&world).await;
+    crate::export::add_target(&world).await;
     crate::credentials::add_used_credential(&world).await;
+    crate::discovery::add_task(&world).await;
     crate::mibs::add_file(&world).await;
     crate::incidents::add_incident(&world).await;
     crate::custom_fields::add_fields(&world).await;
     crate::news_and_links::add_news_and_link(&world).await;
     crate::report_schedules::add_schedule(&world).await;
     crate::saved_graphs::add_graph(&world).await;
+    crate::derived::add_derived(&world).await;
     crate::dashboards::add_dashboard(&world).await;
     crate::reports::add_report(&world).await;
+    crate::policies::add_policy(&world).await;
     crate::maps::add_map(&world).await;
     crate::plugins::add_used_plugin(&world).await;
     crate::plugins::allow_uploads(&world).await;

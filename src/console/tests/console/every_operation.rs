@@ -79,6 +79,14 @@ POST /snmp/checks {"device": {"target": "$SNMPD"}, "names": ["Uptime"], "agent":
 POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
 PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
+POST /export/targets {"name": "metrics", "type": "prometheus", "address": "http://$SERVER", "timeout": 1}
+PATCH /export/targets/metrics {"modules": "CPU*"}
+POST /export/targets/metrics/test
+POST /export/targets/metrics/pause
+POST /export/targets/metrics/resume
+GET /export/targets
+GET /export/targets/metrics
+DELETE /export/targets/metrics
 POST /credentials {"name": "lab", "secret": "hush", "targets": "*"}
 POST /identity-providers {"name": "portal", "type": "proxy", "proxies": "127.0.0.1", "mappings": "noc => viewer"}
 GET /identity-providers/portal
@@ -189,6 +197,17 @@ POST /report-schedules/1/send
 GET /report-schedules
 GET /report-schedules/1
 DELETE /report-schedules/1
+POST /discovery/tasks {"name": "lab", "network": "192.0.2.0/24"}
+PATCH /discovery/tasks/lab {"ports": "22", "rename": "office"}
+POST /discovery/tasks/office/run
+POST /discovery/tasks/office/cancel
+GET /discovery/tasks
+GET /discovery/tasks/office
+GET /discovery/tasks/office/results
+POST /discovery/tasks/office/ignore {"all": true}
+POST /discovery/tasks/office/unignore {"all": true}
+POST /discovery/tasks/office/accept {"all": true}
+DELETE /discovery/tasks/office
 POST /news {"title": "Maintenance", "text": "On Saturday", "expires": "7d"}
 PATCH /news/1 {"text": "On Sunday"}
 GET /news
@@ -196,6 +215,21 @@ DELETE /news/1
 PUT /menu-links/Wiki {"url": "https://wiki.site.example/"}
 GET /menu-links
 DELETE /menu-links/Wiki
+POST /services {"name": "Shop", "members": ["db-001.site.example/CPU load"]}
+PATCH /services/$CHECK {"rule": "at least 1"}
+GET /services
+GET /services/$CHECK
+DELETE /services/$CHECK
+POST /synthetic-modules {"name": "Twice", "expression": "2 * {db-001.site.example/CPU load}"}
+PATCH /synthetic-modules/$CHECK {"unit": "%"}
+GET /synthetic-modules
+GET /synthetic-modules/$CHECK
+DELETE /synthetic-modules/$CHECK
+POST /predictions {"name": "Full", "source": "db-001.site.example/CPU load", "limit": 100}
+PATCH /predictions/$CHECK {"period": "30d"}
+GET /predictions
+GET /predictions/$CHECK
+DELETE /predictions/$CHECK
 POST /graphs {"name": "Load", "modules": [20, 21]}
 PATCH /graphs/1 {"range": "24h"}
 GET /graphs
@@ -234,6 +268,21 @@ GET /network-map
 DELETE /maps/1/background
 DELETE /maps/1/items/1
 DELETE /maps/1
+POST /templates {"source": "name: Own\nmodules: [{name: CPU load, warning: 70..}]"}
+POST /templates/Ping/copy {"name": "Spare"}
+POST /policies {"name": "All", "templates": [{"name": "Own"}], "agent_patterns": "*"}
+PATCH /templates/Own {"source": "name: Own\nmodules: [{name: CPU load, warning: 75..}]", "dry_run": true}
+PATCH /policies/All {"agents": [{"name": "new-1", "excluded": ["CPU load"]}]}
+POST /policies/All/refresh
+POST /policies/All/restore {}
+GET /templates
+GET /templates/Ping
+GET /policies
+GET /policies/Shop
+GET /modules/20
+POST /modules/20/reset-overrides {"names": ["description"]}
+DELETE /policies/All?modules=keep
+DELETE /templates/Spare
 DELETE /downtimes/1
 DELETE /on-call/overrides/1
 DELETE /alerts/compounds/Both
@@ -305,6 +354,7 @@ async fn every_operation_matches_its_schemas() {
     crate::traps::add_traps(&world).await;
     crate::traps::add_configuration(&world).await;
     crate::traps::add_alert(&world).await;
+    crate::policies::add_policy(&world).await;
     for upload in UPLOADS {
         world.db.execute(upload).await.unwrap();
     }

@@ -2,6 +2,7 @@
 //! rule. The agents' reports go through the Tentacle port, and everything else through the API.
 
 mod agents;
+mod derived;
 mod map;
 mod report;
 mod traps;
@@ -51,6 +52,8 @@ pub(super) async fn create(layout: &Layout, progress: &Progress, timeout: Durati
     set_up_alerts(&cluster, port).await?;
     add_dashboard(&cluster).await?;
     add_custom_report(&cluster).await?;
+    add_policy(&cluster).await.context("cannot add the demo policy")?;
+    derived::add(&cluster).await.context("cannot add the demo services")?;
     map::add(&cluster).await.context("cannot add the demo map")?;
     traps::send(layout, &agents).await.context("cannot send the demo traps")?;
     std::fs::write(layout.demo_ready_marker(), "").context("cannot record that the demo is complete")?;
@@ -72,6 +75,30 @@ async fn add_dashboard(cluster: &ClusterClient) -> Result<()> {
     ]);
     let dashboard = json!({ "name": "Demo operations", "group": ROOT_GROUP, "widgets": widgets });
     let config = json!({ "version": 1, "dashboards": [dashboard] });
+    cluster.call_api(Method::POST, "/api/v1/config", Some(&config)).await.map(drop)
+}
+
+async fn add_policy(cluster: &ClusterClient) -> Result<()> {
+    let source = "\
+name: Demo server
+description: Memory and disk thresholds for the simulated servers.
+variables:
+  - {name: disk_critical, type: number, default: 90, description: Percentage at which a disk is critical}
+modules:
+  - name: Memory used
+    warning: 85..
+    critical: 95..
+    reason: Above 95 %, a server starts to swap.
+  - name: Disk used /
+    warning: 80..
+    critical: '{{disk_critical}}..'
+    reason: The warning leaves time to free space before writes fail.
+";
+    let policy = json!({
+        "name": "Demo servers", "templates": ["Demo server"], "agent_groups": [ROOT_GROUP], "agent_patterns": "web-*, db-*",
+    });
+    let template = json!({ "name": "Demo server", "source": source });
+    let config = json!({ "version": 1, "templates": [template], "policies": [policy] });
     cluster.call_api(Method::POST, "/api/v1/config", Some(&config)).await.map(drop)
 }
 

@@ -13,6 +13,7 @@ use elpis_access::Permission::{
 fn required(section: &str) -> (Permission, Permission) {
     match section {
         "groups" | "agents" | "custom_fields" => (View, EditChecks),
+        "templates" | "policies" => (View, EditChecks),
         "credentials" => (View, ManageCredentials),
         // The plugins section checks its own permission for each change, so that an administrator can apply an export.
         "plugins" | "mibs" => (View, EditChecks),
@@ -20,8 +21,10 @@ fn required(section: &str) -> (Permission, Permission) {
         "remote_targets" | "remote_recording" => {
             (Permission::ManageRemoteAccess, Permission::ManageRemoteAccess)
         }
+        "discovery" => (View, EditChecks),
         "downtimes" => (View, ScheduleDowntimes),
         "maps" | "saved_graphs" => (View, EditChecks),
+        "services" | "synthetic_modules" | "predictions" => (View, EditChecks),
         "dashboards" | "reports" => (View, EditChecks),
         "report_schedules" => (EditAlerts, EditAlerts),
         "news" | "menu_links" => (View, ManageCluster),
@@ -29,6 +32,7 @@ fn required(section: &str) -> (Permission, Permission) {
         "trap_settings" | "trap_users" => (ViewSystem, ManageCluster),
         "delivery" => (View, ManageCluster),
         "settings" | "retention" | "history" | "backups" | "sync_remotes" => (ViewSystem, ManageCluster),
+        "export_targets" => (ViewSystem, ManageCluster),
         "users" => (ViewSystem, ManageUsers),
         "audit_stream" | "roles" | "password_policy" | "sign_in" => (ViewSystem, ManageSecurity),
         _ => (ManageSecurity, ManageSecurity),

@@ -62,6 +62,9 @@ async fn render_page(
     view.require_in(&SET, row.group)?;
     let consequences = match row.module.is_check() {
         true => "The check will stop, and its samples will be deleted when their retention period ends.",
+        false if row.module.is_derived => {
+            "Its definition will be deleted, and its samples when their retention period ends."
+        }
         false => {
             "The module's samples will be deleted when their retention period ends. If its agent still \
              reports the module, the next report will create it again."

@@ -8,7 +8,7 @@ use crate::auth::sign_in::EmptyForm;
 use crate::features::graphs::page::ModuleGraph;
 use crate::features::graphs::query::GraphQuery;
 use crate::features::{
-    alerts, availability, checks, events, mibs, module_alerts, notifications, pinning, problems,
+    alerts, availability, checks, derived, events, mibs, module_alerts, notifications, pinning, problems,
 };
 use crate::http::error::ApiError;
 use crate::http::query::Query;
@@ -80,6 +80,10 @@ struct PageData<'a> {
     pin: Option<Pin>,
     /// The panel with the recent availability.
     availability: Markup,
+    /// The panel with the policy that manages the module, if any.
+    policy: Markup,
+    /// The panel with the definition of a derived module.
+    definition: Markup,
 }
 
 pub(crate) async fn show(
@@ -141,7 +145,10 @@ pub(super) async fn render(
         None => None,
     };
     let availability = Box::pin(availability::panel::for_module(app, &store, id, view.now)).await;
+    let definition = Box::pin(derived::module_panel(view, &store, row)).await?;
+    let policy = Box::pin(crate::features::policies::origin::module_panel(view, &store, row)).await?;
     let data = PageData {
+        policy,
         row,
         plot,
         events: &events,
@@ -154,6 +161,7 @@ pub(super) async fn render(
         pin,
         oid_name,
         availability,
+        definition,
     };
     let downtime = Box::pin(crate::features::downtimes::notice::for_module(view, app, &row.module)).await?;
     // A refresh would discard the entered thresholds.
@@ -167,7 +175,10 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
     html! {
         (page_header(view, row, "module"))
         (downtime)
-        @if !row.state.last_error.is_empty() { p.note { strong { "Last error: " } (row.state.last_error) } }
+        @if !row.state.last_error.is_empty() {
+            @if module.is_derived { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
+            @else { p.note { strong { "Last error: " } (row.state.last_error) } }
+        }
         @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }
         p.lead { (format::describe_value(module, &row.state)) }
         @if let Some(CompoundAlert { name, when: condition, .. }) = &data.compound {
@@ -193,6 +204,8 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
             }
             div.stack {
                 section.panel { header { h2 { "Why " (format::state_label(row.state.status.as_str())) "?" } } (state_explanation(view, row)) }
+                (data.definition)
+                (data.policy)
                 (data.availability)
                 (module_alerts::page::panel(view, module.id, row.group, &data.alerts))
                 section.panel { header { h2 { "Notifications" } a.end href="/notifications" { "View all" } } (notifications::page::compact_list(view, &data.notifications)) }

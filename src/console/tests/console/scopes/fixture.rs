@@ -52,6 +52,14 @@ const ROWS: &str = "SET @now=UNIX_TIMESTAMP();
     VALUES (1, 'a', 'own-user', '', '', 1, 'db-001', 8, 0, 0, 'ssh', 'own:22', 'n1', @now, @now, @now, @now, 1, 3),
     (700001, 'b', 'zqx-user', '', '', 700001, 'zqx-agent', 700001, 0, 0, 'ssh', 'zqx-session:22', 'n1', @now, @now, @now, @now, 1, 12);
     INSERT INTO tremote_recording (id_session, position, data) VALUES (1, 0, 'own'), (700001, 0, 'zqx terminal');
+    INSERT INTO tagent_module (id_agent_module, id_agent, position, name)
+    VALUES (700011, 700001, 11, 'zqx-service'), (700012, 700001, 12, 'zqx-synthetic'), (700013, 700001, 13, 'zqx-prediction');
+    SET @service='{\"formula\":{\"service\":{\"rule\":\"all\",\"names_all_members\":false}},\"inputs\":[{\"module\":{\"id\":700001,\"name\":\"zqx\",\"group\":700001}},{\"agent\":{\"id\":700001,\"name\":\"zqx\",\"group\":700001}},{\"module\":{\"id\":700099,\"name\":\"zqx\",\"group\":700001}}]}',
+    @synthetic='{\"formula\":{\"synthetic\":{\"fragments\":[\"sum(\",\")\"],\"steps\":[{\"input\":0},{\"call\":[\"sum\",1]}]}},\"inputs\":[{\"pattern\":{\"agent\":\"zqx*\",\"module\":\"*\"}}]}',
+    @prediction='{\"formula\":{\"prediction\":\"weekly\"},\"inputs\":[{\"module\":{\"id\":700001,\"name\":\"zqx\",\"group\":700001}}]}';
+    INSERT INTO tderived_module VALUES (37, @service), (38, @synthetic), (39, @prediction), (700011, @service), (700012, @synthetic),
+    (700013, @prediction);
+    UPDATE tagent_module SET prediction_module=1 WHERE id_agent_module IN (SELECT id_agent_module FROM tderived_module);
     INSERT INTO tgraph VALUES (1, 'own-graph', 8, 3600), (700001, 'zqx-graph', 700001, 3600);
     INSERT INTO tgraph_source VALUES (1, 1, 700001), (1, 2, 20), (700001, 1, 700001);
     INSERT INTO tdashboard VALUES (700001, 'zqx-dashboard', 700001, 3600, 0, '[]'), (1, 'own-dashboard', 8, 3600, 4, '[
@@ -85,6 +93,9 @@ PUT /alerts/rules/$OWNER-rule {"group": "$GROUP", "when": "above 90", "notify": 
 PUT /alerts/compounds/$OWNER-compound {"agent": "$AGENT", "when": "$MODULES"}
 POST /downtimes {"group": "$GROUP", "module": "$OWNER*", "for": "2h", "reason": "$OWNER downtime"}
 POST /credentials {"name": "$OWNER-credential", "secret": "hush", "targets": "*", "group": "$GROUP"}
+POST /discovery/tasks {"name": "$OWNER-task", "network": "192.0.2.0/24", "group": "$GROUP"}
+POST /templates {"source": "name: $OWNER-template", "group": "$GROUP"}
+POST /policies {"name": "$OWNER-policy", "group": "$GROUP", "templates": [{"name": "Ping"}], "agents": [{"name": "$AGENT"}]}
 POST /enrollment/tokens {"server": "$SERVER", "group": "$GROUP", "description": "$OWNER token"}
 PUT /agents/$AGENT/remote-targets/ssh {"host": "$OWNER-remote.invalid"}
 POST /checks {"check": "tcp $OWNER-target.invalid:1", "agent": "$AGENT"}
@@ -122,6 +133,7 @@ pub(super) async fn start() -> World {
             let [method, path, body] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
             admin_api(&world, method, path, body).await;
         }
+        crate::discovery::add_hosts(&world, &format!("{owner}-task")).await;
         add_user(&world, &format!("{owner}-user"), &[("viewer", Some(group))]).await;
         for table in ["tplanned_downtime", "tenrollment_token"] {
             world.db.execute(&format!("ALTER TABLE {table} AUTO_INCREMENT={OUTSIDE_ID}")).await.unwrap();

@@ -26,6 +26,9 @@ const GROUPED_OBJECTS: &[(&str, [&str; 3])] = &[
     ("/notifications", ["3", OUTSIDE_ID, MISSING_ID]),
     ("/downtimes", ["2", OUTSIDE_ID, MISSING_ID]),
     ("/graphs", ["1", OUTSIDE_ID, MISSING_ID]),
+    ("/services", ["37", "700011", MISSING_ID]),
+    ("/synthetic-modules", ["38", "700012", MISSING_ID]),
+    ("/predictions", ["39", "700013", MISSING_ID]),
     ("/reports", ["1", OUTSIDE_ID, MISSING_ID]),
     ("/dashboards", ["1", OUTSIDE_ID, MISSING_ID]),
     ("/share-links", ["1", OUTSIDE_ID, MISSING_ID]),
@@ -37,7 +40,10 @@ const GROUPED_OBJECTS: &[(&str, [&str; 3])] = &[
     ("/channels", ["own-channel", "zqx-channel", "nil-channel"]),
     ("/rules", ["own-rule", "zqx-rule", "nil-rule"]),
     ("/compounds", ["own-compound", "zqx-compound", "nil-compound"]),
+    ("/discovery/tasks", ["own-task", "zqx-task", "nil-task"]),
     ("/credentials", ["own-credential", "zqx-credential", "nil-credential"]),
+    ("/templates", ["own-template", "zqx-template", "nil-template"]),
+    ("/policies", ["own-policy", "zqx-policy", "nil-policy"]),
     ("/users", ["own-user", "zqx-user", "nil-user"]),
 ];
 
@@ -76,6 +82,8 @@ const OTHER_PARAMETERS: &[(&str, &str)] = &[
     ("/jobs", "purge"),
     ("/remotes", "plant"),
     ("/sync", "plant"),
+    ("/export", "metrics"),
+    ("/export/targets", "metrics"),
     ("/cluster", "drain"),
     ("/update", "start"),
 ];
