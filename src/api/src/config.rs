@@ -8,6 +8,9 @@ use serde_json::{Map, Value};
 /// Version of the document format.
 pub const DOCUMENT_VERSION: u64 = 1;
 
+/// The key of a policy's variables. Users choose their names, so `env` or `file` below it is not a [`SecretReference`].
+pub const VARIABLES_KEY: &str = "variables";
+
 /// The part of the configuration to export.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ExportQuery {

@@ -53,6 +53,9 @@ pub struct ModuleDetail {
     pub module: Module,
     /// The settings that apply to the module, except secrets.
     pub settings: SettingValues,
+    /// The policy that manages the module, with the overridden settings; absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<crate::policies::ModuleOrigin>,
 }
 
 /// The selection of stored samples.

@@ -59,6 +59,9 @@ fn collect_names<'a>(value: &'a mut Value, names: &mut Vec<&'a mut String>) {
         Value::Array(list) => list.iter_mut().for_each(|item| collect_names(item, names)),
         Value::Object(object) => {
             for (key, value) in object {
+                if key == elpis_api::config::VARIABLES_KEY {
+                    continue;
+                }
                 if key != "env" {
                     collect_names(value, names);
                 } else if let Value::String(name) = value {

@@ -17,8 +17,8 @@ mod query;
 pub(crate) use column::Column;
 pub(crate) use query::ListQuery;
 
+use super::ellipsize;
 use super::layout::View;
-use super::{count_of, ellipsize};
 use crate::http::csv;
 use crate::http::error::ApiError;
 use axum::response::Response;
@@ -144,7 +144,7 @@ impl<'a, T> List<'a, T> {
         if page.total > page.rows.len() as u64 {
             return Err(ApiError::bad_request(format!(
                 "{} match, but a CSV export is limited to {} rows. Add a filter, or use the API.",
-                count_of(page.total, self.noun),
+                format_count(page.total, self.noun),
                 page.rows.len()
             )));
         }
@@ -154,7 +154,7 @@ impl<'a, T> List<'a, T> {
         };
         let mut content = line(&|column| csv::cell(column.label));
         content.extend(page.rows.iter().map(|row| line(&|column| column.csv_cell(row))));
-        Ok(csv::response(&format!("{}s.csv", self.noun.replace(' ', "-")), &content))
+        Ok(csv::response(&format!("{}.csv", plural(self.noun).replace(' ', "-")), &content))
     }
 
     /// Renders the filter form, the table, the bulk actions and the pager, as the content of a `.panel`.
@@ -166,9 +166,9 @@ impl<'a, T> List<'a, T> {
         html! {
             (self.filter_form(query))
             @if page.rows.is_empty() {
-                div.empty { strong { "No matching " (self.noun) "s" } a href=(query.path()) { "Show all" } }
+                div.empty { strong { "No matching " (plural(self.noun)) } a href=(query.path()) { "Show all" } }
             } @else {
-                div.scroll tabindex="0" role="region" aria-label={"List of " (self.noun) "s"} { table {
+                div.scroll tabindex="0" role="region" aria-label={"List of " (plural(self.noun))} { table {
                     thead { tr {
                         @if row_id.is_some() { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
                         @for column in &self.columns { (column.header(query)) }
@@ -186,8 +186,8 @@ impl<'a, T> List<'a, T> {
 
     pub(crate) fn filter_form(&self, query: &ListQuery) -> Markup {
         html! {
-            form.pad.tools.filters method="get" action=(query.path()) role="search" aria-label={"Filter " (self.noun) "s"} {
-                input type="search" name="q" value=(query.search()) placeholder={"Filter " (self.noun) "s"} aria-label={"Filter " (self.noun) "s"} maxlength="200";
+            form.pad.tools.filters method="get" action=(query.path()) role="search" aria-label={"Filter " (plural(self.noun))} {
+                input type="search" name="q" value=(query.search()) placeholder={"Filter " (plural(self.noun))} aria-label={"Filter " (plural(self.noun))} maxlength="200";
                 (self.filters)
                 @if !query.get("sort").is_empty() { input type="hidden" name="sort" value=(query.get("sort")); }
                 button.button { "Filter" }
@@ -207,7 +207,7 @@ impl<'a, T> List<'a, T> {
     /// Renders the form to which the checkboxes belong. It is outside the table, so rows can have their own forms.
     pub(crate) fn bulk_form(&self, view: &View, query: &ListQuery, page: &ListPage<T>) -> Markup {
         html! {
-            form #selection.several method="get" aria-label={"Actions for the selected " (self.noun) "s"} {
+            form #selection.several method="get" aria-label={"Actions for the selected " (plural(self.noun))} {
                 strong { span data-selected-count {} "Selected:" }
                 // A link must not be able to add to the selection.
                 @for (name, value) in query.filters().filter(|(name, _)| !matches!(name.as_str(), "id" | "all")) { input type="hidden" name=(name) value=(value); }
@@ -221,11 +221,23 @@ impl<'a, T> List<'a, T> {
                     }
                 }
                 @if page.total > page.rows.len() as u64 {
-                    label.choice { input type="checkbox" name="all" value="yes"; span { "Apply to all " (page.total) " matching " (self.noun) "s" } }
+                    label.choice { input type="checkbox" name="all" value="yes"; span { "Apply to all " (page.total) " matching " (plural(self.noun)) } }
                 }
             }
         }
     }
+}
+
+/// Returns the plural of a regular noun, such as `agents` or `policies`.
+fn plural(noun: &str) -> String {
+    match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {
+        Some(stem) => format!("{stem}ies"),
+        None => format!("{noun}s"),
+    }
+}
+
+fn format_count(count: u64, noun: &str) -> String {
+    if count == 1 { format!("1 {noun}") } else { format!("{count} {}", plural(noun)) }
 }
 
 /// Renders the position within the list, the CSV link, and links to the previous and the next page.
@@ -234,7 +246,7 @@ pub(crate) fn pager(query: &ListQuery, shown: usize, total: u64, noun: &str) -> 
     html! {
         @if total > 0 {
             nav.pager aria-label="Pagination" {
-                span { @if shown > 0 && total > shown as u64 { (first) "–" (last) " of " } (count_of(total, noun)) }
+                span { @if shown > 0 && total > shown as u64 { (first) "–" (last) " of " } (format_count(total, noun)) }
                 a.end href=(query.url_with("format", "csv")) { "Export CSV" }
                 @if query.page() > 0 { a.button href=(query.page_url((query.page() - 1).min(ListQuery::last_page(total)))) rel="prev" { "Previous" } }
                 @if last < total { a.button href=(query.page_url(query.page() + 1)) rel="next" { "Next" } }

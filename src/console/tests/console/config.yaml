@@ -61,6 +61,14 @@ dashboards:
     group: Shop
     range: 6h
     widgets: [{type: graph, graph: Load, width: 9}, {type: sla, group: Shop, target: 99.9}, {type: text, text: "Two\nlines"}]
+policies:
+  - {name: Web, group: Shop, templates: [Ping, {name: Port, variables: {file: "443"}}], agent_groups: Shop, agents: [switch], priority: -1}
+templates:
+  - name: Port
+    source: |
+      # A comment
+      name: Port
+      variables: [{name: file}]
 incident_sources:
   - {name: Service desk}
 news:

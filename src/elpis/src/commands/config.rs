@@ -7,7 +7,7 @@ use crate::cli::{Config, GlobalOptions};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Error, Result, bail};
-use elpis_api::config::{ConfigExport, ExportQuery, SecretReference};
+use elpis_api::config::{ConfigExport, ExportQuery, SecretReference, VARIABLES_KEY};
 use elpis_console::config_file;
 use elpis_monitor::format::ellipsize;
 use elpis_node_api::Method;
@@ -79,9 +79,10 @@ fn resolve_references(value: &mut Value, dir: &Path, environment: Environment<'_
     }
     match value {
         Value::Array(list) => list.iter_mut().try_for_each(|item| resolve_references(item, dir, environment)),
-        Value::Object(object) => {
-            object.values_mut().try_for_each(|item| resolve_references(item, dir, environment))
-        }
+        Value::Object(object) => object
+            .iter_mut()
+            .filter(|(key, _)| *key != VARIABLES_KEY)
+            .try_for_each(|(_, item)| resolve_references(item, dir, environment)),
         _ => Ok(()),
     }
 }
@@ -92,7 +93,11 @@ fn unset_variables(value: &Value) -> Vec<&str> {
         Value::Object(reference) if reference.contains_key("env") => {
             reference["env"].as_str().filter(|_| !reference.contains_key("value")).into_iter().collect()
         }
-        Value::Object(object) => object.values().flat_map(unset_variables).collect(),
+        Value::Object(object) => object
+            .iter()
+            .filter(|(key, _)| *key != VARIABLES_KEY)
+            .flat_map(|(_, item)| unset_variables(item))
+            .collect(),
         Value::Array(list) => list.iter().flat_map(unset_variables).collect(),
         _ => Vec::new(),
     }
@@ -145,5 +150,10 @@ mod tests {
         let values = [0, 1, 2, 3, 4].map(|index| document["channels"][index]["to"]["value"].as_str());
         assert_eq!(values, [Some("secret"), Some("line 1\nline 2"), None, None, None]);
         assert_eq!(unset_variables(&document), ["EMPTY", "UNSET"]);
+
+        let policy = json!([{ "variables": { "file": "key" } }, { "variables": { "env": "UNSET" } }]);
+        let mut resolved = policy.clone();
+        resolve_references(&mut resolved, dir.path(), &environment).unwrap();
+        assert_eq!((unset_variables(&policy).len(), &resolved), (0, &policy));
     }
 }

@@ -186,7 +186,7 @@ fn show_module(scope: &GlobalOptions, response: &Value) -> Result<()> {
         output::print_json(response);
         return Ok(());
     }
-    let ModuleDetail { module, .. } = parse(response)?;
+    let ModuleDetail { module, origin, .. } = parse(response)?;
     let [name, agent, status, value] = [
         module.name.as_str(),
         &module.agent,
@@ -196,6 +196,9 @@ fn show_module(scope: &GlobalOptions, response: &Value) -> Result<()> {
     .map(output::sanitize);
     output::print_line(&format!("{name} of {agent}: {status} {}\n", truncate_cell(value)));
     edit::print_settings(scope, &response["settings"]);
+    if let Some(origin) = &origin {
+        super::policies::print_origin(origin);
+    }
     Ok(())
 }
 

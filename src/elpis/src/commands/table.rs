@@ -38,6 +38,7 @@ fn column_heading(field: &str) -> String {
         "refused" => "rejected",
         "running_by" => "node",
         "shown" => "value",
+        "template_names" => "templates",
         "told" => "notified",
         "took_ms" => "duration_ms",
         "way" => "channel",
@@ -70,6 +71,9 @@ fn format_field(row: &Value, field: &str) -> String {
         (Value::String(status), "status") if status == "alert_fired" => {
             display_status(status, row["severity"].as_str().unwrap_or_default())
         }
+        (Value::Array(names), "policies" | "template_names") => truncate_cell(output::sanitize(
+            &names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", "),
+        )),
         _ => truncate_cell(cell(row, field)),
     }
 }

@@ -63,6 +63,7 @@ pub(crate) async fn show(
         Box::pin(crate::features::downtimes::notice::render(&view, &app, &row.agent, None)).await?;
     let identity = Box::pin(enrollment::identity_line(&view, &app, &row.agent.name)).await?;
     let pin = pinning::summary::fact(&view, Box::pin(store.effective_pin(row.agent.id)).await?.as_ref());
+    let policies = Box::pin(crate::features::policies::origin::agent_fact(&store, row.agent.id)).await?;
     let fields =
         display_all(&Box::pin(store.custom_field_definitions()).await?, &overrides.fields, &info.fields);
     let body = html! {
@@ -83,7 +84,7 @@ pub(crate) async fn show(
             section.panel.module-list { (list.render(&view, &query, &page)) }
             div.stack {
                 @if !info.remarks.is_empty() { section.panel { header { h2 { "Report errors" } span.muted { "data that could not be processed" } } (report_errors(&info.remarks)) } }
-                section.panel { header { h2 { "Details" } (custom_fields::agent_page::edit_link(&view, &row)) } div.pad { (details(&view, &row, &system, (&info, &overrides, &fields), (&identity, &pin))) } }
+                section.panel { header { h2 { "Details" } (custom_fields::agent_page::edit_link(&view, &row)) } div.pad { (details(&view, &row, &system, (&info, &overrides, &fields), (&identity, &pin, &policies))) } }
                 (availability)
                 (contacts)
                 (family.panel())
@@ -135,7 +136,7 @@ fn details(
     row: &AgentRow,
     system: &str,
     (info, overrides, fields): (&AgentInfo, &AgentOverrides, &[DisplayedField]),
-    (identity, pin): (&Markup, &Markup),
+    (identity, pin, policies): (&Markup, &Markup, &Markup),
 ) -> Markup {
     let agent = &row.agent;
     let other_addresses: Vec<&str> =
@@ -148,6 +149,7 @@ fn details(
             @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (ellipsize(&other_addresses.join(", "), 500)) } }
             dt { "Group" } dd { (group_label(&row.group)) }
             (pin)
+            (policies)
             dt { "Operating system" } dd { (system) " " (agent.os_version) }
             dt { "Interval" } dd { (format_duration(agent.interval_s)) }
             dt { "Last contact" } dd { (view.relative_time(agent.last_contact)) @if agent.last_contact > 0 { " ago" } }

@@ -27,6 +27,7 @@ const SELECTORS: &[(&str, &str, &str)] = &[
     ("add", OUTSIDE_ID, MISSING_ID),
     ("add", "zqx-module", "nil-module"),
     ("channel", "zqx-channel", "nil-channel"),
+    ("copy", "zqx-template", "nil-template"),
     ("name", "zqx*", "nix*"),
     ("name", "zqx-rule", "nil-rule"),
     ("name", "zqx-channel", "nil-channel"),

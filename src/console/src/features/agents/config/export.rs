@@ -7,6 +7,7 @@ use elpis_monitor::self_monitoring::{AGENT_ALIAS, is_built_in};
 use elpis_monitor::setting::compat::released_key;
 use elpis_monitor::setting::{AGENT_SETTINGS, module_settings};
 use elpis_monitor::{Agent, AgentId, AgentSettings, ModuleId, normalize_name};
+use elpis_store::policies::PolicyManaged;
 use elpis_store::{AgentFilter, ModuleFilter, ModuleRow};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
@@ -38,6 +39,8 @@ pub(super) async fn agents(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let is_selected = |agent: &AgentId| selected.as_ref().is_none_or(|selected| selected.contains(agent));
     // A compound alert creates its own module.
     let compound_modules: HashSet<ModuleId> = compounds.iter().map(|compound| compound.module).collect();
+    // A policy creates its own checks.
+    let managed = Box::pin(store.policy_managed()).await?;
     let mut modules_by_agent: HashMap<AgentId, Vec<&ModuleRow>> = HashMap::new();
     for row in modules.iter().filter(|row| !compound_modules.contains(&row.module.id)) {
         modules_by_agent.entry(row.module.agent).or_default().push(row);
@@ -54,8 +57,9 @@ pub(super) async fn agents(exporter: &mut Exporter) -> Result<Value, ApiError> {
         };
         // Every cluster creates the built-in agent, so a full export includes only what an operator changed.
         let only_changes = selected.is_none() && is_built_in(&agent.name);
-        let rows = modules_by_agent.remove(&agent.id).unwrap_or_default();
-        let modules = export_modules(exporter, &settings, &rows, only_changes);
+        let mut rows = modules_by_agent.remove(&agent.id).unwrap_or_default();
+        rows.retain(|row| !managed.checks.contains(&row.module.id));
+        let modules = export_modules(exporter, &settings, &rows, &managed, only_changes);
         if only_changes && modules.is_empty() && !agent.disabled && !agent.quiet && agent.alias == AGENT_ALIAS
         {
             continue;
@@ -95,6 +99,7 @@ fn export_modules(
     exporter: &mut Exporter,
     agent: &AgentSettings,
     rows: &[&ModuleRow],
+    managed: &PolicyManaged,
     only_changes: bool,
 ) -> Vec<Object> {
     let agent_name = agent.agent.name.as_str();
@@ -112,6 +117,9 @@ fn export_modules(
         }
         let mut item =
             with_released_keys(exporter.settings(&path, module_settings(), module, &default_module(module)));
+        if let Some(inherited) = managed.settings.get(&module.id) {
+            item.retain(|name, _| !inherited.contains(name));
+        }
         let is_overridden = || agent.overrides.pinned.iter().any(|(id, _)| *id == module.id);
         if only_changes && !module.is_check() && has_only_reported_settings(&item) && !is_overridden() {
             continue;
