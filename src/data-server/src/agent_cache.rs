@@ -1,6 +1,7 @@
 //! In-memory cache of the agents and modules of the active shards, with the state needed to evaluate their
 //! next sample. No I/O.
 
+use crate::data::export::SelectingTargets;
 use crate::interner::Interner;
 use elpis_monitor::alert::AgentAlerts;
 use elpis_monitor::{
@@ -28,6 +29,7 @@ pub(crate) struct CachedModule {
     /// State that only report-fed modules need.
     pub(crate) report_state: ReportState,
     pub(crate) applicable_rules: ApplicableRules,
+    pub(crate) export_targets: SelectingTargets,
 }
 
 impl CachedModule {
@@ -45,6 +47,7 @@ impl CachedModule {
             state,
             report_state: ReportState::default(),
             applicable_rules: ApplicableRules::default(),
+            export_targets: SelectingTargets::default(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Builds a batch of database writes from evaluation outcomes. No I/O.
 
+use elpis_monitor::export::Sample;
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, Event, Module, ModuleId, ModuleState, Outcome, SampleKey, StatusCounts, Value,
 };
@@ -47,6 +48,8 @@ pub struct BatchBuilder {
     pub alerts: elpis_store::AlertChanges,
     /// The held reports, address changes, logs and inventory to write.
     pub admission: AdmissionChanges,
+    /// Every accepted sample, for the export targets; `None` = there are no targets.
+    pub samples: Option<Vec<Sample>>,
 }
 
 impl BatchBuilder {
@@ -72,11 +75,12 @@ impl BatchBuilder {
 
     /// Adds the outcome of a sample or a timer check, and returns the module's new state.
     pub fn add_outcome(&mut self, agent: &Agent, module: &Module, outcome: Outcome) -> ModuleState {
-        let Outcome { state, row, increment_changed, events, status_change: changed, .. } = outcome;
+        let Outcome { state, sample, row, increment_changed, events, status_change: changed, .. } = outcome;
         if outcome.duplicate {
             return state;
         }
         self.value_count += 1;
+        self.add_sample(module.id, sample);
         if let Some((utimestamp, value)) = row {
             let next = self.ordinals.entry((module.id, utimestamp)).or_insert(0);
             self.rows.push(Row { module: module.id, utimestamp, n: *next, value });
@@ -98,6 +102,13 @@ impl BatchBuilder {
         }
         self.events.extend(events);
         state
+    }
+
+    /// Adds an accepted sample's time and value for the export targets, if there are any.
+    pub fn add_sample(&mut self, module: ModuleId, sample: Option<(i64, Value)>) {
+        if let (Some(samples), Some((time, value))) = (&mut self.samples, sample) {
+            samples.push(Sample { module, time, value });
+        }
     }
 
     /// Records that earlier batches may have stored samples of the module in this second.

@@ -1,6 +1,7 @@
 //! State shared by all tasks of the data server: the link to the node daemon, the database connection and
 //! session setup.
 
+use crate::data::export::Targets;
 use crate::fence::{RaisedFences, writer_name};
 use crate::health::DatabaseHealth;
 use crate::{ExitReason, ServerError};
@@ -195,7 +196,7 @@ impl ServerContext {
     }
 
     /// Reads the state that is needed before any shard is loaded: the last change sequence number, the
-    /// settings and the alert configuration. Retries until it succeeds.
+    /// settings, the alert configuration and the export targets. Retries until it succeeds.
     ///
     /// # Errors
     /// If the session ends or the process has to exit first.
@@ -203,7 +204,7 @@ impl ServerContext {
         &self,
         writer: &Writer,
         stop: &CancellationToken,
-    ) -> Result<(u64, elpis_monitor::GlobalSettings, InitialAlerting), SessionEnd> {
+    ) -> Result<(u64, elpis_monitor::GlobalSettings, InitialAlerting, Targets), SessionEnd> {
         let reads = async {
             while !self.is_session_over(writer) {
                 self.link.progress().bump();
@@ -211,7 +212,8 @@ impl ServerContext {
                 let read = async {
                     let (seq, settings) = (self.store.last_change().await?, self.store.settings().await?);
                     let alerting = self.store.alerting(None).await?.unwrap_or_default();
-                    Ok((seq, settings, (alerting, self.store.cascade().await?)))
+                    let export_targets = self.store.export_selection().await?.targets;
+                    Ok((seq, settings, (alerting, self.store.cascade().await?), export_targets))
                 };
                 match read.await {
                     Ok(read) => {

@@ -63,6 +63,8 @@ pub struct RecentSeries {
 pub struct LateSampleChanges {
     /// Rows to write (`Some`) or delete (`None`).
     pub rows: Vec<(SampleKey, Option<Value>)>,
+    /// The late sample's value, unless it has none or was already known.
+    pub value: Option<Value>,
     /// The new value of the newest sample, if it has changed.
     pub newest: Option<f64>,
     /// Time of the last stored sample, in Unix seconds.
@@ -164,9 +166,10 @@ impl RecentSeries {
             }
             self.insert_point(time, Point { value: Some(value), ..Point::default() })
         };
+        let value = self.points.get(&at).and_then(|point| point.value.clone());
         let rows = self.reconcile_rows(at, module.module_type.is_async());
         let last_stored = self.points.iter().rev().find(|(_, point)| point.stored).map(|(at, _)| at.0);
-        Ok(LateSampleChanges { rows, newest, last_stored })
+        Ok(LateSampleChanges { rows, value, newest, last_stored })
     }
 
     /// Recomputes a counter's values at a new reading and at the following one. Returns the latter if it is

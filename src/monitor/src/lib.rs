@@ -17,6 +17,7 @@ pub mod cron;
 pub mod custom_field;
 pub mod downsample;
 mod event;
+pub mod export;
 mod flip_flop;
 pub mod format;
 mod global_settings;

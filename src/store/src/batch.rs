@@ -61,6 +61,8 @@ pub struct Batch {
     pub alerts: crate::AlertChanges,
     /// The held reports, address changes, logs and inventory.
     pub admission: crate::admission::AdmissionChanges,
+    /// The samples to queue for export targets.
+    pub exports: crate::export::ExportRows,
 }
 
 impl Batch {
@@ -86,6 +88,7 @@ impl Batch {
             schedules: Vec::new(),
             alerts: crate::AlertChanges::default(),
             admission: crate::admission::AdmissionChanges::default(),
+            exports: crate::export::ExportRows::default(),
         }
     }
 
@@ -106,6 +109,7 @@ impl Batch {
             && self.clear_forced.is_empty()
             && self.alerts.is_empty()
             && self.admission.is_empty()
+            && self.exports.is_empty()
     }
 
     /// Returns the latest server time that occurs in the batch.
@@ -256,7 +260,7 @@ impl Store {
         let keyed = !b.reports.is_empty() || b.flush.is_some();
         let is_idempotent =
             b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty() && b.admission.is_empty();
-        if !keyed && !is_idempotent {
+        if !(keyed || is_idempotent && b.exports.is_empty()) {
             return Err(CommitError::NotCommitted(StoreError::Invalid(
                 "a batch with counts or events needs report keys or a flush, so that it is applied \
                  only once"

@@ -1,4 +1,4 @@
-//! Real SSH, Telnet and VNC servers for tests, and an SNMP agent that serves recordings of real devices.
+//! Real SSH, Telnet, VNC and time series servers for tests, and an SNMP agent that serves recordings of real devices.
 //!
 //! Each server listens on a free port of 127.0.0.1, is ready when its constructor returns, and stops when it is
 //! dropped. All functions block, and panic on failure. `scripts/setup` installs the programs.
@@ -12,6 +12,7 @@ mod repeater;
 mod snmp_agent;
 mod sshd;
 mod telnetd;
+mod time_series;
 mod vnc;
 
 pub use desktop::Desktop;
@@ -20,4 +21,5 @@ pub use repeater::Repeater;
 pub use snmp_agent::{Recording, SnmpAgent};
 pub use sshd::Sshd;
 pub use telnetd::Telnetd;
+pub use time_series::TimeSeriesServer;
 pub use vnc::{TigerVnc, VNC_PASSWORD, X11vnc};

@@ -121,7 +121,7 @@ const PAGES: &[&str] = &[
     "/credentials/lab/edit",
     "/credentials/lab/delete",
     "/export",
-    "/export/new?type=influxdb2",
+    "/export/new?protocol=influxdb2",
     "/export/metrics",
     "/sync",
     "/sync/new",

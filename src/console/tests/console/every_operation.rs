@@ -79,7 +79,7 @@ POST /snmp/checks {"device": {"target": "$SNMPD"}, "names": ["Uptime"], "agent":
 POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
 PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
-POST /export/targets {"name": "metrics", "type": "prometheus", "address": "http://$SERVER", "timeout": 1}
+POST /export/targets {"name": "metrics", "protocol": "prometheus", "address": "http://$SERVER", "timeout": 1}
 PATCH /export/targets/metrics {"modules": "CPU*"}
 POST /export/targets/metrics/test
 POST /export/targets/metrics/pause

@@ -31,7 +31,7 @@ pub(crate) struct Bench<'a> {
     program: &'a Path,
     /// The database in which rows are counted.
     pub(crate) db: TestDb,
-    node: std::sync::Arc<FakeNodeDaemon>,
+    pub(crate) node: std::sync::Arc<FakeNodeDaemon>,
     dir: tempfile::TempDir,
     spool: BenchSpool,
 }

@@ -10,6 +10,7 @@ mod compare;
 mod data;
 mod database;
 mod end_to_end;
+mod export;
 #[allow(dead_code)] // the remaining items are used by the tests
 #[path = "../../tests/data_server/fake_node.rs"]
 mod fake;
@@ -68,6 +69,8 @@ enum Part {
     Whole,
     /// Data server overhead of alerts on 10 % of the modules
     Alerts,
+    /// Data server slowdown while every sample is exported
+    Export,
     /// Data server slowdown while old samples are archived or downsampled
     Past,
     /// Rate of stored TCP, ICMP and SNMP results
@@ -199,6 +202,9 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
     }
     if selected(Part::Alerts) {
         data::run_alerts(program, options.files / 2, report).await?;
+    }
+    if selected(Part::Export) {
+        export::run(program, options.files / 2, report).await?;
     }
     if selected(Part::Past) {
         housekeeping::run(program, options.files / 2, report).await?;

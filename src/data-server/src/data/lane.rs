@@ -6,6 +6,7 @@ use super::alerts::Alerts;
 use super::attachments::LogQuota;
 use super::auto_create::PendingCreates;
 use super::dedup::Deduplicator;
+use super::export::Exporter;
 use super::held::Admission;
 use super::intake_sync::IntakeSync;
 use super::lookups::LookupResult;
@@ -50,6 +51,7 @@ pub(super) struct LaneParams {
     pub(super) stopping: CancellationToken,
     pub(super) settings: GlobalSettings,
     pub(super) alerting: InitialAlerting,
+    pub(super) exporter: Exporter,
     pub(super) flush_counter: Arc<AtomicU64>,
     pub(super) poison: Arc<PoisonTracker>,
     pub(super) intake: Arc<IntakeSync>,
@@ -132,6 +134,7 @@ pub(super) struct Lane {
     pub(super) is_lookup_pending: bool,
     // Output.
     pub(super) open_batch: OpenBatch,
+    exporter: Exporter,
     write_queue: mpsc::Sender<WriteJob>,
     write_results: mpsc::Receiver<(WriteJob, WriteOutcome)>,
     sealed_batches: u64,
@@ -214,6 +217,7 @@ impl Lane {
             lookup_rx,
             is_lookup_pending: false,
             open_batch: OpenBatch::default(),
+            exporter: params.exporter,
             write_queue,
             write_results,
             sealed_batches: 0,
@@ -239,6 +243,7 @@ impl Lane {
         maps.mark_changed();
         loop {
             self.runtime.loop_counter.fetch_add(1, Ordering::Relaxed);
+            self.exporter.prepare(&mut self.open_batch.builder.samples);
             let until = self.next_wakeup();
             let reports = self.reports.waiting.len() + self.pending_creates.reports();
             let is_free = self.delivery.is_none() && reports < BATCH_SIZE;
@@ -390,12 +395,15 @@ impl Lane {
             return;
         }
         let Ok(permit) = self.write_queue.try_reserve() else { return };
-        let OpenBatch { builder, completions, receipts, .. } = std::mem::take(&mut self.open_batch);
+        let OpenBatch { mut builder, completions, receipts, .. } = std::mem::take(&mut self.open_batch);
         let now_s = self.server.link.cluster_now_ms().div_euclid(1000);
+        let exports = self.exporter.pack(builder.samples.take().unwrap_or_default(), &mut self.cache, now_s);
+        self.exporter.prepare(&mut self.open_batch.builder.samples);
         let number = self.runtime.flush_counter.fetch_add(1, Ordering::Relaxed) + 1;
         let (has_data, cache) = (!builder.is_empty(), &self.cache);
         let last_samples = |agent| cache.get(agent).map(|cached| &cached.last_samples);
-        let sealed = builder.seal(self.writer.clone(), number, now_s, last_samples);
+        let mut sealed = builder.seal(self.writer.clone(), number, now_s, last_samples);
+        sealed.batch.exports = exports;
         (self.sealed_batches, self.last_sealed_at) = (self.sealed_batches + 1, now);
         permit.send(WriteJob {
             sealed,

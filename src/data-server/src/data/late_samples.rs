@@ -101,6 +101,7 @@ pub(super) fn merge_late_sample(
         batch.status_history.add_late_status(cached.id, valid, *status);
     }
     batch.add_late_rows(cached.id, joined.rows);
+    batch.add_sample(cached.id, joined.value.map(|value| (reading.time, value)));
     cached.state.last_try = joined.last_stored.unwrap_or(cached.state.last_try);
     if let Some(number) = joined.newest {
         let outcome = reevaluate_counter(agent, &module, &cached.state, number, ctx);

@@ -47,12 +47,16 @@ operations! {
     PutChannel = "alert way set";
     AddCredential = "credential add";
     SetCredential = "credential set";
+    AddDiscoveryTask = "discovery add";
+    SetDiscoveryTask = "discovery set";
     SavePlugin = "plugin add";
     SetSignIn = "sign-in set";
     AddProvider = "identity-provider add";
     SetProvider = "identity-provider set";
     AddSyncRemote = "sync add";
     SetSyncRemote = "sync set";
+    AddExportTarget = "export add";
+    SetExportTarget = "export set";
     PutTrapRule = "trap rule set";
     PutTrapFilter = "trap filter set";
     PutTrapUser = "trap user set";

@@ -1,1 +1,60 @@
-DO 0;
+-- Export targets and their queues. Every statement is repeatable.
+
+CREATE TABLE IF NOT EXISTS texport_target (
+  id INT UNSIGNED NOT NULL AUTO_INCREMENT,
+  name VARCHAR(100) NOT NULL,
+  protocol VARCHAR(20) NOT NULL,
+  address VARCHAR(1000) NOT NULL DEFAULT '',
+  user_name VARCHAR(255) NOT NULL DEFAULT '',
+  secret TEXT NOT NULL,
+  database_name VARCHAR(255) NOT NULL DEFAULT '',
+  organization VARCHAR(255) NOT NULL DEFAULT '',
+  prefix VARCHAR(50) NOT NULL DEFAULT '',
+  header VARCHAR(255) NOT NULL DEFAULT '',
+  tls TINYINT UNSIGNED NOT NULL DEFAULT 0,
+  ca TEXT NOT NULL,
+  time_zone VARCHAR(64) NOT NULL DEFAULT '',
+  timeout INT UNSIGNED NOT NULL DEFAULT 30,
+  group_ids TEXT NOT NULL,
+  agents VARCHAR(2000) NOT NULL DEFAULT '',
+  modules VARCHAR(2000) NOT NULL DEFAULT '',
+  max_size INT UNSIGNED NOT NULL DEFAULT 256,
+  max_age INT UNSIGNED NOT NULL DEFAULT 86400,
+  paused TINYINT UNSIGNED NOT NULL DEFAULT 0,
+  PRIMARY KEY (id),
+  UNIQUE KEY name (name)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+CREATE TABLE IF NOT EXISTS texport_state (
+  id_target INT UNSIGNED NOT NULL,
+  cluster VARCHAR(64) NOT NULL DEFAULT '',
+  node VARCHAR(100) NOT NULL DEFAULT '',
+  updated_at BIGINT NOT NULL DEFAULT 0,
+  sent BIGINT UNSIGNED NOT NULL DEFAULT 0,
+  refused BIGINT UNSIGNED NOT NULL DEFAULT 0,
+  dropped BIGINT UNSIGNED NOT NULL DEFAULT 0,
+  skipped BIGINT UNSIGNED NOT NULL DEFAULT 0,
+  queued BIGINT UNSIGNED NOT NULL DEFAULT 0,
+  queued_bytes BIGINT UNSIGNED NOT NULL DEFAULT 0,
+  measured_at BIGINT NOT NULL DEFAULT 0,
+  drop_event_at BIGINT NOT NULL DEFAULT 0,
+  last_sent BIGINT NOT NULL DEFAULT 0,
+  failing_since BIGINT NOT NULL DEFAULT 0,
+  last_error VARCHAR(1000) NOT NULL DEFAULT '',
+  last_error_at BIGINT NOT NULL DEFAULT 0,
+  last_refusal VARCHAR(1000) NOT NULL DEFAULT '',
+  last_refusal_at BIGINT NOT NULL DEFAULT 0,
+  PRIMARY KEY (id_target)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+-- The second index lets a queue be measured without reading its samples.
+CREATE TABLE IF NOT EXISTS texport_queue (
+  id BIGINT UNSIGNED NOT NULL AUTO_INCREMENT,
+  id_target INT UNSIGNED NOT NULL,
+  queued_at BIGINT NOT NULL,
+  samples INT UNSIGNED NOT NULL,
+  size INT UNSIGNED NOT NULL,
+  packed MEDIUMBLOB NOT NULL,
+  PRIMARY KEY (id),
+  KEY target (id_target, id, queued_at, samples, size)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;

@@ -228,6 +228,7 @@ impl<'a> Prepared<'a> {
         Box::pin(self.b.status_history.write(c)).await?;
         crate::alerts::write(c, &self.b.alerts).await?;
         self.b.admission.write(c).await?;
+        Box::pin(self.b.exports.write(c)).await?;
         Ok(())
     }
 

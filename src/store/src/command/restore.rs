@@ -153,8 +153,14 @@ impl Command for ResumeAfterRestore {
         if super::sync::resume(c, &self.cluster).await? {
             changes.push(("sync server".to_owned(), "paused".to_owned(), "active".to_owned()));
         }
+        if super::export::resume(c, &self.cluster).await? {
+            changes.push(("export".to_owned(), "paused".to_owned(), "active".to_owned()));
+        }
         if crate::report_schedules::resume(c, &self.cluster, now).await? {
             changes.push(("scheduled reports".to_owned(), "paused".to_owned(), "active".to_owned()));
+        }
+        if crate::discovery::resume(c, &self.cluster).await? {
+            changes.push(("discovery".to_owned(), "paused".to_owned(), "active".to_owned()));
         }
         let decision = match self.notifications {
             RestoredNotifications::Resend if paused.notifications > 0 => {

@@ -43,6 +43,7 @@ pub(crate) const ALL: &[&SecretColumn] = &[
     &GROUP_PASSWORD,
     &SYNC_PASSWORD,
     &SYNC_KEY,
+    &EXPORT_SECRET,
     &ENDPOINT_BUNDLE,
     &SIGNING_KEY,
     &AGENT_CONFIG,
@@ -195,6 +196,13 @@ pub(crate) const SYNC_KEY: SecretColumn = SecretColumn {
     label: "CONCAT('private key of sync remote ', t.name)",
     max_bytes: TEXT_BYTES,
     ..SYNC_PASSWORD
+};
+
+pub(crate) const EXPORT_SECRET: SecretColumn = SecretColumn {
+    kind: "Export passwords and tokens",
+    table: "texport_target",
+    label: "CONCAT('password or token of export target ', t.name)",
+    ..CREDENTIAL_SECRET
 };
 
 pub(crate) const ENDPOINT_BUNDLE: SecretColumn = SecretColumn {

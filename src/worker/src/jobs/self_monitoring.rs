@@ -5,7 +5,9 @@
 //! each node's [`outage`] notifier read it.
 
 mod audit;
+mod discovery;
 mod encryption;
+mod export_targets;
 mod gap;
 mod identity_providers;
 mod ingest;
@@ -121,7 +123,9 @@ impl SelfMonitoring {
         encryption::measure(&mut report, &summary, run.link.lease_guard().lease().level);
         // A read error fails the report, because omitting these modules would resolve their alerts.
         sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
+        export_targets::measure(&mut report, &run.store.export_targets().await?, run.cluster());
         audit::measure(&mut report, run.store.audit_job_state().await?.as_ref());
+        discovery::measure(&mut report, &run.store.discovery_tasks().await?, run.cluster(), now);
         identity_providers::measure(&mut report, &run.store.provider_states().await?);
         report_schedules::measure(&mut report, &run.store.report_schedule_health(run.cluster(), now).await?);
         trap_servers::measure(&mut report, &status, run.link.welcome().node, &run.store.trap_nodes().await?);

@@ -25,7 +25,7 @@ pub(crate) async fn upload_image(caller: &Caller, app: &App, body: Body) -> Resu
     Ok(result)
 }
 
-fn outbound_settings(delivery: DeliverySettings) -> OutboundSettings {
+pub(crate) fn outbound_settings(delivery: DeliverySettings) -> OutboundSettings {
     let DeliverySettings { ca_certificates, proxy, proxy_user, proxy_password, no_proxy, .. } = delivery;
     OutboundSettings {
         ca_certificates,

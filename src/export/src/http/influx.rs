@@ -1,0 +1,61 @@
+//! Encodes the InfluxDB line protocol. Performs no I/O.
+
+use crate::Point;
+use elpis_monitor::Value;
+
+pub(super) const HEADERS: &[(&str, &str)] = &[("Content-Type", "text/plain; charset=utf-8")];
+
+/// Returns one line for each point, with times in seconds. Numbers and texts have different fields, because all values
+/// of a field must have the same type.
+pub(super) fn encode(measurement: &str, points: &[Point]) -> Vec<u8> {
+    let mut lines = String::new();
+    for Point { series, sample } in points {
+        lines.push_str(measurement);
+        push_tag(&mut lines, "agent", &series.agent);
+        push_tag(&mut lines, "module", &series.module);
+        let field = match &sample.value {
+            Value::Number(number) => format!("value={number}"),
+            Value::Text(text) => format!("text=\"{}\"", escape_text(text)),
+        };
+        lines.extend([" ", &field, " ", &sample.time.to_string(), "\n"]);
+    }
+    lines.into_bytes()
+}
+
+fn push_tag(line: &mut String, key: &str, value: &str) {
+    line.extend([",", key, "="]);
+    for c in value.chars().map(|c| if c.is_control() { ' ' } else { c }) {
+        if matches!(c, ',' | '=' | ' ') {
+            line.push('\\');
+        }
+        line.push(c);
+    }
+    // A final backslash would escape the separator, even if it is doubled.
+    if line.ends_with('\\') {
+        line.pop();
+        line.push('/');
+    }
+}
+
+/// The protocol has no line breaks in values, so they are written as the two characters `\n`.
+fn escape_text(text: &str) -> String {
+    text.replace("\r\n", "\n").replace(['\n', '\r'], "\\n").replace('\\', "\\\\").replace('"', "\\\"")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::point;
+
+    #[test]
+    fn no_name_or_text_can_end_its_element() {
+        let points = [
+            point("a b,c=d\n", "C:\\", 5, Value::Number(-0.5)),
+            point("a", "m", 6, Value::Text("\"x\r\ny\\".into())),
+        ];
+        let expected = r#"elpis,agent=a\ b\,c\=d\ ,module=C:/ value=-0.5 5
+elpis,agent=a,module=m text="\"x\\ny\\" 6
+"#;
+        assert_eq!(String::from_utf8(encode("elpis", &points)).unwrap(), expected);
+    }
+}
