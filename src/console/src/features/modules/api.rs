@@ -67,7 +67,8 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): 
         (one.applies_to)(&row.module) && is_readable
     });
     let settings = readable.map(|one| (one.name.to_owned(), displayed_value(one, &row.module))).collect();
-    let origin = Box::pin(crate::features::policies::origin::load(&caller.store(&app)?, row.module.id)).await?;
+    let origin =
+        Box::pin(crate::features::policies::origin::load(&caller.store(&app)?, row.module.id)).await?;
     Ok(json_response(&ModuleDetail { module: to_module(&row), settings, origin }))
 }
 
