@@ -230,7 +230,7 @@ async fn the_command_line_and_rules_accept_hosts() {
     ok(&world, "DELETE", &format!("agents/{first}"), Value::Null).await;
     let task = json!({ "name": "lab", "acceptance": "matching", "accept_types": ["host"], "interval": "1h" });
     ok(&world, "POST", "config", json!({ "version": 1, "discovery": [task] })).await;
-    world.db.execute("UPDATE tdiscovery_task SET next_scan=UNIX_TIMESTAMP()-1").await.unwrap();
+    world.db.execute("UPDATE tdiscovery_task SET next_scan=1").await.unwrap();
     wait_for_rows(&world, "SELECT scan, state, next_scan-finished FROM tdiscovery_task", "2|completed|3600")
         .await;
     assert_eq!(states(&results().await), ["new", "accepted", "ignored"]);

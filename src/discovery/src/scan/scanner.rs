@@ -123,7 +123,9 @@ impl<'a> Scanner<'a> {
         let (credential, target) = (&self.options.snmp[credential_index], address.to_string());
         let check = Check { target: target.clone(), timeout_s: 0, retries: 0, ..credential.check.clone() };
         let check = (self.options.resolve_credentials)(&check, &target);
-        let (was_refused, was_allowed) = &self.credential_use[credential_index];
+        // The entries for a credential's SNMP versions share their flags, because a fallback is tried only on some addresses.
+        let first = self.options.snmp.iter().position(|one| one.name == credential.name);
+        let (was_refused, was_allowed) = &self.credential_use[first.unwrap_or(credential_index)];
         if let Some(reason) = credential_refusal(&check) {
             was_refused.store(true, Ordering::Relaxed);
             self.warnings.add(address, &format!("SNMP was not tried with {}: {reason}", credential.name));

@@ -170,21 +170,16 @@ impl Store {
         })?)
     }
 
-    /// Returns a task's credentials, as a list and as a set that resolves checks. Fails if one is missing or unreadable.
-    pub async fn scan_credentials(
-        &self,
-        task: &Task,
-    ) -> Result<(Vec<Credential>, CredentialSet), StoreError> {
+    /// Returns a task's credentials. Fails if one is missing or unreadable.
+    pub async fn scan_credentials(&self, task: &Task) -> Result<CredentialSet, StoreError> {
         let (names, mut conn) = (task.settings.credentials(), self.acquire().await?);
         let set = run!(conn, "reading credentials", |c| credentials::load(c, &names, &Scope::All).await)?;
-        let usable = |name: &String| {
-            let why = || format!("the credential {name} is missing or cannot be decrypted; enter it again");
-            set.get(name)
-                .filter(|one| one.is_decryptable())
-                .cloned()
-                .ok_or_else(|| StoreError::Invalid(why()))
-        };
-        Ok((names.iter().map(usable).collect::<Result<_, _>>()?, set))
+        match names.iter().find(|name| !set.get(name).is_some_and(Credential::is_decryptable)) {
+            Some(name) => Err(StoreError::Invalid(format!(
+                "the credential {name} is missing or cannot be decrypted; enter it again"
+            ))),
+            None => Ok(set),
+        }
     }
 
     /// Stores hosts in several transactions. Returns `false` if the scan is no longer wanted. After an error, the hosts

@@ -115,7 +115,7 @@ async fn follow_credentials(
     loop {
         sleep(CREDENTIAL_REFRESH_INTERVAL).await;
         match run.store.scan_credentials(task).await {
-            Ok((_, current)) => drop(credentials.send_replace(current)),
+            Ok(current) => drop(credentials.send_replace(current)),
             Err(error) if error.is_permanent() => return error,
             Err(error) => tracing::debug!(%error, "retrying to read the credentials of a scan"),
         }
@@ -146,23 +146,14 @@ async fn start(run: &RunContext, task: &Task) -> Result<Option<Setup>, JobError>
         options.reverse_dns = ReverseDns::Off;
     }
 
-    let (list, set) = run.store.scan_credentials(task).await?;
-    let (credentials, resolver) = watch::channel(set);
+    let (credentials, resolver) = watch::channel(run.store.scan_credentials(task).await?);
     options.resolve_credentials = Arc::new(move |check, address| resolver.borrow().resolve(check, address));
     for access in &settings.snmp {
         let credential = |(check, variables)| SnmpCredential { name: access.to_string(), check, variables };
         options.snmp.extend(access.attempts(settings.snmp_port).into_iter().map(credential));
     }
-    let mut warnings = Vec::new();
-    for credential in list {
-        if !options.targets.addresses().iter().any(|address| credential.targets.allows(&address.to_string()))
-        {
-            let name = credential.name;
-            warnings.push(format!("The credential {name} was not used, because its allowed targets include none of these addresses."));
-        }
-    }
 
-    let mut group_templates = HashSet::new();
+    let (mut group_templates, mut warnings) = (HashSet::new(), Vec::new());
     for row in run
         .store
         .templates()
