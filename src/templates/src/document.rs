@@ -33,6 +33,7 @@ struct Document {
 struct TableEntry {
     name: String,
     name_column: Option<OneOrMany<String>>,
+    name_pattern: Option<String>,
     columns: Option<Values>,
     #[serde(rename = "where")]
     filter: Option<Values>,
@@ -140,6 +141,7 @@ impl TableEntry {
         let mut table = Table {
             name: self.name.trim().to_owned(),
             name_columns: self.name_column.map_or_else(Vec::new, |list| list.0),
+            name_pattern: self.name_pattern.unwrap_or_default(),
             columns: self.columns.unwrap_or_default(),
             filter: self.filter.unwrap_or_default(),
             add_when: self.add_when.unwrap_or_default(),

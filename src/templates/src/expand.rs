@@ -142,6 +142,12 @@ pub(crate) fn expand_rows<'a>(
         let mut checks: Vec<ExpandedCheck> = Vec::new();
         for (item, filter) in table.checks.iter().zip(&filters) {
             if checks.iter().all(|earlier| earlier.item != item.name) && filter.accepts(&bindings)? {
+                if !item.is_named_by_row() && row.index != "0" {
+                    return Err(format!(
+                        "the name {:?} must contain {{{{row}}}} or {{{{index}}}}",
+                        item.name
+                    ));
+                }
                 checks.push(expand_check(item, &bindings, Some(row))?);
             }
         }

@@ -32,6 +32,8 @@ fn parse_condition(column: &str, text: &str) -> Result<Condition, String> {
     };
     let test = match text.split_once(' ') {
         _ if text == "present" => Test::Present,
+        // An empty pattern matches nothing, so that an empty variable excludes no rows.
+        _ if text.trim_end() == "matches" => Test::OneOf(Vec::new()),
         Some(("matches", pattern)) => {
             Test::Matches(Regex::new(pattern.trim(), false).map_err(|error| invalid(error.to_string()))?)
         }

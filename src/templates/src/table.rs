@@ -4,6 +4,7 @@ use crate::variables::{placeholders, to_one_line};
 use crate::{CheckItem, Values};
 use elpis_monitor::check::snmp::parse_row;
 use elpis_monitor::{normalize_name, parse_number};
+use elpis_regex::Regex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,6 +21,8 @@ pub struct Table {
     pub name: String,
     /// The OIDs of the columns that may name a row, in order of preference; empty = rows are named by their index.
     pub name_columns: Vec<String>,
+    /// A regular expression that shortens the row names that it matches to its first group; empty = none.
+    pub name_pattern: String,
     /// The OIDs of further columns, by name.
     pub columns: Values,
     /// The conditions that a row must meet for as long as it is monitored.
@@ -78,7 +81,7 @@ impl Table {
     pub(crate) fn signature(&self) -> String {
         let columns: Vec<_> =
             self.columns.iter().map(|(name, oid)| (name, oid, self.ceiling(name))).collect();
-        serde_json::json!([self.name_columns, columns]).to_string()
+        serde_json::json!([self.name_columns, self.name_pattern, columns]).to_string()
     }
 
     /// Returns the rows of a walk, before filtering.
@@ -87,11 +90,18 @@ impl Table {
     /// If the walk lacks one of [`Table::oids`], or has too many rows.
     pub fn rows(&self, walked: &WalkedColumns) -> Result<Vec<TableRow>, String> {
         let column = |oid: &String| walked.get(oid).ok_or_else(|| format!("the column {oid} was not read"));
+        let pattern =
+            Regex::for_first_group(&self.name_pattern).map_err(|error| format!("name_pattern: {error}"))?;
+        let shorten = |raw: &str| match pattern.find(raw) {
+            Ok(Some(part)) if !part.trim().is_empty() => to_one_line(part),
+            // The full name is also correct, so a pattern that exceeds its step limit need not fail the table.
+            _ => to_one_line(raw),
+        };
         let (mut names, mut others) = (Vec::new(), Vec::new());
         for oid in &self.name_columns {
             let (values, mut counts) = (column(oid)?, HashMap::new());
             for name in values.values() {
-                *counts.entry(normalize_name(&to_one_line(name))).or_insert(0) += 1;
+                *counts.entry(normalize_name(&shorten(name))).or_insert(0) += 1;
             }
             names.push((oid, values, counts));
         }
@@ -110,7 +120,7 @@ impl Table {
             let mut row = TableRow { name: index.clone(), index, ..TableRow::default() };
             let candidates = names.iter().filter_map(|(oid, values, counts)| {
                 let raw = values.get(arcs)?;
-                let name = Some(to_one_line(raw)).filter(|name| !name.is_empty())?;
+                let name = Some(shorten(raw)).filter(|name| !name.is_empty())?;
                 let is_unique = counts.get(&normalize_name(&name)) == Some(&1);
                 Some((*oid, raw, name, is_unique && !raw.contains("[redacted]") && parse_row(raw).is_ok()))
             });

@@ -1,5 +1,6 @@
 //! The parts of a template.
 
+use crate::variables::placeholders;
 use crate::{DeviceMatch, Table, Values, Variable};
 
 /// A named set of checks, module settings and alert rules.
@@ -63,6 +64,11 @@ pub struct RuleItem {
 }
 
 impl CheckItem {
+    /// Returns whether the name differs from row to row. Otherwise a table's check is for scalar objects, whose index is 0.
+    pub(crate) fn is_named_by_row(&self) -> bool {
+        placeholders(&self.name).any(|name| matches!(name, "row" | "index"))
+    }
+
     /// Returns every text that may contain placeholders.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         [&self.name, &self.check].into_iter().chain(self.settings.values()).chain(self.filter.values())

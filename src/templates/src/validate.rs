@@ -129,6 +129,7 @@ impl Examples {
         if table.oids().is_empty() {
             return Err("add `name_column` or `columns`".to_owned());
         }
+        Regex::for_first_group(&table.name_pattern).map_err(|error| format!("name_pattern: {error}"))?;
         for name in table.columns.keys() {
             check_identifier(name)?;
             if self.bindings.values.contains_key(name) || self.required.contains(name) {
@@ -146,7 +147,7 @@ impl Examples {
         let with_row =
             Examples { bindings: bind_row(table, &row, &self.bindings), required: self.required.clone() };
         for item in &table.checks {
-            let result = match placeholders(&item.name).any(|name| matches!(name, "row" | "index")) {
+            let result = match item.is_named_by_row() || table.name_columns.is_empty() {
                 true => self
                     .check_filter(&item.filter, table)
                     .and_then(|()| with_row.check_item(item, Some(&row))),

@@ -1,7 +1,7 @@
 //! Parsing, substitution, table rows and device matching.
 
 use super::{SWITCH, values, walk};
-use elpis_templates::{DeviceFacts, Host, Template};
+use elpis_templates::{DeviceFacts, Host, TableRow, Template};
 
 const HOST: Host<'_> = Host { name: "sw-1", address: "10.0.0.1" };
 
@@ -35,6 +35,7 @@ fn invalid_documents_are_refused_with_the_reason() {
         ("rules: [{name: r, when: critical}]", "`notify` is missing"),
         ("rules: [{name: r, notify: a, group: b}]", "the policy selects the agents"),
         (&table("checks: [{name: a, check: snmp a 1.3.7}]"), "must contain {{row}}"),
+        (&table("name_pattern: '(', checks: []"), "name_pattern"),
         (&table("where: {type: 6}, checks: []"), "add it under `columns`"),
         (&table("where: {row: above all}, checks: []"), "not a number"),
         (&"#".repeat(70_000), "the maximum is 65536"),
@@ -42,6 +43,18 @@ fn invalid_documents_are_refused_with_the_reason() {
         let error = parse(body).unwrap_err();
         assert!(error.contains(part) && !error.contains("hush"), "{part}: {error}");
     }
+}
+
+#[test]
+fn a_check_with_a_fixed_name_is_only_for_scalar_objects() {
+    let template =
+        parse("tables: [{name: t, columns: {a: 1.3.7}, checks: [{name: A, check: snmp a 1.3.7}]}]").unwrap();
+    let expand = |index: &str| {
+        let row = TableRow { name: index.to_owned(), index: index.to_owned(), ..TableRow::default() };
+        template.expand_table(&template.tables[0], &[row], HOST, &values(&[]))
+    };
+    assert_eq!(expand("0").unwrap()[0].module.check.as_ref().unwrap().oid, "1.3.7.0");
+    assert!(expand("1").unwrap_err().contains("must contain {{row}}"));
 }
 
 #[test]
