@@ -7,13 +7,16 @@ use crate::{DeviceType, SnmpInfo};
 const OBJECT_IDS: &[(&str, DeviceType)] = &[
     ("311.1.1.3", DeviceType::Windows),
     ("8072.3.2.13", DeviceType::Windows),
-    ("318.1.3.2", DeviceType::Ups),      // APC Smart-UPS
-    ("318.1.3.27", DeviceType::Ups),     // APC Smart-UPS, later models
-    ("705.1", DeviceType::Ups),          // Eaton
-    ("2620", DeviceType::Firewall),      // Check Point
-    ("8741", DeviceType::Firewall),      // SonicWall
-    ("12356.101", DeviceType::Firewall), // FortiGate
-    ("25461", DeviceType::Firewall),     // Palo Alto Networks
+    ("318.1.3.2", DeviceType::Ups),         // APC Smart-UPS
+    ("318.1.3.27", DeviceType::Ups),        // APC Smart-UPS, later models
+    ("705.1", DeviceType::Ups),             // Eaton
+    ("1588.2.1.1", DeviceType::Switch),     // Brocade Fibre Channel
+    ("41112.1.4", DeviceType::AccessPoint), // Ubiquiti airMAX
+    ("2620", DeviceType::Firewall),         // Check Point
+    ("8741", DeviceType::Firewall),         // SonicWall
+    ("12356.101", DeviceType::Firewall),    // FortiGate
+    ("15227", DeviceType::Firewall),        // Venustech
+    ("25461", DeviceType::Firewall),        // Palo Alto Networks
 ];
 
 /// Words in `sysDescr` that name a type of device. The first match wins.
@@ -112,6 +115,8 @@ mod tests {
             ("9.1.516", "Cisco IOS Software, C3750 Software", 6, "bridge forwards", Switch),
             ("9.1.576", "Cisco IOS Software, 2800 Software", 78, "forwards", Router),
             ("2636.1.1.1.2.21", "Juniper Networks, Inc. mx960 internet router", 6, "bridge forwards", Router),
+            ("1588.2.1.1.1", "DS-5100B", 79, "", Switch),
+            ("41112.1.4", "Linux 2.6.32.61", 79, "", AccessPoint),
             ("9304", "10/100 Media Converter", 2, "", Switch),
             ("12356.101.1.30000", "", 78, "forwards", Firewall),
             ("1", "Wireless Access-Point 3", 2, "bridge", AccessPoint),
