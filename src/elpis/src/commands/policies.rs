@@ -98,7 +98,7 @@ pub(super) fn print_saved(scope: &GlobalOptions, response: &Value, confirmation:
     match preview.filter(|_| !scope.json) {
         Some(preview) => print_preview(&preview),
         None if changes.changed == 0 => {
-            print_outcome(scope, response, "nothing to change: the values are already set")
+            print_outcome(scope, response, "nothing to change: the values are already set");
         }
         None => print_outcome(scope, response, confirmation),
     }
