@@ -21,7 +21,7 @@ use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
 
 pub(crate) const PRIVILEGES: TablePrivileges = &[
     ("tagent_authority", ["", "", "", "SIU"]),
-    ("tagent_identity", ["S", "", "", "SIUD"]),
+    ("tagent_identity", ["S", "", "S", "SIUD"]),
     ("tenrollment_token", ["", "", "", "SIUD"]),
 ];
 

@@ -6,6 +6,8 @@ mod form_page;
 mod list_page;
 mod service;
 
+pub(crate) use service::ensure_supported;
+
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
 use crate::ui::menu::{Menu, MenuEntry, Topic};

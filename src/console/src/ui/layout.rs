@@ -193,6 +193,11 @@ impl View {
         html_response(html_document(title, self.theme, &document_body))
     }
 
+    /// Renders an element that reloads the page if JavaScript is off. A live update omits it, because it would take effect.
+    pub(crate) fn reload_without_script(&self, seconds: u32) -> Markup {
+        html! { @if !self.is_live_update { noscript { meta http-equiv="refresh" content=(seconds); } } }
+    }
+
     /// Renders the tabs of the Dashboards section. `path` is that of the active one.
     pub(crate) fn dashboard_tabs(&self, path: &str) -> Markup {
         self.section_tabs(Menu::Dashboards, "Dashboards, maps and graphs", path)

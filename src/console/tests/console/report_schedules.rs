@@ -34,16 +34,17 @@ pub(crate) async fn add_schedule(world: &World) {
 }
 
 /// Assigns the job to n1 in this epoch. A higher one restarts it, as a takeover does.
-fn assign_job(world: &World, epoch: u64) {
+pub(crate) fn assign_job(world: &World, epoch: u64) {
     let mut map = world.map.lock().unwrap();
     map.jobs.insert("events".to_owned(), elpis_node_api::Job { node: 1, epoch });
     map.revision += 1;
 }
 
-fn start_worker(world: &World) -> DropGuard {
+/// Starts a worker that runs only these jobs, which share the assignment `events`.
+pub(crate) fn start_jobs(world: &World, names: &[&str]) -> DropGuard {
     assign_job(world, 1);
     let mut jobs = elpis_worker::jobs::all(None);
-    jobs.retain(|job| job.name() == REPORTS_JOB);
+    jobs.retain(|job| names.contains(&job.name()));
     let (socket, stop) = (world.dir.path().join("node.sock"), CancellationToken::new());
     let guard = stop.clone().drop_guard();
     tokio::spawn(async move { elpis_worker::run(&socket, jobs, stop).await.unwrap() });
@@ -56,7 +57,7 @@ async fn set_smtp_server(world: &World, port: u16) {
 }
 
 /// Waits until the query returns these rows, separated by spaces.
-async fn wait_for_rows(world: &World, sql: &str, expected: &str) {
+pub(crate) async fn wait_for_rows(world: &World, sql: &str, expected: &str) {
     wait_until(&format!("{sql} returns {expected}"), async || {
         world.db.rows(sql).await.unwrap().join(" ") == expected
     })
@@ -97,7 +98,7 @@ async fn each_period_is_sent_once_across_outages_takeovers_and_a_restore() {
     // After three days without a worker, both consoles compete for the latest period.
     assert_eq!((problem(&world, days[0]).await, problem(&world, days[1]).await), (None, Some("is overdue")));
     advance_to(&world, days[1]).await;
-    let _worker = start_worker(&world);
+    let _worker = start_jobs(&world, &[REPORTS_JOB]);
     wait_for_states(&world, "skipped skipped sent").await;
     let email = &smtp.emails()[0];
     let date = jiff::Timestamp::from_second(days[1] - DAY_S).unwrap();
@@ -209,7 +210,7 @@ async fn a_report_has_the_current_permissions_of_its_owner() {
     fill(&world, 2).await;
     // No scheduled run becomes due in the afternoon.
     advance_to(&world, noon_after(&world, 1)).await;
-    let _worker = start_worker(&world);
+    let _worker = start_jobs(&world, &[REPORTS_JOB]);
     world
         .db
         .execute(

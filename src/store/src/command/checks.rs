@@ -127,7 +127,7 @@ fn name_conflict(existing: &Module) -> StoreError {
 }
 
 /// Returns a default agent with this name, for agents that are created for a check or by an operator.
-pub(super) fn default_agent(name: &str, now: i64) -> Agent {
+pub(crate) fn default_agent(name: &str, now: i64) -> Agent {
     Agent {
         name: name.to_owned(),
         alias: name.to_owned(),

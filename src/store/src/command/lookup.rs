@@ -12,7 +12,7 @@ use sqlx::mysql::MySqlConnection;
 /// Maximum number of ancestors that the cycle check follows.
 const MAX_DEPTH: usize = 100;
 /// The default group, for agents whose reports name no group. It always exists.
-pub(super) const DEFAULT_GROUP: GroupId = GroupId(10);
+pub(crate) const DEFAULT_GROUP: GroupId = GroupId(10);
 
 statements! {
     BY_ID = concat!("SELECT id_agent, id_group FROM tagent WHERE id_agent=? AND ", in_scope!("id_group"));

@@ -209,6 +209,7 @@ pub(crate) async fn list(
             div.tools.end {
                 @if view.caller.access().has_everywhere(admission::LIST.permission) { a.button href=(admission::PATH) { "Pending" } }
                 @if view.may(&enrollment::LIST_IDENTITIES) { a.button href="/agents/identities" { "Identities" } }
+                (crate::features::discovery::scan_button(&view))
                 @if may_install { a.button href="/agents/install" { "Install agent" } }
                 @if may_add_check { a.button href="/checks/add" { "Add a check" } }
             }

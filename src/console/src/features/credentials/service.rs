@@ -36,7 +36,7 @@ pub(super) fn describe(row: &CredentialRow) -> Credential {
 }
 
 /// Fails while the cluster has nodes of an earlier version, which would send a reference instead of resolving it.
-pub(super) fn ensure_supported(app: &App) -> Result<(), ApiError> {
+pub(crate) fn ensure_supported(app: &App) -> Result<(), ApiError> {
     if app.link.lease_guard().lease().level < ENCRYPTED_SECRETS_LEVEL {
         return Err(ApiError::unavailable(
             "credentials require the current version on every node. Finish the update, or try again in a minute \

@@ -150,6 +150,7 @@ fn no_problems(view: &View, monitors_anything: bool) -> Markup {
             } @else if !monitors_anything {
                 strong { "No modules yet" } "Configure an agent to send reports"
                 @if view.may(&checks::ADD) { ", or " a href="/checks/add" { "add a check" } } "."
+                div.tools { (crate::features::discovery::scan_button(view)) }
             } @else {
                 strong { "No problems" } "All modules that have data are within their thresholds."
                 div.tools { a.button href="/events" { "View events" } }
