@@ -142,7 +142,7 @@ impl DeviceType {
 pub struct SuggestedTemplate {
     /// The template's name.
     pub name: String,
-    /// The checks that returned a value that is not critical.
+    /// The checks that returned a value, except failed boolean checks.
     pub checks: Vec<ProposedCheck>,
     /// The checks that must not be created.
     pub excluded: Vec<ExcludedCheck>,

@@ -293,12 +293,11 @@ fn scan_network() {
     let switch_template = &device(3).templates.iter().find(|one| one.name == "Switch or router").unwrap();
     assert!(!switch_template.checks.is_empty(), "{switch_template:?}");
     for (number, proposed, excluded, reason) in [
-        (10, "Low", "High", "is critical"),
-        (10, "Low", "Missing", "does not exist"),
-        (40, "Page", "Elsewhere", "another host"),
+        (10, &["Low", "High"][..], "Missing", "does not exist"),
+        (40, &["Page"], "Elsewhere", "another host"),
     ] {
         let custom = device(number).templates.last().unwrap();
-        assert_eq!(custom.checks.iter().map(|check| &check.name).collect::<Vec<_>>(), [proposed]);
+        assert_eq!(custom.checks.iter().map(|check| &check.name).collect::<Vec<_>>(), proposed);
         assert!(
             custom.excluded.iter().any(|one| one.name == excluded && one.reason.contains(reason)),
             "{custom:?}"

@@ -194,7 +194,9 @@ fn to_request((resolved, (_, kind)): &(Check, Trial)) -> ProbeRequest<'_> {
     ProbeRequest { check: resolved, kind: *kind, target: &resolved.target }
 }
 
-/// Returns the value of a trial, or the reason why the module would start out unknown or critical.
+/// Returns the value of a trial, or the reason why the host does not support the check.
+///
+/// A number beyond its threshold is a value: a UPS that is on battery during the scan must still be monitored.
 fn evaluate(module: &Module, result: &ProbeResult) -> Result<String, String> {
     let value = match &result.outcome {
         Outcome::Data(value) => value,
@@ -204,9 +206,10 @@ fn evaluate(module: &Module, result: &ProbeResult) -> Result<String, String> {
     let context = Context { now: 1, local_offset_s: 0, mute: true, settings: &GlobalSettings::default() };
     let reading = Reading { time: context.now, raw: value.clone(), given_status: None };
     let state = process(&Agent::default(), module, &ModuleState::new(module), &reading, &context).state;
+    let is_boolean = module.module_type.kind() == elpis_monitor::ValueKind::Boolean;
     match state.last_status {
         Status::Critical | Status::Unknown if !result.note.is_empty() => Err(result.note.clone()),
-        Status::Critical => Err(format!("its value {} is critical", module.format_value(&state.data))),
+        Status::Critical if is_boolean => Err("the check failed".to_owned()),
         Status::Unknown => Err(state.last_error),
         // The first value of a counter yields no rate.
         _ if state.data.is_empty() => Ok(value.clone()),
