@@ -107,7 +107,7 @@ test-boot: iso-test
 	  deb::package_installs_sets_up_a_node_and_purges
 test-faults: setup
 	cargo build --workspace --bins --test system --features elpis/systemd
-	@scripts/timed test-faults cargo test --workspace --test system -- --include-ignored --nocapture database:: faults:: history:: operating:: self_monitoring::
+	@scripts/timed test-faults cargo test --workspace --test system -- --include-ignored --nocapture database:: export_failover:: faults:: history:: operating:: self_monitoring::
 test-identity:
 	@scripts/setup identity
 	@scripts/timed test-identity cargo test --workspace --test console -- --ignored ::identity_

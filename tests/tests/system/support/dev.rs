@@ -22,7 +22,8 @@ pub(crate) fn program() -> PathBuf {
 /// A development cluster. It is stopped when the test ends, even after a panic.
 pub(crate) struct DevCluster {
     dir: tempfile::TempDir,
-    _lock: ExclusiveGuard,
+    /// `None` for a second cluster of the same test.
+    _lock: Option<ExclusiveGuard>,
 }
 
 impl DevCluster {
@@ -33,10 +34,22 @@ impl DevCluster {
 
     /// Starts a cluster whose nodes run the database.
     pub(crate) fn managed(options: &[&str]) -> DevCluster {
-        let dev = DevCluster::empty();
-        dev.run(&[&["dev", "up", "--detach"], options].concat());
-        dev.wait_until_settled();
-        dev
+        DevCluster::empty().start(options)
+    }
+
+    /// Starts a second cluster, with one node, under this cluster's lock.
+    pub(crate) fn start_second_cluster(&self) -> DevCluster {
+        DevCluster { _lock: None, dir: tempfile::tempdir().unwrap() }.start(&[
+            "--one-database",
+            "--nodes",
+            "1",
+        ])
+    }
+
+    fn start(self, options: &[&str]) -> DevCluster {
+        self.run(&[&["dev", "up", "--detach"], options].concat());
+        self.wait_until_settled();
+        self
     }
 
     /// Waits until, for a whole second, every node is healthy and owns shards, and no shard moves. On a slow machine,
@@ -57,7 +70,7 @@ impl DevCluster {
 
     /// Creates the directory without starting anything.
     pub(crate) fn empty() -> DevCluster {
-        DevCluster { _lock: lock_exclusive(), dir: tempfile::tempdir().unwrap() }
+        DevCluster { _lock: Some(lock_exclusive()), dir: tempfile::tempdir().unwrap() }
     }
 
     pub(crate) fn dir(&self) -> &Path {
