@@ -227,7 +227,9 @@ fn a_check_type_needs_only_its_settings_its_probe_and_their_registration() {
         let text = std::fs::read_to_string(&path).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap();
         let is_own = name.starts_with("monitor/src/check/dns") || name.starts_with("probe/src/dns");
+        // Discovery looks up host names with a DNS check, which is a use of the type and not part of its integration.
         if !is_own
+            && !name.starts_with("discovery/")
             && !name.contains("/tests")
             && ["dns::", "remote_dns"].iter().any(|word| code.contains(word))
         {

@@ -392,6 +392,7 @@ async fn openapi_document_describes_every_public_operation() {
                 FieldType::Boolean => json!("boolean"),
                 // Lists, objects and the version of a configuration document have no field type of their own.
                 _ if schema["items"].is_object() || schema["properties"].is_object() => continue,
+                _ if schema["additionalProperties"].is_object() => continue,
                 _ if field.name == "version" || field.name == "omitted" => continue,
                 // Nor do decimal numbers.
                 _ if schema["type"] == json!(["number", "null"]) => continue,
