@@ -24,6 +24,11 @@ struct Point {
     sample: Sample,
 }
 
+/// Returns the agent's alias, or its name if it has none. The name of a Pandora FMS agent is often a random hash.
+fn agent_alias(series: &Series) -> &str {
+    if series.alias.is_empty() { &series.agent } else { &series.alias }
+}
+
 /// The points of one request or report. The other fields identify a report.
 #[derive(Debug, Default)]
 struct Part {

@@ -1,6 +1,6 @@
 //! Encodes the InfluxDB line protocol. Performs no I/O.
 
-use crate::Point;
+use crate::{Point, agent_alias};
 use elpis_monitor::Value;
 
 pub(super) const HEADERS: &[(&str, &str)] = &[("Content-Type", "text/plain; charset=utf-8")];
@@ -12,6 +12,7 @@ pub(super) fn encode(measurement: &str, points: &[Point]) -> Vec<u8> {
     for Point { series, sample } in points {
         lines.push_str(measurement);
         push_tag(&mut lines, "agent", &series.agent);
+        push_tag(&mut lines, "alias", agent_alias(series));
         push_tag(&mut lines, "module", &series.module);
         let field = match &sample.value {
             Value::Number(number) => format!("value={number}"),
@@ -49,12 +50,13 @@ mod tests {
 
     #[test]
     fn no_name_or_text_can_end_its_element() {
-        let points = [
+        let mut points = [
             point("a b,c=d\n", "C:\\", 5, Value::Number(-0.5)),
             point("a", "m", 6, Value::Text("\"x\r\ny\\".into())),
         ];
-        let expected = r#"elpis,agent=a\ b\,c\=d\ ,module=C:/ value=-0.5 5
-elpis,agent=a,module=m text="\"x\\ny\\" 6
+        std::sync::Arc::make_mut(&mut points[0].series).alias = "web 1".into();
+        let expected = r#"elpis,agent=a\ b\,c\=d\ ,alias=web\ 1,module=C:/ value=-0.5 5
+elpis,agent=a,alias=a,module=m text="\"x\\ny\\" 6
 "#;
         assert_eq!(String::from_utf8(encode("elpis", &points)).unwrap(), expected);
     }

@@ -1,6 +1,6 @@
 //! Encodes Prometheus remote write 1.0 requests. Performs no I/O.
 
-use crate::Point;
+use crate::{Point, agent_alias};
 use elpis_monitor::Value;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -43,17 +43,18 @@ struct Sample {
 
 /// Returns the request body for numeric points that are sorted by time.
 pub(super) fn encode(prefix: &str, points: &[Point]) -> Result<Vec<u8>, String> {
-    let mut by_series: BTreeMap<(&str, &str), Vec<Sample>> = BTreeMap::new();
+    let mut by_series: BTreeMap<(&str, &str, &str), Vec<Sample>> = BTreeMap::new();
     for Point { series, sample } in points {
         if let Value::Number(value) = sample.value {
             let time_ms = sample.time.saturating_mul(1000);
-            by_series.entry((&series.agent, &series.module)).or_default().push(Sample { value, time_ms });
+            let names = (series.agent.as_str(), agent_alias(series), series.module.as_str());
+            by_series.entry(names).or_default().push(Sample { value, time_ms });
         }
     }
     let metric = format!("{prefix}_module_value");
-    let series = by_series.into_iter().map(|((agent, module), samples)| {
+    let series = by_series.into_iter().map(|((agent, alias, module), samples)| {
         // The protocol requires labels to be sorted by name.
-        let labels = [("__name__", metric.as_str()), ("agent", agent), ("module", module)];
+        let labels = [("__name__", metric.as_str()), ("agent", agent), ("alias", alias), ("module", module)];
         let labels = labels.map(|(name, value)| Label { name: name.to_owned(), value: value.to_owned() });
         TimeSeries { labels: labels.into(), samples }
     });

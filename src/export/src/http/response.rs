@@ -40,7 +40,10 @@ impl Response {
     pub(super) fn verdict(&self) -> Verdict {
         let mentions = |text: &str| self.body.contains(text);
         match self.status {
+            200..=299 if self.is_web_page() => Verdict::Temporary,
             200..=299 => Verdict::Accepted,
+            // Older versions of Prometheus use 500 for a sample that precedes their out-of-order window.
+            400 | 500 if mentions("too old sample") => Verdict::Refused(Refusal::OutOfBounds),
             400 | 409 | 413 | 422 => match self.dropped_points() {
                 // Lines that cannot be parsed are not included in the count.
                 Some(count) if count > 0 && !mentions("unable to parse") => Verdict::Partial(count),
@@ -50,6 +53,12 @@ impl Response {
             },
             _ => Verdict::Temporary,
         }
+    }
+
+    /// Returns whether the body is HTML. Web interfaces and sign-in proxies answer any path with 200, and store nothing.
+    fn is_web_page(&self) -> bool {
+        let body = self.body.to_ascii_lowercase();
+        body.contains("<!doctype html") || body.contains("<html")
     }
 
     /// Returns the count in InfluxDB's message `partial write: … dropped=N`.
@@ -85,6 +94,7 @@ impl Response {
             .collect();
         let quote = ellipsize(&words.join(" "), MAX_QUOTED_CHARS);
         let remedy = match self.status {
+            200..=299 => "; this is a web page, so check that the URL is that of the write API",
             300..=399 => "; redirects are not followed, so enter the final URL",
             401 | 403 => "; check the user, the password or token, and the header",
             404 | 405 => {
@@ -121,12 +131,17 @@ mod tests {
             (204, "", Verdict::Accepted),
             (400, "out of bounds\n", Verdict::Refused(Refusal::OutOfBounds)),
             (400, "out of order sample", Verdict::Refused(Refusal::OutOfOrder)),
+            (400, "too old sample\n", Verdict::Refused(Refusal::OutOfBounds)),
+            (500, "too old sample\n", Verdict::Refused(Refusal::OutOfBounds)),
+            (200, "{}", Verdict::Accepted),
+            (200, "\n<!DOCTYPE html><title>Sign in</title>", Verdict::Temporary),
             (413, "", Verdict::Refused(Refusal::Other)),
             (422, r#"{"message":"partial write: field type conflict dropped=12"}"#, Verdict::Partial(12)),
             (400, "partial write: unable to parse 'x' dropped=0", Verdict::Refused(Refusal::Other)),
         ] {
             assert_eq!(response(status, body).verdict(), expected, "{body}");
         }
+        assert!(!response(200, "<html lang=en>").accepts_empty_request());
         assert!(response(400, "writing requires points").accepts_empty_request());
         assert!(!response(400, "Client sent an HTTP request to an HTTPS server").accepts_empty_request());
         assert!(response(401, "bad\ntoken hush").describe("hush").contains("(bad token (secret)); check"));

@@ -3,7 +3,7 @@
 //! A report's name and content depend only on its queue row and the names of its modules, so the receiver recognizes a
 //! repeated one.
 
-use crate::{Part, Point};
+use crate::{Part, Point, agent_alias};
 use elpis_monitor::export::{EXPORTED_AGENT_VERSION, Series};
 use elpis_monitor::{ModuleId, Value, ValueKind};
 use jiff::Timestamp;
@@ -38,7 +38,7 @@ impl ReportFormat {
     pub(super) fn write(&self, part: &Part) -> Option<(String, String)> {
         let agent = &part.points.first()?.series;
         let name = self.prefixed(&agent.agent);
-        let alias = self.prefixed(if agent.alias.is_empty() { &agent.agent } else { &agent.alias });
+        let alias = self.prefixed(agent_alias(agent));
         let mut xml = format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<agent_data agent_name=\"{}\" agent_alias=\"{}\" interval=\"{}\" \
              version=\"{EXPORTED_AGENT_VERSION}\" timestamp=\"{}\">\n",

@@ -204,7 +204,7 @@ async fn every_sample_arrives_after_an_outage_and_a_takeover() {
     let rounds = |first: i64, row: &dyn Fn(i64, f64) -> Value| {
         Value::from_iter((first..ROUNDS).map(|n| row(start + 60 * n, n as f64 + 0.5)))
     };
-    let series = |module: &str, values: Value| json!({ "metric": { "__name__": "elpis_module_value", "agent": "web", "module": module }, "values": values });
+    let series = |module: &str, values: Value| json!({ "metric": { "__name__": "elpis_module_value", "agent": "web", "alias": "web", "module": module }, "values": values });
     let load = series("C: load, a=b", rounds(0, &|time, value| json!([time, value.to_string()])));
     let rate = series("in", rounds(1, &|time, _| json!([time, "2"])));
     assert_eq!(query(&prometheus, "elpis_module_value[1h]")["data"]["result"], json!([load, rate]));

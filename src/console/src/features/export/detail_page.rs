@@ -37,14 +37,15 @@ fn status(view: &View, target: &ExportTarget) -> Markup {
     let ago = |at: i64| html! { @if at == 0 { "never" } @else { (view.relative_time(at)) " ago" } };
     let message =
         |text: &str, at: i64| html! { @if at == 0 { "none" } @else { (ago(at)) ": " (with_code(text)) } };
+    let lost = |count: u64, why: &str| html! { (count) @if count > 0 { span.under-line { (why) } } };
     html! { dl.facts.pad {
         dt { "Status" } dd { (state_badge(target)) " " (with_code(&target.problem)) }
         dt { "Lag" } dd { (format_lag(target)) }
         dt { "Queue" } dd { (count_of(target.queued, "sample")) ", " (format_size(target.queued_bytes as f64)) }
         dt { "Sent" } dd { (target.sent) @if target.last_sent > 0 { ", most recently " (ago(target.last_sent)) } }
-        dt { "Refused" } dd { (target.refused) span.under-line { "The target will never accept them." } }
-        dt { "Dropped" } dd { (target.dropped) span.under-line { "The queue was too large or too old." } }
-        dt { "Skipped" } dd { (target.skipped) span.under-line { "The protocol cannot carry them, or their module was deleted." } }
+        dt { "Refused" } dd { (lost(target.refused, "The target will never accept them.")) }
+        dt { "Dropped" } dd { (lost(target.dropped, "The queue was too large or too old.")) }
+        dt { "Skipped" } dd { (lost(target.skipped, "The protocol cannot carry them, or their module was deleted.")) }
         dt { "Last error" } dd { (message(&target.last_error, target.last_error_at)) }
         dt { "Last refusal" } dd { (message(&target.last_refusal, target.last_refusal_at)) }
         @if !target.node.is_empty() { dt { "Sent by node" } dd { (target.node) } }

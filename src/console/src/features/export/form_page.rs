@@ -42,12 +42,29 @@ const PROTOCOLS: [(Protocol, &str, &str, &str); 4] = [
     ),
 ];
 
+/// Returns the hints for the address, the secret and the prefix, whose meaning depends on the protocol.
+fn hints(protocol: Protocol) -> [&'static str; 3] {
+    let (url, secret) = ("The target's URL.", "The user's password, or a token if there is no user.");
+    match protocol {
+        Protocol::Prometheus => [url, secret, "Replaces elpis in the metric name elpis_module_value."],
+        Protocol::Influx1 | Protocol::Influx2 => [url, secret, "The measurement's name; empty = elpis."],
+        Protocol::Tentacle => [
+            "HOST or HOST:PORT of one or more nodes, separated by commas.",
+            "The target's Tentacle password, if it has one.",
+            "With the prefix madrid, the agent web-1 is madrid-web-1 at the target.",
+        ],
+    }
+}
+
 fn fields(form: &FormState, target: &ExportTarget, example: &'static str, names: &[&str]) -> Markup {
     let settings = names.iter().filter_map(|name| EXPORT_SETTINGS.iter().find(|one| one.name == *name));
+    let [address_hint, secret_hint, prefix_hint] = hints(target.destination.protocol);
     html! { @for setting in settings.filter(|setting| (setting.applies_to)(target)) {
         @let current = (setting.get)(target);
         @match setting.name {
-            "address" => (form.setting_with(setting, &current, |field| field.placeholder(example).required().text())),
+            "address" => (form.setting_with(setting, &current, |field| field.hint(address_hint).placeholder(example).required().text())),
+            "secret" => (form.setting_with(setting, &current, |field| field.hint(secret_hint).secret())),
+            "prefix" => (form.setting_with(setting, &current, |field| field.hint(prefix_hint).text())),
             "database" | "organization" => (form.setting_with(setting, &current, |field| field.required().text())),
             "groups" => (form.setting_with(setting, &current, |field| field.list_picker(Picker::Group))),
             _ => (form.setting(setting, target)),

@@ -30,7 +30,10 @@ pub(super) fn describe(row: &ExportTargetRow, app: &App) -> api::ExportTarget {
         ExportHealth::Restored => ("restored", row.problem(health)),
         ExportHealth::Failing | ExportHealth::Refusing => ("failing", row.problem(health)),
         ExportHealth::Behind => ("behind", row.problem(health)),
-        ExportHealth::Waiting => ("waiting", ""),
+        ExportHealth::Waiting => (
+            "waiting",
+            "no samples have been sent yet; if this lasts, check the target's groups, agents and modules",
+        ),
         ExportHealth::Active => ("active", ""),
     };
     let readable =
