@@ -78,6 +78,8 @@ pub struct DiscoveredHost {
     pub description: String,
     /// The suggested templates.
     pub templates: Vec<SuggestedTemplate>,
+    /// The open ports that no suggested template monitors. Accepting the host adds a TCP check for each.
+    pub port_checks: Vec<u16>,
     /// The name of its parent; `null` = none is known.
     pub parent: Option<String>,
     /// The ID of its agent; `null` = it has none.
@@ -100,10 +102,12 @@ pub struct DiscoveredHost {
 pub struct SuggestedTemplate {
     /// The template's name.
     pub name: String,
-    /// The checks that returned a value. Checks for table rows, such as interfaces, are added after acceptance.
+    /// The checks that returned a value.
     pub checks: Vec<TrialCheck>,
     /// The checks that returned none, and are not created.
     pub excluded: Vec<TrialCheck>,
+    /// The names of its tables, such as `Interfaces`. The checks of their rows are added after acceptance.
+    pub tables: Vec<String>,
 }
 
 /// A check that was tried during a scan.

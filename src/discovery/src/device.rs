@@ -39,6 +39,8 @@ pub struct Device {
     pub chassis_id: Option<String>,
     /// The templates that suit it.
     pub templates: Vec<SuggestedTemplate>,
+    /// The open ports that no suggested template monitors. Each gets a TCP check.
+    pub port_checks: Vec<u16>,
     /// The device or agent through which it is reached.
     pub parent: Option<Parent>,
     /// What could not be read or proposed.
@@ -58,6 +60,7 @@ impl Default for Device {
             snmp: None,
             chassis_id: None,
             templates: Vec::new(),
+            port_checks: Vec::new(),
             parent: None,
             notes: Vec::new(),
         }
@@ -111,6 +114,17 @@ pub enum DeviceType {
 }
 
 impl DeviceType {
+    /// All types.
+    pub const ALL: [DeviceType; 9] = {
+        use DeviceType::{AccessPoint, Firewall, Host, Linux, Printer, Router, Switch, Ups, Windows};
+        [Router, Switch, Firewall, AccessPoint, Ups, Printer, Linux, Windows, Host]
+    };
+
+    /// Returns the type for which [`DeviceType::as_str`] returns this name.
+    pub fn from_name(name: &str) -> Option<DeviceType> {
+        DeviceType::ALL.into_iter().find(|one| one.as_str() == name)
+    }
+
     /// Returns the name used in JSON and in the `match` blocks of templates.
     pub fn as_str(self) -> &'static str {
         self.names().0
@@ -146,6 +160,8 @@ pub struct SuggestedTemplate {
     pub checks: Vec<ProposedCheck>,
     /// The checks that must not be created.
     pub excluded: Vec<ExcludedCheck>,
+    /// The names of its tables, whose checks are known only after acceptance.
+    pub tables: Vec<String>,
 }
 
 /// A check that passed its trial.

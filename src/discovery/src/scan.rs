@@ -22,6 +22,8 @@ use sweep::Presence;
 const CONCURRENT_ADDRESSES: usize = 256;
 /// Number of hosts that are identified, or whose checks are tried, at a time.
 const CONCURRENT_HOSTS: usize = 64;
+const NO_SNMP_RESPONSE: &str = "No host could be read by SNMP. Check the community or credentials, the SNMP port, and that the \
+    devices accept requests from this cluster's nodes; then scan again before you accept the hosts.";
 
 /// Scans the targets, and calls `on_progress` after each address and device. Dropping the future cancels the scan.
 ///
@@ -99,7 +101,12 @@ async fn run(
         device.parent = parent;
     }
     report(100..100, (1, 1), total, devices.len());
-    Ok(ScanResult { devices, warnings: scanner.warnings.to_list(), unverified })
+    let mut warnings = scanner.warnings.to_list();
+    // A device ignores a wrong community, so no error reveals it.
+    if scanner.has_tried_snmp() && devices.iter().all(|device| device.snmp.is_none()) {
+        warnings.push(NO_SNMP_RESPONSE.to_owned());
+    }
+    Ok(ScanResult { devices, warnings, unverified })
 }
 
 /// Adds the suggested templates to a device, and traces the route to it.

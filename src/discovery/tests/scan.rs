@@ -152,6 +152,8 @@ fn simulate_network() {
     (30..40).for_each(|n| serve_tcp(n, 22, "SSH-2.0-OpenSSH_9.2p1 Debian-2\r\n"));
     let redirect = "HTTP/1.1 302 Found\r\nLocation: http://10.47.9.1/\r\nContent-Length: 0\r\n\r\n";
     (40..60).for_each(|n| serve_tcp(n, 80, redirect));
+    serve_tcp(41, 8080, "");
+    serve_tcp(61, 25, "This is not a mail server\r\n");
     serve_dns();
 
     scanner.run_unprivileged("errors");
@@ -292,6 +294,11 @@ fn scan_network() {
     assert_eq!([30, 40].map(|n| device(n).ports.clone()), [[22], [80]]);
     let switch_template = &device(3).templates.iter().find(|one| one.name == "Switch or router").unwrap();
     assert!(!switch_template.checks.is_empty(), "{switch_template:?}");
+    assert_eq!(device(10).templates.last().unwrap().checks[1].value, "50 (critical)");
+    assert_eq!(
+        [30, 40, 41, 61].map(|n| device(n).port_checks.clone()),
+        [vec![], vec![], vec![8080], vec![25]]
+    );
     for (number, proposed, excluded, reason) in [
         (10, &["Low", "High"][..], "Missing", "does not exist"),
         (40, &["Page"], "Elsewhere", "another host"),
@@ -371,4 +378,65 @@ fn survives_a_tarpit_and_reports_a_refused_credential_and_a_lost_lease() {
 
     has_lease.store(false, Ordering::Relaxed);
     assert_eq!(run_scan(&options), Err(ScanError::LeaseLost));
+}
+
+/// Responds to each SNMPv2c request with the OID that it named, so that a walk never advances.
+fn serve_looping_agent(socket: UdpSocket) {
+    std::thread::spawn(move || {
+        let mut packet = [0; 128];
+        while let Ok((length, client)) = socket.recv_from(&mut packet) {
+            let pdu = 7 + usize::from(packet[6]);
+            let error_index = pdu + 9 + usize::from(packet[pdu + 3]);
+            (packet[pdu], packet[error_index]) = (0xa2, 0);
+            socket.send_to(&packet[..length], client).unwrap();
+        }
+    });
+}
+
+/// Returns the options for scanning only the address of a UDP socket, with SNMP at its port.
+fn snmp_options(socket: &UdpSocket) -> ScanOptions {
+    let (address, mut credential) = (socket.local_addr().unwrap(), credential("test", "2c"));
+    (credential.check.port, credential.check.community) = (address.port(), "public".to_owned());
+    ScanOptions {
+        ports: Ports::parse("none").unwrap(),
+        snmp: vec![credential],
+        ..options(&address.ip().to_string(), "")
+    }
+}
+
+#[test]
+fn reports_a_looping_agent_and_silent_servers() {
+    let [looping, silent] = ["127.47.0.3:0", "127.47.0.4:0"].map(|address| UdpSocket::bind(address).unwrap());
+    let options = ScanOptions {
+        reverse_dns: ReverseDns::Server(silent.local_addr().unwrap()),
+        ..snmp_options(&looping)
+    };
+    serve_looping_agent(looping);
+    let result = run_scan(&options).unwrap();
+    let notes = result.devices[0].notes.join("; ");
+    assert!(notes.contains("twice") && notes.contains("too slow or faulty"), "{notes}");
+    assert!(result.warnings[0].contains("reverse DNS lookup failed"), "{result:?}");
+
+    // A timeout proves an absence, unlike other errors.
+    let result =
+        run_scan(&ScanOptions { timeout: Duration::from_millis(300), ..snmp_options(&silent) }).unwrap();
+    assert!(result.devices.is_empty() && result.unverified.is_empty(), "{result:?}");
+    assert!(result.warnings[0].starts_with("No host could be read by SNMP"), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_cancelled_scan_leaves_no_task_that_could_send() {
+    let socket = UdpSocket::bind("127.47.0.5:0").unwrap();
+    let options = ScanOptions { timeout: Duration::from_secs(600), ..snmp_options(&socket) };
+    socket.set_nonblocking(true).unwrap();
+    let (socket, mut request) = (tokio::net::UdpSocket::from_std(socket).unwrap(), [0; 128]);
+    tokio::select! {
+        result = scan(&options, &|_| ()) => panic!("{result:?}"),
+        received = socket.recv(&mut request) => assert_ne!(received.unwrap(), 0),
+    }
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while tokio::runtime::Handle::current().metrics().num_alive_tasks() > 0 {
+        assert!(Instant::now() < deadline, "a task has outlived the scan");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

@@ -5,6 +5,7 @@ use crate::downtimes::ok;
 use crate::news_and_links::{assert_contains, assert_refused};
 use crate::report_schedules::{assign_job, start_jobs, wait_for_rows};
 use crate::roles::{Client, PASSWORD, add_user, expect, start};
+use crate::snmpd::Snmpd;
 use crate::support::console_process::{ConsoleProcess, elpis, wait_until};
 use crate::support::node::World;
 use elpis_test_devices::{Recording, SnmpAgent};
@@ -152,7 +153,7 @@ async fn a_scanned_network_is_monitored_without_duplicates() {
     ok(&world, "POST", &format!("{TASK}/accept"), json!({ "hosts": ["core"] })).await;
     assert_contains(
         &admin.web.get("/discovery/tasks/lab").await.text,
-        &["2 new hosts", "Monitor all", "Switch or router"],
+        &["2 new hosts", "Monitor all", "Switch or router", &format!("Port checks: {port}")],
     );
     for _ in 0..2 {
         assert_eq!(admin.submit("/discovery/accept", "task=lab&all=yes&state=new").await.status, 303);
@@ -165,6 +166,9 @@ async fn a_scanned_network_is_monitored_without_duplicates() {
         JOIN tagent a USING (id_agent) ORDER BY a.name";
     wait_for_rows(&world, snmp_checks, "core edge").await;
     assert_eq!(states(&results().await), ["accepted", "accepted", "monitored"]);
+    let port_checks = "SELECT a.name, m.name FROM tagent_module m JOIN tagent a USING (id_agent) WHERE m.name LIKE 'Port %' \
+        ORDER BY a.name";
+    wait_for_rows(&world, port_checks, &format!("core|Port {port} edge|Port {port}")).await;
 
     // A user of the task's group can scan, but cannot choose the range or see the other group's host.
     add_user(&world, "kim", "administrator", Some("Servers")).await;
@@ -221,6 +225,7 @@ async fn the_command_line_and_rules_accept_hosts() {
     let add = format!("add lab --network {first} --network {second}-3 --ports {port} --resolve-names no");
     assert_contains(&run(&add).await, &["task added"]);
     assert_contains(&run("list").await, &["idle"]);
+    assert_contains(&run("set lab --accept-types swich").await, &["FAILED", "use router, switch"]);
     assert_contains(&run("run lab --wait").await, &["scan completed: 3 new"]);
     assert_eq!(json!([&results().await[0]["address"], &results().await[0]["ports"]]), json!([first, [port]]));
 
@@ -261,4 +266,35 @@ async fn the_command_line_and_rules_accept_hosts() {
             .unwrap(),
         ["0", "2"]
     );
+
+    // Two addresses that an earlier scan found to be one device remain one host without SNMP.
+    run(&format!("add lab --network {first}-2 --ports {port}")).await;
+    scan(&world).await;
+    let join = format!(
+        "UPDATE tdiscovery_host SET device=JSON_ARRAY_APPEND(device, '$.addresses', '{second}') ORDER BY id_host LIMIT 1"
+    );
+    world.db.execute(&join).await.unwrap();
+    scan(&world).await;
+    assert_eq!(
+        (states(&results().await).len(), &results().await[0]["addresses"]),
+        (1, &json!([first, second]))
+    );
+
+    // SNMPv3 works in the scan and in the templates' checks, and a wrong protocol is reported.
+    let snmpd =
+        Snmpd::start("createUser mon SHA-256 auth-secret AES auth-secret\nrouser mon priv\nsysName secure");
+    let credential = json!({ "name": "v3", "user": "mon", "secret": "auth-secret", "targets": "127.0.0.1" });
+    ok(&world, "POST", "credentials", credential).await;
+    run(&format!(
+        "set lab --network 127.0.0.1 --ports none --snmp-port {} --snmp-credentials v3:md5",
+        snmpd.port
+    ))
+    .await;
+    scan(&world).await;
+    assert_contains(&run("show lab").await, &["SNMP failed with v3:md5"]);
+    run("set lab --snmp-credentials v3:sha256:aes128").await;
+    scan(&world).await;
+    let host = &results().await[0];
+    assert_eq!(json!([host["name"], host["snmp_version"]]), json!(["secure", "3"]));
+    assert_eq!(host["templates"][0]["checks"][0]["name"], "SNMP uptime", "{host}");
 }

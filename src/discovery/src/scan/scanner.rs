@@ -135,6 +135,11 @@ impl<'a> Scanner<'a> {
         Some(check)
     }
 
+    /// Returns whether any credential was sent to an address.
+    pub(super) fn has_tried_snmp(&self) -> bool {
+        self.credential_use.iter().any(|(_, was_allowed)| was_allowed.load(Ordering::Relaxed))
+    }
+
     /// Returns whether a credential was refused for every address. Devices that respond only to SNMP may then be missing.
     pub(super) fn has_unusable_credential(&self) -> bool {
         let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);

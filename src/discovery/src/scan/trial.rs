@@ -19,6 +19,8 @@ const CONCURRENT_TRIALS: usize = 8;
 const CHECK_TIMEOUTS: u32 = 6;
 /// Time limit for the checks that one device runs in sequence, in timeouts. Waiting for the rate limiter does not count.
 const DEVICE_TIMEOUTS: u32 = 30;
+/// Maximum number of a device's ports that get a TCP check. Some firewalls accept connections on every port.
+const MAX_PORT_CHECKS: usize = 32;
 const MAX_VALUE_CHARS: usize = 100;
 const MAX_REASON_CHARS: usize = 300;
 
@@ -55,9 +57,11 @@ pub(super) async fn suggest_templates(scanner: &Scanner<'_>, device: &mut Device
     let trials: HashSet<Trial> =
         checks.filter_map(|check| plan(&check.module, device, timeout_s).ok()).collect();
     let results = run_trials(scanner, trials, &address).await?;
+    let mut monitored_ports = HashSet::new();
     for (template, checks) in suggested {
+        let tables = template.tables.iter().filter(|_| facts.snmp).map(|table| table.name.clone()).collect();
         let mut suggestion =
-            SuggestedTemplate { name: template.name.clone(), ..SuggestedTemplate::default() };
+            SuggestedTemplate { name: template.name.clone(), tables, ..SuggestedTemplate::default() };
         for ExpandedCheck { item, module, .. } in checks {
             let verdict = plan(&module, device, timeout_s).and_then(|trial| match results.get(&trial) {
                 Some(result) => evaluate(&module, result),
@@ -65,6 +69,7 @@ pub(super) async fn suggest_templates(scanner: &Scanner<'_>, device: &mut Device
             });
             match verdict {
                 Ok(value) => {
+                    monitored_ports.extend(tcp_port(&module));
                     suggestion
                         .checks
                         .push(ProposedCheck { name: module.name, value: ellipsize(&value, MAX_VALUE_CHARS) });
@@ -74,7 +79,11 @@ pub(super) async fn suggest_templates(scanner: &Scanner<'_>, device: &mut Device
                     .push(ExcludedCheck { name: item, reason: ellipsize(&why, MAX_REASON_CHARS) }),
             }
         }
-        let has_tables = !template.tables.is_empty() && facts.snmp;
+        if !suggestion.checks.is_empty() {
+            monitored_ports
+                .extend(template.matches.iter().flat_map(|conditions| conditions.ports.iter().copied()));
+        }
+        let has_tables = !suggestion.tables.is_empty();
         match suggestion.excluded.first() {
             Some(first) if suggestion.checks.is_empty() && !has_tables && template.modules.is_empty() => {
                 let ExcludedCheck { name, reason } = first;
@@ -86,7 +95,25 @@ pub(super) async fn suggest_templates(scanner: &Scanner<'_>, device: &mut Device
             _ => device.templates.push(suggestion),
         }
     }
+    propose_port_checks(device, &monitored_ports);
     Ok(())
+}
+
+/// Returns the port of a TCP check.
+fn tcp_port(module: &Module) -> Option<u16> {
+    let is_tcp = module.check_type()?.name == "tcp";
+    module.check.as_ref().filter(|_| is_tcp).map(|check| check.port)
+}
+
+/// Proposes a TCP check for each open port that is not `monitored` by a template.
+fn propose_port_checks(device: &mut Device, monitored: &HashSet<u16>) {
+    device.port_checks = device.ports.iter().copied().filter(|port| !monitored.contains(port)).collect();
+    if device.port_checks.len() > MAX_PORT_CHECKS {
+        device.port_checks.truncate(MAX_PORT_CHECKS);
+        device
+            .notes
+            .push(format!("only the first {MAX_PORT_CHECKS} open ports without a template get a check"));
+    }
 }
 
 /// Returns those OIDs in the templates' `match` blocks at or below which the device has an object.
@@ -210,6 +237,7 @@ fn evaluate(module: &Module, result: &ProbeResult) -> Result<String, String> {
     match state.last_status {
         Status::Critical | Status::Unknown if !result.note.is_empty() => Err(result.note.clone()),
         Status::Critical if is_boolean => Err("the check failed".to_owned()),
+        Status::Critical => Ok(format!("{} (critical)", module.format_value(&state.data))),
         Status::Unknown => Err(state.last_error),
         // The first value of a counter yields no rate.
         _ if state.data.is_empty() => Ok(value.clone()),

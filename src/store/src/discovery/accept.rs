@@ -5,13 +5,14 @@ mod plan;
 use super::{Host, Task, decode, hosts, known_agents, tasks};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, default_agent, denied, json_ids};
-use crate::create::{insert_agents, record_change};
+use crate::create::{add_modules_to, insert_agents, record_change};
 use crate::policies::{TemplateGrant, assign_templates};
 use crate::statements::statements;
 use crate::{
     Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError, agent_overrides, credentials,
 };
-use elpis_monitor::{Agent, AgentId, ModuleId, SettingValues};
+use elpis_monitor::check::definition;
+use elpis_monitor::{Agent, AgentId, Module, ModuleId, SettingValues};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::mysql::MySqlConnection;
@@ -59,6 +60,8 @@ pub struct AgentProposal {
     pub credentials: Vec<String>,
     /// The templates.
     pub templates: Vec<TemplateProposal>,
+    /// The ports that get a TCP check outside any template.
+    pub port_checks: Vec<u16>,
 }
 
 /// The result of [`AcceptHosts`].
@@ -70,7 +73,7 @@ pub struct Accepted {
     pub existing: usize,
 }
 
-/// Creates agents for a task's new or ignored hosts, sets their parents, and assigns their templates. Other hosts are skipped.
+/// Creates agents for a task's new or ignored hosts, with their parents, port checks and templates. Other hosts are skipped.
 #[derive(Clone, Debug)]
 pub struct AcceptHosts {
     /// The task's name.
@@ -176,6 +179,22 @@ async fn link_parents(
     Ok(affected)
 }
 
+/// Returns a check of a TCP port. It uses the agent's address and interval, so it follows changes of them.
+fn port_check(port: u16) -> Result<Module, StoreError> {
+    definition::parse(&format!("tcp auto:{port}"), Some(&format!("Port {port}")), 0)
+        .map_err(StoreError::Invalid)
+}
+
+async fn add_port_checks(c: &mut MySqlConnection, new: &[NewAgent<'_>], now: i64) -> Result<(), TxAbort> {
+    let checks_of = |one: &NewAgent<'_>| -> Result<Vec<Module>, StoreError> {
+        one.proposal.port_checks.iter().copied().map(port_check).collect()
+    };
+    let checks = new.iter().map(checks_of).collect::<Result<Vec<_>, _>>()?;
+    let requests: Vec<(AgentId, &[Module])> =
+        new.iter().zip(&checks).map(|(one, checks)| (one.agent.id, checks.as_slice())).collect();
+    Box::pin(add_modules_to(c, &requests, now)).await.map(drop)
+}
+
 async fn assign(
     c: &mut MySqlConnection,
     task: &Task,
@@ -239,6 +258,7 @@ impl Command for AcceptHosts {
         if !new.is_empty() {
             let created = new.iter().map(|one| one.agent.id).collect();
             affected.extend(Box::pin(link_parents(c, &task, &created)).await?);
+            add_port_checks(c, &new, now).await?;
             affected.extend(assign(c, &task, &new, now).await?);
         }
         Ok(Applied { output: Accepted { created: new.len(), existing: existing.len() }, affected })

@@ -10,6 +10,7 @@ use crate::ui::{ErrorPage, count_of, flash, labelled_badge};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::discovery::{DiscoveredHost, HostsChanged};
+use elpis_discovery::DeviceType;
 use elpis_store::ScopedStore;
 use elpis_store::discovery::{Host, HostState, ScanState, Task};
 use maud::{Markup, html};
@@ -32,8 +33,7 @@ fn join(items: &[impl ToString]) -> String {
 
 fn type_label(host: &Host) -> String {
     let name = &host.summary.device_type;
-    service::parse_device_type(name)
-        .map_or_else(|_| name.clone(), |device_type| device_type.label().to_owned())
+    DeviceType::from_name(name).map_or_else(|| name.clone(), |device_type| device_type.label().to_owned())
 }
 
 fn state_cell(host: &Host) -> Markup {
@@ -53,24 +53,31 @@ fn name_cell(host: &Host) -> Markup {
     } }
 }
 
-/// Renders the templates, which expand to the proposed and the excluded checks.
+/// Renders the templates, which expand to the proposed and the excluded checks, and the checks of other ports.
 fn templates_cell(host: &DiscoveredHost) -> Markup {
     let proposed: usize = host.templates.iter().map(|template| template.checks.len()).sum();
     let excluded: usize = host.templates.iter().map(|template| template.excluded.len()).sum();
+    let has_tables = host.templates.iter().any(|template| !template.tables.is_empty());
     let names: Vec<&String> = host.templates.iter().map(|template| &template.name).collect();
     html! {
-        @if names.is_empty() { span.muted { "No template fits" } } @else {
+        @if names.is_empty() && host.port_checks.is_empty() { span.muted { "No template fits" } }
+        @if !names.is_empty() {
             details id={"checks-" (host.id)} {
                 summary {
                     (join(&names)) " "
-                    span.muted { "(" (count_of(proposed, "check")) @if excluded > 0 { ", " (excluded) " excluded" } ")" }
+                    span.muted {
+                        "(" @if has_tables { "at least " } (count_of(proposed, "check"))
+                        @if excluded > 0 { ", " (excluded) " excluded" } ")"
+                    }
                 }
                 ul { @for template in &host.templates {
                     @for check in &template.checks { li { (check.name) ": " span.muted { (check.result) } } }
+                    @for table in &template.tables { li { (table) ": " span.muted { "added after acceptance, if present" } } }
                     @for check in &template.excluded { li.muted { s { (check.name) } " is excluded: " (check.result) } }
                 } }
             }
         }
+        @if !host.port_checks.is_empty() { div { "Port checks: " (join(&host.port_checks)) } }
         @for note in &host.notes { div.muted { (note) } }
     }
 }

@@ -25,21 +25,15 @@ const STALLED: &str = "No worker has picked up this scan. It starts as soon as o
 const PAUSED: &str = "This task has been paused since the restore, because the original cluster may still run it. If this \
     cluster replaces the original, run `elpis backup resume`.";
 
-/// Returns the device type with this stored name, or the reason why there is none.
-pub(super) fn parse_device_type(name: &str) -> Result<DeviceType, serde_json::Error> {
-    serde_json::from_value(name.into())
-}
-
 /// Validates the settings that the scanner interprets, and returns the number of addresses.
 fn count_addresses(settings: &TaskSettings) -> Result<u32, String> {
     Targets::parse(&settings.network, "").map_err(|why| format!("network: {why}"))?;
     let targets =
         Targets::parse(&settings.network, &settings.exclude).map_err(|why| format!("exclude: {why}"))?;
     Ports::parse(&settings.ports).map_err(|why| format!("ports: {why}"))?;
-    for name in &settings.accept_types {
-        let why =
-            |error: serde_json::Error| error.to_string().replace("unknown variant", "unknown device type");
-        parse_device_type(&ellipsize(name, 40)).map_err(|error| format!("accept_types: {}", why(error)))?;
+    if let Some(name) = settings.accept_types.iter().find(|name| DeviceType::from_name(name).is_none()) {
+        let (name, known) = (ellipsize(name, 40), DeviceType::ALL.map(DeviceType::as_str).join(", "));
+        return Err(format!("accept_types: {name:?} is not a device type; use {known}"));
     }
     Ok(u32::try_from(targets.addresses().len()).unwrap_or(u32::MAX))
 }
@@ -130,6 +124,7 @@ pub(super) fn changes(host: &Host) -> Vec<String> {
 fn describe_template(template: elpis_discovery::SuggestedTemplate) -> SuggestedTemplate {
     SuggestedTemplate {
         name: template.name,
+        tables: template.tables,
         checks: template
             .checks
             .into_iter()
@@ -168,6 +163,7 @@ pub(super) async fn describe_hosts(
             snmp_version: device.snmp.as_ref().map(|snmp| snmp.version.clone()),
             description: device.snmp.map(|snmp| snmp.sys_descr).unwrap_or_default(),
             templates: device.templates.into_iter().map(describe_template).collect(),
+            port_checks: device.port_checks,
             parent: parent_name(host, &by_address),
             agent_id: host.agent.as_ref().map(|(id, _)| id.0),
             agent: host.agent.as_ref().map(|(_, alias)| alias.clone()),

@@ -16,20 +16,28 @@ pub(super) struct Context<'a> {
     pub(super) group_templates: &'a HashSet<String>,
 }
 
-/// Returns the hosts to store, and the scan's outcome. `devices` holds the scanner's record of each stored host.
-pub(super) fn compare(
-    context: &Context<'_>,
-    scan: &ScanResult,
+/// Decodes `devices`, which holds the scanner's record of each stored host.
+pub(super) fn decode_previous(
     stored: &[Host],
     devices: &HashMap<u32, String>,
-    agents: &[KnownAgent],
-) -> Result<(Vec<FoundHost>, Completion), serde_json::Error> {
+) -> Result<Vec<PreviousResult>, serde_json::Error> {
     let mut previous = Vec::new();
     for (host, device) in stored.iter().filter_map(|host| Some((host, devices.get(&host.id)?))) {
         let agent = created_agent(host).map(|id| id.0.into());
         previous.push(PreviousResult { id: host.id.into(), device: serde_json::from_str(device)?, agent });
     }
-    let matches = match_devices(scan, &context.options.targets, &previous, agents);
+    Ok(previous)
+}
+
+/// Returns the hosts to store, and the scan's outcome.
+pub(super) fn compare(
+    context: &Context<'_>,
+    scan: &ScanResult,
+    stored: &[Host],
+    previous: &[PreviousResult],
+    agents: &[KnownAgent],
+) -> Result<(Vec<FoundHost>, Completion), serde_json::Error> {
+    let matches = match_devices(scan, &context.options.targets, previous, agents);
     let by_id: HashMap<u64, &Host> = stored.iter().map(|host| (host.id.into(), host)).collect();
     let hosts = |ids: &[u64]| ids.iter().filter_map(|id| by_id.get(id).copied()).collect::<Vec<&Host>>();
     let gone = hosts(&matches.gone);
@@ -152,6 +160,7 @@ fn propose(Context { task, options, group_templates }: &Context<'_>, device: &De
             device.device_type.label(),
             task.settings.name
         ),
+        port_checks: device.port_checks.clone(),
         ..AgentProposal::default()
     };
     if let Some(snmp) = &device.snmp {

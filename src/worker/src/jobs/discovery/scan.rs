@@ -5,10 +5,11 @@ use super::{MAX_DATABASE_OUTAGE, POLL_INTERVAL, is_fenced, now};
 use crate::RunContext;
 use crate::job::JobError;
 use elpis_discovery::{
-    KnownAgent, Ports, Progress, ReverseDns, ScanError, ScanOptions, ScanResult, SnmpCredential, Targets,
+    KnownAgent, Ports, PreviousResult, Progress, ReverseDns, ScanError, ScanOptions, ScanResult,
+    SnmpCredential, Targets,
 };
 use elpis_store::credentials::CredentialSet;
-use elpis_store::discovery::{HostState, MAX_HOSTS, ScanProgress, Task};
+use elpis_store::discovery::{Host, HostState, MAX_HOSTS, ScanProgress, Task};
 use elpis_store::{CommitError, StoreError};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -130,6 +131,11 @@ async fn known_agents(run: &RunContext) -> Result<Vec<KnownAgent>, StoreError> {
         .collect())
 }
 
+async fn previous_results(run: &RunContext, hosts: &[Host]) -> Result<Vec<PreviousResult>, JobError> {
+    let references: Vec<&Host> = hosts.iter().collect();
+    Ok(results::decode_previous(hosts, &run.store.discovered_devices(&references).await?)?)
+}
+
 /// Records the start of the scan and prepares it; `None` = it is no longer wanted.
 async fn start(run: &RunContext, task: &Task) -> Result<Option<Setup>, JobError> {
     if !run.store.start_scan(&run.writer, task, now(run)).await? {
@@ -140,6 +146,11 @@ async fn start(run: &RunContext, task: &Task) -> Result<Option<Setup>, JobError>
     options.ports = Ports::parse(&settings.ports)?;
     options.rate = settings.rate;
     options.known_agents = known_agents(run).await?;
+    let mut hosts = run.store.discovered_hosts(task).await?;
+    // The addresses of a device that is gone may belong to several others by now.
+    hosts.retain(|host| !host.is_gone);
+    options.previous_devices =
+        previous_results(run, &hosts).await?.into_iter().map(|one| one.device).collect();
     let link = run.link.clone();
     options.lease = Arc::new(move || link.lease_guard().session_if_valid().is_some());
     if !settings.resolve_names {
@@ -173,12 +184,11 @@ async fn start(run: &RunContext, task: &Task) -> Result<Option<Setup>, JobError>
 /// Stores the hosts, accepts those that the task's rule selects, and completes the scan.
 async fn store(run: &RunContext, task: &Task, setup: &Setup, result: &ScanResult) -> Result<(), JobError> {
     let store = &run.store;
-    let previous = store.discovered_hosts(task).await?;
-    let references: Vec<_> = previous.iter().collect();
-    let devices = store.discovered_devices(&references).await?;
+    let stored = store.discovered_hosts(task).await?;
+    let previous = previous_results(run, &stored).await?;
     let context = Context { task, options: &setup.options, group_templates: &setup.group_templates };
     let (found, mut completion) =
-        results::compare(&context, result, &previous, &devices, &known_agents(run).await?)?;
+        results::compare(&context, result, &stored, &previous, &known_agents(run).await?)?;
     if !store.save_found_hosts(&run.writer, task, &found, now(run)).await? {
         return Ok(());
     }
