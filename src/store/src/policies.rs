@@ -11,6 +11,7 @@ mod catalog;
 mod commands;
 mod conditional;
 mod item_commands;
+mod overrides;
 mod preview;
 mod read;
 mod reconciler;
@@ -27,6 +28,7 @@ pub use commands::{DeletePolicy, RefreshPolicy, SavePolicy};
 pub use conditional::{IfUnchanged, outdated};
 pub use elpis_templates::{ItemState, Removal, Values};
 pub use item_commands::{ResetOverrides, RestorePolicyItems};
+pub use overrides::{CheckOverride, ExportedOverride, ImportOverrides};
 pub use preview::{Preview, PreviewGroup, PreviewItem};
 pub use read::{ItemCounts, ModuleOrigin, PolicyAgent, PolicyItem, PolicyManaged, PolicyRow, SettingOrigin};
 pub use reconciler::Reconciler;
@@ -88,7 +90,7 @@ pub struct PolicySpec {
 pub(crate) const PRIVILEGES: TablePrivileges = &[
     ("tpolicy", ["S", "", "SIUD", "SIU"]),
     ("tpolicy_agent", ["S", "", "SID", "S"]),
-    ("tpolicy_item", ["", "", "SID", "SD"]),
+    ("tpolicy_item", ["", "", "SID", "SID"]),
     ("tpolicy_member", ["", "", "SID", "SID"]),
     ("tpolicy_revision", ["", "", "SU", "SU"]),
     ("tpolicy_template", ["", "", "S", "SIUD"]),
@@ -121,9 +123,15 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
         DbRole::Data => (vec![&[("POLICY_AGENTS", rules::POLICY_AGENTS)]], Vec::new()),
         DbRole::Network => Default::default(),
         DbRole::Console => {
-            let own =
-                [by_agent::STATEMENTS, item_commands::STATEMENTS, read::STATEMENTS, templates::STATEMENTS];
-            ([&shared[..], &own].concat(), vec![catalog::INSERT_MEMBERS.sql(2)])
+            let own: [Statements; 6] = [
+                by_agent::STATEMENTS,
+                item_commands::STATEMENTS,
+                overrides::STATEMENTS,
+                read::STATEMENTS,
+                templates::STATEMENTS,
+                &[("DELETE_ITEMS", apply::DELETE_ITEMS)],
+            ];
+            ([&shared[..], &own].concat(), vec![catalog::INSERT_MEMBERS.sql(2), apply::INSERT_ITEMS.sql(2)])
         }
         DbRole::Worker => {
             let own: &[&[(&str, &str)]] = &[

@@ -139,8 +139,8 @@ impl ScopedStore {
         };
         let (view, write) = (self.scope.clone(), self.write_scope.clone());
         let managed_credentials = self.scope_of(Permission::ManageCredentials);
-        let scope =
-            CommandScope { view, write, managed_credentials, user_access, cluster: self.cluster.clone() };
+        let (editable_alerts, cluster) = (self.scope_of(Permission::EditAlerts), self.cluster.clone());
+        let scope = CommandScope { view, write, managed_credentials, editable_alerts, user_access, cluster };
         scope.admit(&command.group_targets()).map_err(CommitError::NotCommitted)?;
         Ok(scope)
     }

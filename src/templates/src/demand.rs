@@ -102,6 +102,8 @@ pub(crate) struct Demand<'a> {
     modules: Vec<(Origin<'a>, Vec<ModulePattern<'a>>)>,
     /// The items for which it is unknown what is wanted; `None` = all items of the template.
     undecided: Vec<(Origin<'a>, Option<&'a str>)>,
+    /// The items that repeat for the rows of a table.
+    row_items: Vec<(Origin<'a>, &'a str)>,
     pub(crate) notices: Vec<Item>,
     pub(crate) walks: Vec<WalkRequest>,
     pub(crate) pending_tables: u32,
@@ -133,6 +135,11 @@ impl<'a> Demand<'a> {
         self.undecided
             .iter()
             .any(|(origin, source)| origin.owns(item) && source.is_none_or(|name| name == item.source))
+    }
+
+    /// Returns whether an unwanted item is still part of a table, so that only its row can be missing.
+    pub(crate) fn has_vanished(&self, item: &Item) -> bool {
+        self.row_items.iter().any(|(origin, source)| origin.owns(item) && *source == item.source)
     }
 
     /// Returns the settings that each template wants for a reported module.
@@ -179,6 +186,8 @@ impl<'a> Demand<'a> {
         }
         self.modules.push((origin, patterns));
         for table in template.tables.iter().filter(|table| is_included(&table.name)) {
+            let sources = table.checks.iter().map(|item| item.name.as_str()).filter(|name| is_included(name));
+            self.row_items.extend(sources.map(|source| (origin, source)));
             let result = self.add_table(origin, table, &bindings, state, &is_included);
             if result != Ok(true) {
                 self.undecided.extend(table.checks.iter().map(|item| (origin, Some(item.name.as_str()))));

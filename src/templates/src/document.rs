@@ -166,6 +166,16 @@ fn module_patterns(template: &Template) -> Result<String, String> {
     Ok(patterns.join(", "))
 }
 
+/// Formats a parser's error. YAML reads an unquoted placeholder as a mapping, which its messages do not reveal.
+fn describe_error(error: &serde_saphyr::Error, source: &str) -> String {
+    let index = error.location().and_then(|at| usize::try_from(at.line()).ok()?.checked_sub(1));
+    let before_placeholder = index.and_then(|index| source.lines().nth(index)?.split_once("{{"));
+    let is_unquoted =
+        before_placeholder.is_some_and(|(before, _)| before.matches(['"', '\'']).count() % 2 == 0);
+    let advice = if is_unquoted { "; put quotes around a value that contains a placeholder" } else { "" };
+    format!("{}{advice}", error.without_snippet())
+}
+
 impl Template {
     /// Parses and validates a template.
     ///
@@ -181,7 +191,7 @@ impl Template {
         let source = yaml.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: MAX_NODES } };
         let document: Document = serde_saphyr::from_str_with_options(&source, options)
-            .map_err(|error| error.without_snippet().to_string())?;
+            .map_err(|error| describe_error(&error, &source))?;
         let entries = |list: Option<Vec<Entry>>| {
             list.into_iter().flatten().map(Entry::without_filter).collect::<Result<Vec<_>, _>>()
         };

@@ -50,6 +50,8 @@ pub struct Plan {
     pub updates: Vec<ModuleUpdate>,
     /// The checks to delete.
     pub deletions: Vec<ModuleId>,
+    /// The names of the checks that are retired because of a change to the device's tables.
+    pub vanished: Vec<String>,
     /// The tables to walk.
     pub walks: Vec<WalkRequest>,
     /// The number of tables that have not been walked yet.
@@ -232,12 +234,36 @@ impl<'a> Planner<'a> {
                     }
                 }
             }
-            (_, _, None) => match (self.verify)(&check.module) {
-                Ok(()) => return self.plan.creations.push((check.module.clone(), item)),
+            (_, _, None) => match self.new_check(check, stored) {
+                Ok((module, overridden)) => {
+                    return self.plan.creations.push((module, Item { overridden, ..item }));
+                }
                 Err(why) => origin.notice(name, ItemState::Failed, why),
             },
         };
+        if item.kind == ItemKind::Notice {
+            self.plan.items.extend(stored.filter(|stored| stored.is_imported()).cloned());
+        }
         self.plan.items.push(item);
+    }
+
+    /// Returns the check to create, and the names of the settings that have imported values.
+    fn new_check(
+        &self,
+        check: &ExpandedCheck,
+        stored: Option<&Item>,
+    ) -> Result<(Module, Vec<String>), String> {
+        let (mut module, mut overridden) = (check.module.clone(), Vec::new());
+        if let Some(stored) = stored.filter(|stored| !stored.imported.is_empty()) {
+            apply_changes(module_settings(), &mut module, &stored.imported)
+                .and_then(|_| module.validate_check())
+                .map_err(|why| format!("an override in the configuration file is invalid: {why}"))?;
+            let wanted = with_defaults(&module, &check.settings);
+            overridden =
+                merge(&with_defaults(&module, &explicit_values(&module)), &wanted, &wanted).overridden;
+        }
+        (self.verify)(&module)?;
+        Ok((module, overridden))
     }
 
     /// Plans the change of a check from the values that were `applied` last to those of `item`.
@@ -260,6 +286,7 @@ impl<'a> Planner<'a> {
     fn dispose_of_check(&mut self, item: &Item) {
         let is_member = self.demand.policies.contains(&item.policy);
         let item = match (self.disposal(item), self.module_of(item)) {
+            _ if is_member && item.is_imported() => item.clone(),
             (Disposal::Remove(Removal::Delete), Some(module)) => return self.plan.deletions.push(module.id),
             (Disposal::Remove(_), _) => return,
             (_, None) if !is_member || matches!(item.state, ItemState::Retired | ItemState::Conflict) => {
@@ -275,14 +302,17 @@ impl<'a> Planner<'a> {
     }
 
     fn retire(&mut self, module: &Module, item: &Item, is_member: bool) -> Item {
-        let detail = match is_member {
-            true => "its row has vanished, or the template no longer has this check",
-            false => "the policy no longer applies to the agent",
+        let has_vanished = self.demand.has_vanished(item);
+        let detail = match (is_member, has_vanished) {
+            (true, true) => "its row has vanished, or no longer meets the template's conditions",
+            (true, false) => "the template no longer has this check, or the agent is excluded from it",
+            (false, _) => "the policy no longer applies to the agent",
         };
         let (state, detail) = (ItemState::Retired, detail.to_owned());
         let mut item = Item { state, detail, overridden: Vec::new(), ..item.clone() };
         // A module that a user has disabled stays disabled when it returns.
         if !module.disabled {
+            self.plan.vanished.extend(has_vanished.then(|| module.name.clone()));
             let values = Values::from([("disabled".to_owned(), "yes".to_owned())]);
             item.applied.extend(values.clone());
             let (released, changes) = (Vec::new(), Vec::new());

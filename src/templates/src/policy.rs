@@ -175,12 +175,33 @@ pub struct Item {
     /// The settings that have a local value.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overridden: Vec<String>,
+    /// The local values that a check gets when it is created. They come from a configuration file.
+    #[serde(skip_serializing_if = "Values::is_empty")]
+    pub imported: Values,
     /// The explanation of any state but active.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub detail: String,
 }
 
 impl Item {
+    /// Returns the record of local changes to a check that does not exist yet. It belongs to no template until one defines it.
+    pub fn from_import(policy: u32, name: &str, imported: Values, is_deleted: bool) -> Item {
+        let (state, detail) = match is_deleted {
+            true => (ItemState::Deleted, "a configuration file marks this check as deleted"),
+            false => (
+                ItemState::Retired,
+                "the check does not exist yet; it gets its overrides when the policy creates it",
+            ),
+        };
+        let (name, detail, overridden) =
+            (name.to_owned(), detail.to_owned(), imported.keys().cloned().collect());
+        Item { policy, name, kind: ItemKind::Check, state, overridden, imported, detail, ..Item::default() }
+    }
+
+    pub(crate) fn is_imported(&self) -> bool {
+        self.template.is_empty()
+    }
+
     /// Returns the policy's value of every setting that it manages on the item's module.
     pub fn policy_values(&self, module: &Module) -> Values {
         match self.kind {

@@ -1,5 +1,6 @@
 //! Templates and policies, from the forms to the modules, with the real `policies` job.
 
+use crate::api_tokens::{create_token, with_token};
 use crate::downtimes::{call, input_value, ok};
 use crate::news_and_links::{assert_contains, assert_refused};
 use crate::report_schedules::start_jobs;
@@ -152,6 +153,44 @@ async fn a_policy_is_previewed_applied_overridden_exported_and_deleted() {
     assert!(!export["agents"].to_string().contains("Shop port"), "{export}");
     assert_eq!(ok(&world, "POST", "config", export).await["changed"], 0);
 
+    // A file overrides an existing check, and the checks of an agent that it creates.
+    let overrides = json!([
+        { "agent": "web-2", "check": "Shop port", "settings": { "interval": "45" } },
+        { "agent": "web-3", "check": "Shop ping", "deleted": true },
+        { "agent": "web-3", "check": "Shop port", "settings": { "interval": "50" } },
+    ]);
+    let file = json!({
+        "version": 1,
+        "agents": [{ "name": "web-3", "address": "127.0.0.1" }],
+        "policies": [{ "name": "Web", "overrides": overrides }],
+    });
+    ok(&world, "POST", "config", file.clone()).await;
+    wait_for_modules(&world, 5).await;
+    assert_eq!([interval("web-2").await, interval("web-3").await], ["45", "50"]);
+    let exported =
+        async || ok(&world, "GET", "config", Value::Null).await["policies"][0]["overrides"].clone();
+    wait_until("the overrides are exported", async || exported().await == overrides).await;
+    assert_eq!(ok(&world, "POST", "config", file).await["changed"], 0);
+    let secret = json!({ "agent": "web-3", "check": "Other", "settings": { "community": "hush" } });
+    for (policy, reason) in [
+        (json!({ "name": "Web", "overrides": [secret] }), "may contain a secret"),
+        (json!({ "name": "Other", "templates": "Shop <b>", "agent_patterns": "*" }), "its variable port"),
+    ] {
+        assert_refused(&world, "POST config", json!({ "version": 1, "policies": [policy] }), 400, reason)
+            .await;
+    }
+
+    // A token's limit applies to the rules of a template, although its owner may change them.
+    ok(&world, "POST", "roles", json!({ "name": "checks", "permissions": ["edit-checks"] })).await;
+    let token = create_token(&world, json!({ "name": "ci", "user": "admin", "role": "checks" })).await;
+    let with_rule =
+        json!({ "source": format!("{slower}rules: [{{name: Down, when: critical, notify: Hook}}]") });
+    let mut client = WebClient::open(&world).await;
+    let refused =
+        with_token(&mut client, &token, "PATCH", &format!("/api/v1{TEMPLATE_URL}"), &with_rule.to_string())
+            .await;
+    assert_eq!((refused.status, refused.text.contains("edit-alerts")), (403, true), "{}", refused.text);
+
     ok(&world, "PATCH", "policies/Web", json!({ "description": "Newer", "version": version })).await;
     for (request, body, status, reason) in [
         ("PATCH policies/Web", json!({ "priority": 1, "version": version }), 409, "has changed"),
@@ -162,7 +201,7 @@ async fn a_policy_is_previewed_applied_overridden_exported_and_deleted() {
         assert_refused(&world, request, body, status, reason).await;
     }
     let dialog = web.get("/policies/Web/delete").await.text;
-    assert_contains(&dialog, &["4 modules on 2 agents"]);
+    assert_contains(&dialog, &["5 modules on 3 agents"]);
     assert_eq!(submit(&mut web, "/policies/Web/delete", &dialog, &[("modules", "keep")]).await.status, 303);
     let is_manual = async || module(&world, "web-2", "Shop port").await["origin"].is_null();
     wait_until("the check is a manual one", is_manual).await;

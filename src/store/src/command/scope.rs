@@ -31,6 +31,8 @@ pub(crate) struct CommandScope {
     pub(crate) write: Scope,
     /// The groups whose credentials the caller may manage, whichever operation it performs.
     pub(crate) managed_credentials: Scope,
+    /// The groups whose alert rules the caller may change, whichever operation it performs.
+    pub(crate) editable_alerts: Scope,
     /// All permissions of the user for whom the command runs; `None` = it runs for no user.
     pub(crate) user_access: Option<Arc<Access>>,
     /// The nodes to which checks may be pinned; `None` = the command is a service's, and is not validated.
@@ -44,6 +46,7 @@ impl CommandScope {
             view: Scope::All,
             write: Scope::All,
             managed_credentials: Scope::All,
+            editable_alerts: Scope::All,
             user_access: None,
             cluster: None,
         };

@@ -3,17 +3,19 @@
 use super::catalog::lock_revision;
 use super::state::{PlannedAgent, ids};
 use crate::alerts::bump_revision;
-use crate::batch::{TxAbort, fenced};
+use crate::batch::{TxAbort, fenced, write};
 use crate::bulk::{Binder, Bulk};
 use crate::command::delete::delete_modules;
 use crate::command::modules::update_modules;
 use crate::command::{displayed_value, json_ids};
 use crate::create::add_modules_to;
+use crate::encryption_report::system_event;
 use crate::keep_alive::KeepAlive;
 use crate::statements::statements;
 use crate::{CommitError, SettingsUpdate, Store, Writer};
+use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::setting::module_settings;
-use elpis_monitor::{AgentId, Module, ModuleId};
+use elpis_monitor::{AgentId, Event, Module, ModuleId, Severity};
 use elpis_templates::{Item, ItemKind, ItemState, ModuleUpdate, Plan};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -21,6 +23,7 @@ use std::collections::{HashMap, HashSet};
 
 /// The number of modules after which a transaction takes no further agent. It locks their agents, which delays samples.
 const MODULES_PER_TRANSACTION: usize = 500;
+const MAX_EVENT_NAMES_CHARS: usize = 500;
 
 statements! {
     DELETE_ITEMS = "DELETE i FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', n INT UNSIGNED PATH '$[1]')) v \
@@ -40,10 +43,10 @@ pub(super) const INSERT_ITEMS: Bulk = Bulk {
 };
 
 /// A row for [`INSERT_ITEMS`].
-struct ItemRow {
-    agent: AgentId,
-    position: u32,
-    item: Item,
+pub(super) struct ItemRow {
+    pub(super) agent: AgentId,
+    pub(super) position: u32,
+    pub(super) item: Item,
 }
 
 /// Returns an update that fails if a user has changed one of its settings since the plan was made.
@@ -108,6 +111,15 @@ async fn write_items(
         let items = new.into_iter().cloned().chain(created);
         rows.extend(items.zip(free).map(|(item, position)| ItemRow { agent: agent.id, position, item }));
     }
+    replace_items(c, &deleted, &rows).await
+}
+
+/// Deletes items, each given by its agent and position, and inserts others.
+pub(super) async fn replace_items(
+    c: &mut MySqlConnection,
+    deleted: &[(u32, u32)],
+    rows: &[ItemRow],
+) -> Result<(), sqlx::Error> {
     sqlx::query(DELETE_ITEMS).bind(json!(deleted).to_string()).execute(&mut *c).await?;
     let bind = |q: &mut Binder, ItemRow { agent, position, item }: &ItemRow| {
         q.add(agent.0);
@@ -119,9 +131,31 @@ async fn write_items(
         q.add(json!(item).to_string());
     };
     let size = |row: &ItemRow| {
-        row.item.applied.values().chain(row.item.previous.values()).map(String::len).sum::<usize>() + 2000
+        let Item { applied, previous, imported, .. } = &row.item;
+        [applied, previous, imported].into_iter().flat_map(|one| one.values()).map(String::len).sum::<usize>()
+            + 2000
     };
-    INSERT_ITEMS.run(c, &rows, size, bind).await
+    INSERT_ITEMS.run(c, rows, size, bind).await
+}
+
+/// Returns the event for an agent's vanished rows. Their checks raise no alert, but a lost disk must leave a trace.
+fn vanished_rows_event(planned: &PlannedAgent, now: i64) -> Option<Event> {
+    let (agent, names) =
+        (&planned.state.agent, Some(&planned.plan.vanished).filter(|names| !names.is_empty())?);
+    let text = format!(
+        "Retired {} of {} whose SNMP rows have vanished or no longer meet the template's conditions: {}",
+        count_of(names.len(), "check"),
+        agent.alias,
+        ellipsize(&names.join(", "), MAX_EVENT_NAMES_CHARS)
+    );
+    let event = system_event(text, now);
+    Some(Event {
+        agent: agent.id,
+        group: agent.group,
+        severity: Severity::Warning,
+        validated: false,
+        ..event
+    })
 }
 
 async fn write_memberships(c: &mut MySqlConnection, agents: &[PlannedAgent]) -> Result<(), sqlx::Error> {
@@ -159,6 +193,8 @@ async fn write_plans(
     let created = write_modules(c, agents, now).await?;
     write_items(c, agents, created).await?;
     write_memberships(c, agents).await?;
+    let events: Vec<Event> = agents.iter().filter_map(|agent| vanished_rows_event(agent, now)).collect();
+    write::events(c, &events).await?;
     let stale = agents.iter().flat_map(|agent| agent.stale_walks().map(|key| (agent.id, key)));
     super::walks::delete(c, &stale.collect::<Vec<_>>()).await?;
     Ok(true)

@@ -157,7 +157,7 @@ pub struct SavePolicy {
     pub create_only: bool,
 }
 
-fn check_count(field: &str, count: usize, max: usize) -> Result<(), StoreError> {
+pub(super) fn check_count(field: &str, count: usize, max: usize) -> Result<(), StoreError> {
     if count > max {
         Err(invalid(field, &format!("there are {count}; the maximum is {max}")))
     } else {
@@ -178,6 +178,25 @@ fn check_values(templates: &[Arc<Template>], values: &Values, stored: Option<&Va
             (false, _) if stored.is_some_and(|stored| stored.get(name) == Some(value)) => {}
             (false, [only]) => only.check_values(&one)?,
             (false, _) => return Err(format!("none of the policy's templates has a variable {name:?}")),
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a variable has no default and no value, unless the policy has only individual agents and they set it.
+fn require_variables(spec: &PolicySpec, templates: &[Arc<Template>]) -> Result<(), StoreError> {
+    let has_only_members = spec.groups.is_empty() && spec.agent_patterns.trim().is_empty();
+    for (assignment, template) in spec.templates.iter().zip(templates).filter(|_| !spec.disabled) {
+        let is_set = |name: &String| {
+            assignment.variables.contains_key(name)
+                || (has_only_members && spec.members.iter().all(|member| member.variables.contains_key(name)))
+        };
+        if let Some(missing) =
+            template.variables.iter().find(|one| one.default.is_none() && !is_set(&one.name))
+        {
+            let text =
+                format!("the template {} needs a value for its variable {}", template.name, missing.name);
+            return Err(StoreError::Invalid(text));
         }
     }
     Ok(())
@@ -307,6 +326,7 @@ impl SavePolicy {
             groups.extend(Some(id).filter(|id| !groups.contains(id)));
         }
         let (assignments, templates) = self.assignments(catalog, &before, group)?;
+        require_variables(spec, &templates)?;
         let definition = Definition {
             description: check_length(spec.description.trim(), MAX_TEXT_CHARS)
                 .map_err(|why| invalid("description", &why))?,

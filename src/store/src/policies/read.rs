@@ -136,6 +136,8 @@ pub struct SettingOrigin {
 pub struct ModuleOrigin {
     /// The policy's name.
     pub policy: String,
+    /// Whether the caller may read the policy. That of an ancestor group also manages modules of its subgroups.
+    pub is_policy_visible: bool,
     /// The template's name.
     pub template: String,
     /// The state.
@@ -318,6 +320,7 @@ impl Store {
         let template = catalog.template(&item.template).and_then(|stored| stored.parse().ok());
         Ok(Some(ModuleOrigin {
             policy: policy.name.clone(),
+            is_policy_visible: self.scope().contains(policy.group),
             reason: template.map(|template| template.reason_for(&item).to_owned()).unwrap_or_default(),
             settings: setting_origins(&module, &item),
             template: item.template,

@@ -8,7 +8,6 @@ use crate::command::{CommandScope, lock_rule_settings};
 use crate::error::or_default_before_migration;
 use crate::statements::statements;
 use crate::{AuditChange, Command, DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, StoreError};
-use elpis_access::Permission;
 use elpis_monitor::alert::Rule;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::apply_changes;
@@ -107,12 +106,10 @@ pub(super) async fn sync_rules(
 ) -> Result<Vec<AuditChange>, TxAbort> {
     let Some(wanted) = pending_rules(catalog, stored, policy)? else { return Ok(Vec::new()) };
     let mut scope = CommandScope::current();
-    if let Some(access) = &scope.user_access {
-        scope.write = scope.write.intersection(&access.scope(Permission::EditAlerts));
-    }
+    scope.write = scope.write.intersection(&scope.editable_alerts);
     if !scope.write.contains(stored.group) {
         return Err(crate::command::denied(
-            "this changes the policy's alert rules, which your role does not allow",
+            "this changes the policy's alert rules, which requires the permission edit-alerts",
         )
         .into());
     }

@@ -15,9 +15,14 @@ use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Seconds between two walks of a table. A check of a vanished row must be retired before it becomes unknown.
+/// Seconds between two routine walks of a table.
 const WALK_INTERVAL_S: i64 = 300;
-/// Seconds after which a table that was never read is walked again.
+/// Seconds between two searches for failing checks. A check fails one interval before it becomes unknown, so this delay
+/// and [`MIN_WALK_GAP_S`] leave time to retire a check that runs every minute.
+const FAILURE_POLL_INTERVAL_S: i64 = 15;
+/// Minimum seconds between a walk and an early one, which protects a device with flapping ports.
+const MIN_WALK_GAP_S: i64 = 30;
+/// Seconds after which a table is walked again if it was never read, or if its early walk has failed.
 const FIRST_RETRY_S: i64 = 60;
 const MAX_ERROR_CHARS: usize = 900;
 
@@ -31,6 +36,11 @@ macro_rules! walks {
 
 statements! {
     READ_WALKS = concat!("SELECT w.id_agent, w.walk_key, w.table_rows FROM ", walks!());
+    /// The SNMP checks that are critical, or that fail and are not unknown yet, on agents with tables.
+    FAILING_CHECKS = "SELECT s.id_agent, s.id_agent_module FROM (SELECT DISTINCT id_agent FROM tpolicy_walk) w \
+        STRAIGHT_JOIN tmodule_state s ON s.id_agent=w.id_agent STRAIGHT_JOIN tagent_module m \
+        ON m.id_agent_module=s.id_agent_module WHERE (s.status=1 OR s.status<>3 AND s.last_error<>'') \
+        AND m.disabled=0 AND m.snmp_oid<>''";
     DELETE_WALKS = concat!("DELETE w FROM ", walks!());
 }
 
@@ -65,6 +75,10 @@ struct Entry {
     group: GroupId,
     /// `None` = it is running.
     due_at: Option<i64>,
+    /// Whether the next or running walk was brought forward because a check is failing.
+    is_early: bool,
+    /// When the last walk ended; 0 = before this run of the job.
+    finished_at: i64,
     /// The digest of the stored result; `None` = there is none.
     digest: Option<String>,
     has_rows: bool,
@@ -80,6 +94,9 @@ pub(super) struct WalkSchedule {
     entries: BTreeMap<WalkId, Entry>,
     /// The distinct tables, which thousands of entries share.
     tables: Vec<Arc<Table>>,
+    /// The agent and module IDs of the checks that were failing at `failures_read_at`.
+    failing: BTreeSet<(u32, u32)>,
+    failures_read_at: i64,
 }
 
 impl WalkSchedule {
@@ -114,8 +131,38 @@ impl WalkSchedule {
                 pinned_nodes: agent.state.overrides.pinned_nodes.clone(),
             };
             let (group, has_rows) = (agent.state.agent.group, stored.is_some_and(|walk| walk.rows.is_some()));
-            self.entries.insert(id, Entry { walk, group, due_at, digest: stored.map(digest), has_rows });
+            let (is_early, finished_at) = before
+                .get(&id)
+                .map_or((false, 0), |entry| (entry.is_early && !is_due_now, entry.finished_at));
+            let digest = stored.map(digest);
+            self.entries.insert(id, Entry { walk, group, due_at, is_early, finished_at, digest, has_rows });
         }
+    }
+
+    /// Brings forward the walks of each agent on which a check has started to fail. Its row may have vanished or been shut
+    /// down, and the check must then be retired before it raises an alert.
+    async fn follow_failures(&mut self, store: &Store, now: i64) -> Result<(), StoreError> {
+        if self.entries.is_empty() || (now - self.failures_read_at).abs() < FAILURE_POLL_INTERVAL_S {
+            return Ok(());
+        }
+        let mut conn = store.acquire().await?;
+        let rows: Vec<(u32, u32)> =
+            run!(conn, "reading failing checks", |c| Ok(sqlx::query_as(FAILING_CHECKS)
+                .fetch_all(c)
+                .await?))?;
+        let failing = BTreeSet::from_iter(rows);
+        let agents: BTreeSet<AgentId> =
+            failing.difference(&self.failing).map(|(agent, _)| AgentId(*agent)).collect();
+        for agent in agents {
+            for (_, entry) in self.entries.range_mut((agent, 0)..=(agent, u64::MAX)) {
+                let soon = now.max(entry.finished_at + MIN_WALK_GAP_S);
+                if entry.due_at.is_some_and(|due_at| due_at > soon) {
+                    (entry.due_at, entry.is_early) = (Some(soon), true);
+                }
+            }
+        }
+        (self.failing, self.failures_read_at) = (failing, now);
+        Ok(())
     }
 
     /// Returns at most `limit` walks that are due, the most overdue first, and marks them as running.
@@ -125,10 +172,11 @@ impl WalkSchedule {
         limit: usize,
         now: i64,
     ) -> Result<Vec<DueWalk>, StoreError> {
+        self.follow_failures(store, now).await?;
         let mut due: Vec<&mut Entry> =
             self.entries.values_mut().filter(|one| one.due_at.is_some_and(|at| at <= now)).collect();
         // A new agent has no checks until its first walk, so it does not wait behind routine ones.
-        due.sort_by_key(|entry| (entry.digest.is_some(), entry.due_at));
+        due.sort_by_key(|entry| (entry.digest.is_some(), !entry.is_early, entry.due_at));
         due.truncate(limit);
         if due.is_empty() {
             return Ok(Vec::new());
@@ -160,6 +208,12 @@ impl WalkSchedule {
         for (id, result) in results {
             // The table may no longer be needed.
             let Some(entry) = self.entries.get_mut(&id) else { continue };
+            entry.finished_at = now;
+            // The device has probably missed a few packets, which is no reason to report its policy.
+            if std::mem::take(&mut entry.is_early) && result.is_err() {
+                entry.due_at = Some(now + FIRST_RETRY_S);
+                continue;
+            }
             entry.due_at =
                 Some(now + if result.is_ok() || entry.has_rows { WALK_INTERVAL_S } else { FIRST_RETRY_S });
             let result = result.map_err(|why| ellipsize(&why, MAX_ERROR_CHARS));

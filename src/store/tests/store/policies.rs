@@ -224,6 +224,58 @@ async fn a_policy_follows_its_template_and_its_agents_until_it_is_deleted() {
 }
 
 #[tokio::test]
+async fn a_failing_check_brings_the_walk_forward_and_its_vanished_row_is_retired_with_an_event() {
+    let mut f = Fixture::new().await;
+    let checks = "[{name: 'Port {{index}}', check: 'snmp {{address}} 1.3.9.2'}]";
+    let source =
+        format!("name: Server\ntables: [{{name: Ports, columns: {{state: 1.3.9.2}}, checks: {checks}}}]");
+    f.run(&template(&source)).await.unwrap();
+    f.run(&policy("Web", &[])).await.unwrap();
+    let agent = f.add_agent("web-1", "10.0.0.1", GroupId(10)).await;
+    f.settle().await;
+    // Finishes the walks that are due, and returns their number.
+    let walk = async |f: &mut Fixture, after_s: i64, indexes: Result<&[&str], &str>| {
+        let row =
+            |index: &&str| elpis_templates::TableRow { index: (*index).to_owned(), ..Default::default() };
+        let rows: Result<Vec<_>, _> =
+            indexes.map(|list| list.iter().map(row).collect()).map_err(str::to_owned);
+        let due = Box::pin(f.reconciler.start_walks(9, NOW + after_s)).await.unwrap();
+        let results = due.iter().map(|walk| (walk.id, rows.clone())).collect();
+        Box::pin(f.reconciler.finish_walks(results, NOW + after_s)).await.unwrap();
+        f.settle().await;
+        due.len()
+    };
+    let fail = async |f: &Fixture, name: &str, change: &str| {
+        let id = f.module(agent, name).await.unwrap().id;
+        f.db.execute(&format!("UPDATE tmodule_state SET {change} WHERE id_agent_module={id}")).await.unwrap();
+    };
+    assert_eq!(walk(&mut f, 0, Ok(&["1", "2", "3"])).await, 1);
+    fail(&f, "Port 1", "status=1").await;
+    assert_eq!(walk(&mut f, 15, Ok(&[])).await, 0, "too soon after the last walk");
+    assert_eq!(walk(&mut f, 30, Err("timeout")).await, 1);
+    assert_eq!(f.exceptions("Web").await, [""; 0]);
+    assert_eq!(walk(&mut f, 90, Ok(&["1", "2", "3"])).await, 1);
+    assert_eq!(walk(&mut f, 150, Ok(&[])).await, 0, "a lasting failure causes no further walks");
+
+    fail(&f, "Port 2", "status=0, last_error='no such object'").await;
+    assert_eq!(walk(&mut f, 165, Ok(&["1", "3"])).await, 1);
+    assert_eq!(f.exceptions("Web").await, ["web-1 Port 2 retired"]);
+
+    // A check that the template drops raises no event.
+    f.run(&template("name: Server")).await.unwrap();
+    f.settle().await;
+    assert_eq!(f.exceptions("Web").await.len(), 3);
+    let events =
+        f.db.rows(&format!("SELECT event FROM tevent WHERE event_type='system' AND id_agent={agent}"))
+            .await
+            .unwrap();
+    assert!(
+        matches!(&events[..], [only] if only.starts_with("Retired 1 check of") && only.ends_with(": Port 2")),
+        "{events:?}"
+    );
+}
+
+#[tokio::test]
 async fn a_limited_user_reaches_only_their_agents_templates_and_credentials() {
     let mut f = Fixture::new().await;
     let group = f.run(&AddGroup { name: "Own".into(), values: SettingValues::new() }).await.unwrap();
@@ -268,6 +320,9 @@ async fn a_limited_user_reaches_only_their_agents_templates_and_credentials() {
     assert_eq!((f.module(own, "Latency").await.is_some(), f.module(foreign, "Latency").await), (true, None));
     assert_eq!(scoped.policy_agents("Mine", 9).await.unwrap()[0].name, "web-1");
 
+    let latency = f.module(own, "Latency").await.unwrap().id;
+    assert!(scoped.module_origin(latency).await.unwrap().unwrap().is_policy_visible);
+
     // The user's template cannot serve other groups, nor be changed once it gets a credential of others.
     let theirs = SERVER.replace("name: Server", "name: Theirs");
     execute!(template(&theirs)).unwrap();
@@ -280,7 +335,29 @@ async fn a_limited_user_reaches_only_their_agents_templates_and_credentials() {
         execute!(template(&theirs.replace("1.1.3.0", "1.1.4.0"))),
         "no credential that you may use",
     );
-    f.run(&policy("Global", &[])).await.unwrap();
+    let mut global = policy("Global", &[]);
+    global.spec.priority = 1;
+    f.run(&global).await.unwrap();
+    f.settle().await;
+    assert!(!scoped.module_origin(latency).await.unwrap().unwrap().is_policy_visible);
+    let settings = values(&[("interval", "30")]);
+    let import = |agent: &str, policy: &str| ImportOverrides {
+        policy: policy.into(),
+        overrides: vec![CheckOverride {
+            agent: agent.into(),
+            check: "Later".into(),
+            settings: settings.clone(),
+            is_deleted: false,
+        }],
+    };
+    assert_refused(execute!(import("web-1", "Global")), "there is no policy");
+    assert_refused(execute!(import("web-2", "Mine")), "no agent with this name");
+    assert_refused(execute!(import("web-1", "Admin")), "no credential that you may use");
+    execute!(import("web-1", "Mine")).unwrap();
+    f.run(&import("web-2", "Global")).await.unwrap();
+    let exported: Vec<_> =
+        scoped.policy_overrides().await.unwrap().into_iter().map(|one| one.changes).collect();
+    assert_eq!(exported, import("web-1", "Mine").overrides);
     assert_refused(
         execute!(DeletePolicy { name: "Global".into(), removal: Removal::Keep }),
         "there is no policy",

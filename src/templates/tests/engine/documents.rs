@@ -26,6 +26,7 @@ fn invalid_documents_are_refused_with_the_reason() {
             "checks: [{name: a, check: 'snmp a 1.3.6 $\"{credential:x}\"'}]",
             "only a variable of the type credential",
         ),
+        ("checks: [{name: a, check: tcp {{address}}:80}]", "put quotes around"),
         ("modules: [{name: a, port: 1}]", "does not apply"),
         ("variables: [{name: address}]", "built-in placeholder"),
         ("variables: [{name: n, type: number, default: many}]", "enter a number"),

@@ -152,6 +152,34 @@ fn rows_are_added_retired_and_revived_without_losing_their_modules() {
 }
 
 #[test]
+fn imported_overrides_wait_for_their_checks() {
+    let mut world = World::new(vec![policy(1, SWITCH)]);
+    world.state.items = vec![
+        Item::from_import(1, "Latency", values(&[("critical", "none")]), false),
+        Item::from_import(1, "a in", values(&[("interval", "30")]), false),
+        Item::from_import(1, "b in", Values::new(), true),
+        Item::from_import(1, "c in", values(&[("interval", "often")]), false),
+    ];
+    assert_eq!(
+        world.apply(),
+        [
+            "P1 Latency active critical",
+            "P1 a in retired interval",
+            "P1 b in deleted",
+            "P1 c in retired interval"
+        ]
+    );
+    assert_eq!(
+        world.walk(Ok(&[(1, "a", 1, 5), (2, "b", 1, 5), (3, "c", 1, 5)])),
+        ["P1 a in active interval", "P1 b in deleted", "P1 c in failed", "P1 c in retired interval"]
+    );
+    world.set_limit("95");
+    world.apply();
+    assert_eq!([world.get("Latency", "critical"), world.get("a in", "interval")], ["none", "30"]);
+    assert_eq!(world.state.modules.len(), 2);
+}
+
+#[test]
 fn conflicts_are_decided_by_priority_and_age_and_manual_checks_need_adoption() {
     let template = |check: &str| format!("name: T\nchecks: [{{name: Up, check: {check}}}]");
     let mut world = World::new(vec![

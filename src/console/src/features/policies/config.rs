@@ -4,10 +4,12 @@ use super::spec;
 use crate::config::{Exporter, Object, Plan, Section, schema};
 use crate::features::widgets::input::to_text;
 use crate::http::error::ApiError;
+use crate::http::json::parse_settings;
 use elpis_api::policies::{PolicyMember, PolicyTemplate, SavePolicyRequest, Variables};
 use elpis_monitor::normalize_name;
+use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{FieldType, parse_bool};
-use elpis_store::policies::SavePolicy;
+use elpis_store::policies::{CheckOverride, ExportedOverride, ImportOverrides, SavePolicy};
 use serde_json::{Value, json};
 
 /// The keys that are not lists.
@@ -32,7 +34,16 @@ const KEYS: [schema::Key; 7] = [
         "What happens to the modules of a template that is removed",
     ),
 ];
-const LISTS: [&str; 3] = ["templates", "agent_groups", "agents"];
+const LISTS: [&str; 4] = ["templates", "agent_groups", "agents", "overrides"];
+const OVERRIDE_KEYS: [schema::Key; 3] = [
+    ("agent", FieldType::Text, "The agent's name"),
+    ("check", FieldType::Text, "The check's name according to its template"),
+    (
+        "deleted",
+        FieldType::Boolean,
+        "Whether the policy must not create the check. An existing check is not deleted",
+    ),
+];
 
 pub(super) static SECTIONS: &[Section] = &[Section {
     key: "policies",
@@ -55,6 +66,11 @@ fn section_schema() -> Value {
     policy["properties"]["agents"] =
         list(&item, "Individually selected agents, each as a name or with its variables");
     policy["properties"]["agent_groups"] = names("Select the agents in these groups and their subgroups");
+    let mut change = schema::object(OVERRIDE_KEYS);
+    change["properties"]["settings"] = json!({ "type": "object", "additionalProperties": { "type": "string" }, "description": "The module settings that differ from the template, by name" });
+    policy["properties"]["overrides"] = schema::list(change, &["agent", "check"]);
+    policy["properties"]["overrides"]["description"] =
+        json!("Local changes to the checks that the policy creates");
     schema::list(policy, &["name"])
 }
 
@@ -67,15 +83,33 @@ fn shorten(item: &mut Value) {
     }
 }
 
-async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
-    let mut items = Vec::new();
-    for row in exporter.store.policies().await? {
-        if row.counts.overridden > 0 {
-            exporter.omit(&["policy", &row.spec.name], "local overrides on the checks that it creates");
+fn export_override(exporter: &mut Exporter, stored: &ExportedOverride) -> Option<Value> {
+    let CheckOverride { agent, check, settings, is_deleted } = &stored.changes;
+    for name in &stored.withheld {
+        let why = format!("the override of {} may contain a secret or refer to one", current_name(name));
+        exporter.omit(&["agent", agent, "module", check], &why);
+    }
+    let settings: Object =
+        settings.iter().map(|(name, value)| (current_name(name).to_owned(), json!(value))).collect();
+    match is_deleted {
+        true => Some(json!({ "agent": agent, "check": check, "deleted": true })),
+        false => {
+            (!settings.is_empty()).then(|| json!({ "agent": agent, "check": check, "settings": settings }))
         }
+    }
+}
+
+async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
+    let (mut items, overrides) = (Vec::new(), Box::pin(exporter.store.policy_overrides()).await?);
+    for row in exporter.store.policies().await? {
         let mut object = Plan::object(json!(spec::to_request(&row.spec)))?;
         object.remove("dry_run");
         object.values_mut().filter_map(Value::as_array_mut).flatten().for_each(shorten);
+        let own = overrides.iter().filter(|one| one.policy == row.id);
+        let own: Vec<Value> = own.filter_map(|one| export_override(exporter, one)).collect();
+        if !own.is_empty() {
+            object.insert("overrides".to_owned(), own.into());
+        }
         items.push(object);
     }
     Ok(json!(items))
@@ -116,6 +150,23 @@ fn take_items(object: &mut Object, key: &str, known: &[&str]) -> Result<Option<V
     take_list(object, key)?.map(|list| list.into_iter().map(parse_item).collect()).transpose()
 }
 
+fn take_overrides(object: &mut Object) -> Result<Vec<CheckOverride>, ApiError> {
+    let parse_item = |item: Value| {
+        let mut item = Plan::object(item)?;
+        let settings = item.remove("settings").map(|value| parse_settings(&value)).transpose()?;
+        let mut values = Plan::texts(item, &["agent", "check", "settings", "deleted"])?;
+        let is_deleted = values.get("deleted").map_or(Ok(false), |text| parse_bool(text));
+        let is_deleted = is_deleted.map_err(|why| ApiError::bad_request(format!("deleted: {why}")))?;
+        match (values.remove("agent"), values.remove("check")) {
+            (Some(agent), Some(check)) => {
+                Ok(CheckOverride { agent, check, settings: settings.unwrap_or_default(), is_deleted })
+            }
+            _ => Err(ApiError::bad_request("each item of overrides needs an agent and a check")),
+        }
+    };
+    take_list(object, "overrides")?.into_iter().flatten().map(parse_item).collect()
+}
+
 fn parse(name: &str, mut object: Object) -> Result<SavePolicyRequest, ApiError> {
     let to_template = |PolicyMember { name, variables, .. }| PolicyTemplate { name, variables };
     let templates = take_items(&mut object, "templates", &["name", "variables"])?;
@@ -145,19 +196,24 @@ fn parse(name: &str, mut object: Object) -> Result<SavePolicyRequest, ApiError> 
 
 async fn plan_policies(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let rows = plan.store.policies().await?;
-    for (name, object) in Plan::named_items(value)? {
+    for (name, mut object) in Plan::named_items(value)? {
         let subject = format!("policy {name}");
         let stored =
             rows.iter().map(|row| &row.spec).find(|one| normalize_name(&one.name) == normalize_name(&name));
+        let overrides = plan.check(&subject, take_overrides(&mut object)).unwrap_or_default();
         let merged = parse(&name, object).and_then(|request| spec::merge(stored, request));
-        let Some((spec, removal)) = plan.check(&subject, merged).filter(|(spec, _)| Some(spec) != stored)
-        else {
-            continue;
-        };
-        for member in &spec.members {
-            plan.refer_to(&member.agent, "");
+        if let Some((spec, removal)) = plan.check(&subject, merged).filter(|(spec, _)| Some(spec) != stored) {
+            for member in &spec.members {
+                plan.refer_to(&member.agent, "");
+            }
+            plan.step(&subject, SavePolicy { spec, removal, create_only: false });
         }
-        plan.step(&subject, SavePolicy { spec, removal, create_only: false });
+        if !overrides.is_empty() {
+            for one in &overrides {
+                plan.refer_to(&one.agent, "");
+            }
+            plan.step(&subject, ImportOverrides { policy: name, overrides });
+        }
     }
     Ok(())
 }

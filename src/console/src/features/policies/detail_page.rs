@@ -140,6 +140,7 @@ pub(super) async fn show(
         @if !summary.description.is_empty() { p.lead { (summary.description) } }
         @match summary.state.as_str() {
             "failed" => p.note.bad { strong { "The policy could not be applied. " } (summary.error) },
+            "incomplete" if !summary.error.is_empty() => p.note { strong { "Some items could not be applied. " } (summary.error) },
             "pending" => p.note.info {
                 "The latest changes are being applied. If this takes more than a minute, check the " code { "policies" } " job under Cluster, Jobs."
             },

@@ -21,20 +21,24 @@ use std::sync::Arc;
 
 /// Returns the policy that manages a module, if any.
 pub(crate) async fn load(store: &ScopedStore, module: ModuleId) -> Result<Option<ModuleOrigin>, ApiError> {
+    Ok(store.module_origin(module).await?.map(describe))
+}
+
+fn describe(origin: policies::ModuleOrigin) -> ModuleOrigin {
     let describe_setting = |setting: policies::SettingOrigin| SettingOrigin {
         name: current_name(&setting.name).to_owned(),
         policy_value: setting.policy_value,
         value: setting.value,
         overridden: setting.overridden,
     };
-    Ok(store.module_origin(module).await?.map(|origin| ModuleOrigin {
+    ModuleOrigin {
         policy: origin.policy,
         template: origin.template,
         state: origin.state.name().to_owned(),
         detail: origin.detail,
         reason: origin.reason,
         settings: origin.settings.into_iter().map(describe_setting).collect(),
-    }))
+    }
 }
 
 fn setting_value(value: &str) -> Markup {
@@ -47,7 +51,8 @@ pub(crate) async fn module_panel(
     store: &ScopedStore,
     row: &ModuleRow,
 ) -> Result<Markup, ApiError> {
-    let Some(origin) = load(store, row.module.id).await? else { return Ok(html! {}) };
+    let Some(origin) = store.module_origin(row.module.id).await? else { return Ok(html! {}) };
+    let (is_policy_visible, origin) = (origin.is_policy_visible, describe(origin));
     let (overridden, inherited): (Vec<_>, Vec<_>) =
         origin.settings.iter().partition(|setting| setting.overridden);
     let inherited =
@@ -59,7 +64,7 @@ pub(crate) async fn module_panel(
             (view.csrf())
             @if !origin.detail.is_empty() { p { (origin.detail) } }
             dl.facts {
-                dt { "Policy" } dd { (link(&origin.policy)) }
+                dt { "Policy" } dd { @if is_policy_visible { (link(&origin.policy)) } @else { (origin.policy) } }
                 dt { "Template" } dd { (templates::link(&origin.template)) }
                 @if !inherited.is_empty() { dt { "Inherited" } dd { (inherited) } }
                 @if !origin.reason.is_empty() { dt { "Reason" } dd { (origin.reason) } }

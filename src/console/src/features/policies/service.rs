@@ -20,8 +20,9 @@ pub(super) fn summarize(row: &PolicyRow) -> PolicySummary {
     let PolicyRow { spec, counts, .. } = row;
     let state = match () {
         () if spec.disabled => "paused",
-        () if !row.error.is_empty() => "failed",
         () if row.pending => "pending",
+        // An error without failed items concerns the alert rules.
+        () if !row.error.is_empty() && (counts.failed == 0 || counts.active == 0) => "failed",
         () if counts.conflicts > 0 || counts.failed > 0 => "incomplete",
         () => "applied",
     };
@@ -108,9 +109,7 @@ pub(super) async fn save(
     let (store, dry_run, variables) =
         (caller.store(app)?, request.dry_run, std::mem::take(&mut request.variables));
     let (mut spec, removal) = spec::merge(stored, request)?;
-    let templates = store.templates().await?;
-    spec::set_variables(&mut spec, &variables, &templates)?;
-    spec::require_variables(&spec, &templates)?;
+    spec::set_variables(&mut spec, &variables, &store.templates().await?)?;
     let save =
         IfUnchanged { command: SavePolicy { spec, removal, create_only: stored.is_none() }, base: stored };
     if !dry_run {

@@ -147,29 +147,6 @@ pub(super) fn set_variables(
     }
 }
 
-/// Fails if a variable has no default and no value, unless the policy has only individual agents and they set it.
-pub(super) fn require_variables(spec: &PolicySpec, templates: &[TemplateRow]) -> Result<(), ApiError> {
-    let has_only_members = spec.groups.is_empty() && spec.agent_patterns.trim().is_empty();
-    for assignment in spec.templates.iter().filter(|_| !spec.disabled) {
-        let is_set = |name: &String| {
-            assignment.variables.contains_key(name)
-                || (has_only_members && spec.members.iter().all(|member| member.variables.contains_key(name)))
-        };
-        let mut variables =
-            find_template(templates, &assignment.template).into_iter().flat_map(|one| &one.variables);
-        if let Some(missing) =
-            variables.find(|variable| variable.default.is_none() && !is_set(&variable.name))
-        {
-            let text = format!(
-                "the template {} needs a value for its variable {}",
-                assignment.template, missing.name
-            );
-            return Err(ApiError::bad_request(text));
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
