@@ -54,6 +54,8 @@ pub struct ServiceMember {
     pub condition: String,
     /// Whether the member is one of the deepest that cause the service's status.
     pub root_cause: bool,
+    /// Whether a downtime covers the member now. It still counts with its real status.
+    pub in_downtime: bool,
 }
 
 /// Defines a request with the fields that all derived modules have, followed by its own.

@@ -31,6 +31,8 @@ pub struct BatchBuilder {
     events: Vec<Event>,
     /// The agents that were in contact, each with the node that ran the service if it was another node.
     contacts: BTreeMap<(AgentId, ServerKind), Option<Arc<str>>>,
+    /// The agents in `contacts` that only have new derived values.
+    derived_only: BTreeSet<(AgentId, ServerKind)>,
     agent_updates: Vec<AgentUpdate>,
     module_updates: Vec<ModuleUpdate>,
     infos: BTreeMap<AgentId, AgentInfo>,
@@ -120,6 +122,14 @@ impl BatchBuilder {
     /// service, if it was another node.
     pub fn record_contact(&mut self, agent: AgentId, kind: ServerKind, remote_node: Option<&Arc<str>>) {
         self.contacts.insert((agent, kind), remote_node.cloned());
+        self.derived_only.remove(&(agent, kind));
+    }
+
+    /// Records the last samples of an agent's derived modules, without changing the time of its last report.
+    pub fn record_derived_samples(&mut self, agent: AgentId) {
+        if self.contacts.insert((agent, ServerKind::Data), None).is_none() {
+            self.derived_only.insert((agent, ServerKind::Data));
+        }
     }
 
     /// Adds an update of an agent's row.
@@ -230,7 +240,9 @@ impl BatchBuilder {
         let mut states = self.states;
         for ((agent, kind), remote_node) in self.contacts {
             if let Some(last_samples) = last_samples(agent) {
-                states.record_contact_by(remote_node, agent, kind, now, last_samples);
+                // 0 leaves the stored time unchanged.
+                let at = if self.derived_only.contains(&(agent, kind)) { 0 } else { now };
+                states.record_contact_by(remote_node, agent, kind, at, last_samples);
             }
         }
         let batch = Batch {

@@ -11,6 +11,8 @@ use unsupported::{UnsupportedChecks, detect_unsupported, unsupported_type_reason
 
 /// Number of ticks over which a full scan is spread.
 const TICKS_PER_SCAN: usize = 10;
+/// Seconds for which the `derived` job may be late, so that its failover makes no module with a short interval unknown.
+const DERIVED_GRACE_S: i64 = 60;
 const NOT_CALCULATED: &str = "No new value was calculated; check the job \"derived\" under Cluster > Jobs";
 
 /// Whether data can arrive for a module. Times are cluster time in Unix seconds.
@@ -102,7 +104,9 @@ impl UnknownDetector {
                         }
                         None => continue,
                     };
-                if is_paused || covered_since.max(since) + interval_s >= ctx.now {
+                let waits_for_job = full_module.is_derived
+                    && since.max(module.state.utimestamp + interval_s) + DERIVED_GRACE_S >= ctx.now;
+                if is_paused || waits_for_job || covered_since.max(since) + interval_s >= ctx.now {
                     continue;
                 }
                 let outcome = match unsupported {
@@ -177,6 +181,9 @@ mod tests {
             (module.id, module.position) = (ModuleId(n), 0);
             // One module has its own interval and becomes unknown later.
             module.interval_s = if n == 3 { 300 } else { 0 };
+            if n == 4 {
+                (module.is_derived, module.interval_s) = (true, 45);
+            }
             let state = ModuleState {
                 data: "1.00000".into(),
                 utimestamp: 1000,
@@ -188,7 +195,7 @@ mod tests {
                 ModuleState { status: normal, known_status: normal, last_known_status: normal, ..state };
             (module, state)
         };
-        let modules = (1..=3).map(module).collect();
+        let modules = (1..=4).map(module).collect();
         let (info, overrides) = (AgentInfo::default(), AgentOverrides::default());
         let mut cache = AgentCache::default();
         let (seen, (alerts, credentials)) = (LastSamples::default(), Default::default());
@@ -209,7 +216,7 @@ mod tests {
             },
             &start,
         );
-        for now in [1100, 1121, 1200, 1601, 1700] {
+        for now in [1100, 1106, 1121, 1200, 1601, 1700] {
             let ctx = Context { now, local_offset_s: 0, mute: false, settings: &settings };
             detector.scan_next(
                 &mut cache,
@@ -222,8 +229,11 @@ mod tests {
                 },
             );
         }
+        // The derived module has an event of its own, after the grace period of its job.
+        assert!(matches!(events.remove(0), (1106, text) if text.contains("m4")), "{events:?}");
         assert_eq!(events, [(1121, "No data from agent 'web': 2 modules are unknown (m1, m2)".to_owned())]);
         let cached = cache.get_mut(AgentId(1)).unwrap();
+        assert_eq!(cached.modules[3].state.last_error, NOT_CALCULATED);
         assert!(cached.modules.iter().all(|cached| cached.state.status == Status::Unknown));
 
         let ctx = Context { now: 2000, local_offset_s: 0, mute: false, settings: &settings };

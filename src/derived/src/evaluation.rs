@@ -72,7 +72,8 @@ impl Evaluation {
 }
 
 /// Evaluates the enabled services and synthetic modules. `levels` is the result of [`crate::Graph::levels`]. Each module
-/// uses the new results of its inputs, so a change reaches all levels at once.
+/// uses the new results of its inputs, so a change reaches all levels at once. A module whose patterns have not been
+/// matched yet gets no result.
 pub fn evaluate(
     definitions: &Definitions,
     levels: &[Vec<ModuleId>],
@@ -80,10 +81,16 @@ pub fn evaluate(
 ) -> HashMap<ModuleId, Evaluation> {
     let mut evaluator = Evaluator { snapshot, results: HashMap::new() };
     let enabled = |id: &ModuleId| snapshot.modules.get(id).filter(|module| !module.is_disabled);
+    let is_matched = |definition: &Definition, pattern: &Pattern| {
+        snapshot.matches.contains_key(&definition.selector(pattern, &snapshot.groups))
+    };
     for id in levels.iter().flatten() {
         let Some((definition, module)) = definitions.get(id).zip(enabled(id)) else { continue };
         let result = match &definition.formula {
             Formula::Service(service) => evaluator.service(service, definition, module),
+            Formula::Synthetic(_) if !definition.patterns().all(|one| is_matched(definition, one)) => {
+                continue;
+            }
             Formula::Synthetic(expression) => {
                 let operands = |input| evaluator.operands(input, definition, (*id, module));
                 match expression.evaluate(&definition.inputs.iter().map(operands).collect::<Vec<_>>()) {
@@ -166,7 +173,12 @@ impl Evaluator<'_> {
             Some(Evaluation { status: Some(status), .. }) if !module.has_thresholds => *status,
             _ => module.status,
         };
-        let status = usable(definition, module.group, module.is_disabled, status);
+        let status = match usable(definition, module.group, module.is_disabled, status) {
+            Ok(Status::Normal | Status::Warning | Status::Critical) if module.is_outdated => {
+                Err("has an agent that stopped reporting")
+            }
+            status => status,
+        };
         let is_service = self.results.get(&id).is_some_and(|result| !result.members.is_empty());
         let label = if is_service { module.name.clone() } else { module.label() };
         Member { module: Some(id), ..member(label, module.group, status) }

@@ -122,12 +122,6 @@ impl Trend {
             .then_some(Trend { slope, current })
             .ok_or_else(|| "the values are too large".to_owned())
     }
-
-    /// Returns the days until the line reaches `limit`; `None` = it never does.
-    pub fn days_until(&self, limit: f64) -> Option<f64> {
-        Some((limit - self.current) / self.slope / f64::from(DAY_S))
-            .filter(|days| days.is_finite() && *days >= 0.0)
-    }
 }
 
 /// Formats a number of seconds in its largest unit.
@@ -246,7 +240,7 @@ impl Prediction {
             |period_s| Trend::fit(windows.first().unwrap_or(&Window::default()), source.interval_s, period_s);
         let result = match *self {
             Prediction::Limit { limit, is_falling, period_s } => {
-                time_to_limit((limit, is_falling), current, trend(period_s), &source.unit)
+                time_to_limit((limit, is_falling), current, trend(period_s), source)
             }
             Prediction::Forecast { ahead_s, period_s } => trend(period_s).map(|trend| {
                 let value = trend.current + trend.slope * f64::from(ahead_s);
@@ -274,15 +268,18 @@ fn time_to_limit(
     (limit, is_falling): (f64, bool),
     current: f64,
     trend: Result<Trend, String>,
-    unit: &str,
+    source: &ModuleInfo,
 ) -> Result<(f64, String), String> {
+    let unit = source.unit.as_str();
     let (sign, target) = (if is_falling { -1.0 } else { 1.0 }, with_unit(limit, unit));
     if sign * current >= sign * limit {
         return Ok((0.0, format!("Has reached {target}")));
     }
     let trend = trend?;
-    // After a cleanup, the line may be beyond the limit although the value is not.
-    let days = trend.days_until(limit).or_else(|| Trend { current, ..trend }.days_until(limit));
+    let seconds_from = |value: f64| (limit - value) / trend.slope;
+    // After a cleanup, the line is much closer to the limit than the current value, which is up to an interval old.
+    let seconds = seconds_from(trend.current).max(seconds_from(current) - f64::from(source.interval_s));
+    let days = Some(seconds.max(0.0) / f64::from(DAY_S));
     let is_capacity = !is_falling && limit == 100.0 && unit == "%";
     Ok(match days.filter(|days| sign * trend.slope > 0.0 && *days < NEVER_DAYS) {
         None => (NEVER_DAYS, format!("Not expected to reach {target}")),

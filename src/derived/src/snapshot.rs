@@ -69,6 +69,10 @@ pub struct ModuleInfo {
     pub group: u32,
     /// Whether the module or its agent is disabled.
     pub is_disabled: bool,
+    /// Whether the status is valid only while the agent is reporting.
+    pub needs_reports: bool,
+    /// Whether the status and value are outdated, because the agent that sends them has stopped reporting.
+    pub is_outdated: bool,
     /// Whether the module's type is a text type.
     pub is_text: bool,
     /// Whether thresholds or flip-flop settings decide the status.
@@ -110,7 +114,7 @@ pub struct AgentInfo {
     pub group: u32,
     /// Whether the agent is disabled.
     pub is_disabled: bool,
-    /// The worst status of its modules, or unknown if it has stopped reporting.
+    /// The worst status of its modules, or unknown if it has stopped reporting and none is critical.
     pub status: Status,
 }
 

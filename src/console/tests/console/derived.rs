@@ -48,6 +48,11 @@ async fn derived_modules_are_edited_validated_and_exported() {
     let module = ok(&world, "GET", "services/900001", Value::Null).await;
     assert_eq!((&module["agent"], &module["members"][1]["depth"]), (&json!("services-databases"), &json!(2)));
 
+    ok(&world, "POST", "downtimes", json!({ "agent": "db-001", "module": "CPU load", "for": "1h" })).await;
+    let page = admin.get("/services/900001").await.text;
+    assert_eq!(page.matches("(in downtime)").count(), 1, "{page}");
+    assert_contains(&page, &["CPU load on db-001</a> is critical (in downtime)"]);
+
     let csrf = input_value(&admin.get("/services/new").await.text, "csrf");
     let form = format!("csrf={csrf}&name=%3Cb%3E&members=zqx&rule=at+least&minimum=1&critical_at=7&pick=21");
     assert_contains(

@@ -229,7 +229,7 @@ async fn checklist_follows_real_data_and_disappears_when_complete() {
             &world,
             &[
                 &format!("INSERT INTO tagent (id_agent, name, shard) VALUES ({id}, '{name}', 1)"),
-                &format!("INSERT INTO tagent_contact (id_agent, server_type, seen) VALUES ({id}, 1, '')"),
+                &format!("INSERT INTO tagent_contact (id_agent, server_type, utimestamp, seen) VALUES ({id}, 1, 1, '')"),
             ],
         )
         .await;

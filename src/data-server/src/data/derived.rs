@@ -4,7 +4,6 @@
 use super::lane::Lane;
 use elpis_monitor::Context;
 use elpis_source_api::DerivedValue;
-use elpis_store::ServerKind;
 
 impl Lane {
     /// Adds values that were calculated at `time` to the open batch. Returns `None` if the agent accepts none.
@@ -31,8 +30,7 @@ impl Lane {
             }
             self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
         }
-        // The contact rows hold the time and value of each module's last sample.
-        batch.record_contact(id, ServerKind::Data, None);
+        batch.record_derived_samples(id);
         Some(())
     }
 }

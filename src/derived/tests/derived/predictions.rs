@@ -21,9 +21,12 @@ fn stored(days: i64, value: impl Fn(i64) -> f64) -> Vec<(i64, f64)> {
 #[test]
 fn time_to_a_limit_handles_compression_direction_and_missing_data() {
     let rising = stored(7, |hour| (70.0 + hour as f64 / 2.4).round());
+    // The line is at 95, but the disk has just been cleaned up.
+    let cleaned_up = stored(7, |hour| if hour == -1 { 20.0 } else { 97.0 + hour as f64 / 2.4 });
     let falling = stored(7, |hour| 95.0 - hour as f64 / 24.0);
     for (limit, direction, samples, days, note) in [
         ("100", "up", &rising, Some(3.0), "Full in 3 days"),
+        ("100", "up", &cleaned_up, Some(8.3), "Full in 8 days"),
         ("60", "up", &rising, Some(0.0), "Has reached 60 %"),
         ("10", "down", &rising, Some(NEVER_DAYS), "Not expected to reach 10 %"),
         ("90", "down", &falling, Some(5.0), "Reaches 90 % in 5 days"),

@@ -75,6 +75,8 @@ fn the_root_cause_is_the_deepest_member_and_hides_other_groups() {
     assert_eq!(site.evaluate(9).members[0].condition, "was moved out of the author's groups");
     site.set(1, Normal, None).is_disabled = true;
     assert_eq!(outer(&site), (None, "1 on a is disabled".into()));
+    site.set(1, Normal, None).is_outdated = true;
+    assert_eq!(outer(&site), (None, "1 on a has an agent that stopped reporting".into()));
     site.snapshot.modules.remove(&ModuleId(1));
     assert_eq!(outer(&site), (None, "a/1 was deleted".into()));
 }
@@ -89,6 +91,8 @@ fn finds_cycles_through_agents_and_patterns() {
         (site.graph().cycle_through(ModuleId(10)), site.graph().depth_through(ModuleId(10))),
         (None, 3)
     );
+    let results = elpis_derived::evaluate(&site.definitions, &site.graph().levels(), &site.snapshot);
+    assert_eq!(Vec::from_iter(results.into_keys()), [ModuleId(30)], "an unmatched pattern gives no result");
     site.define(11, Kind::Service, &[("members", "a/30")]);
     assert_eq!(site.graph().cycle_through(ModuleId(11)).unwrap(), [11, 30, 20, 10, 11].map(ModuleId));
     assert!(site.evaluate(20).note.contains("cycle"));

@@ -125,7 +125,8 @@ fn print_module(scope: &GlobalOptions, module: &DerivedModule) {
     for member in &module.members {
         let (indent, mark) =
             ("  ".repeat(member.depth), if member.root_cause { " (root cause)" } else { "" });
-        output::print_line(&format!("{indent}{} {}{mark}", member.name, member.condition));
+        let downtime = if member.in_downtime { " (in downtime)" } else { "" };
+        output::print_line(&format!("{indent}{} {}{downtime}{mark}", member.name, member.condition));
     }
 }
 

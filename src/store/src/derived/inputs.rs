@@ -12,11 +12,11 @@ use elpis_derived::{
     AgentInfo, Definitions, Graph, GroupTree, MAX_MATCHES, ModuleInfo, Selector, Snapshot, Window,
 };
 use elpis_monitor::{
-    Agent, AgentId, Module, ModuleId, ModuleState, ModuleType, RollupStatus, Status, StatusCounts, Value,
-    ValueKind, parse_number,
+    AgentId, Module, ModuleId, ModuleState, ModuleType, RollupStatus, Status, StatusCounts, Value, ValueKind,
+    parse_number,
 };
 use sqlx::mysql::{MySqlConnection, MySqlRow};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// Maximum number of samples that a prediction reads for one time range. Beyond it, only the newest are used.
 const MAX_SAMPLES: u32 = 20_000;
@@ -27,6 +27,7 @@ statements! {
         JOIN tagent_module m ON m.id_agent_module=d.id_agent_module AND m.delete_pending=0";
     GROUPS = "SELECT id_group, parent, name FROM tgroup";
     MODULES = "SELECT m.id_agent_module, m.name, m.id_agent, a.name, a.alias, a.id_group, m.disabled>0 OR a.disabled>0, \
+        m.id_module=1 AND m.prediction_module=0 AND m.id_type_module<>100 AND m.ignore_unknown=0 AND a.ignore_unknown=0, \
         m.id_type_module, m.min_warning<>m.max_warning OR m.min_critical<>m.max_critical OR m.min_ff_event>0 OR m.each_ff>0 \
         OR m.warning_time>0, m.post_process NOT IN (0, 1), m.min, m.max, m.module_interval, a.`interval`, m.unit, s.status, \
         LEFT(s.data, 400), s.last_try, SUBSTRING(c.seen, m.position * 12 + 1, 12) \
@@ -34,12 +35,17 @@ statements! {
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id STRAIGHT_JOIN tagent a ON a.id_agent=m.id_agent \
         LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module \
         LEFT JOIN tagent_contact c ON c.id_agent=m.id_agent AND c.server_type=m.id_module+10 WHERE m.delete_pending=0";
-    AGENTS = "SELECT a.id_agent, a.name, a.alias, a.id_group, a.disabled, a.`interval`, a.last_contact, \
-        COALESCE(n.normal_count, 0), COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), \
-        COALESCE(n.unknown_count, 0), EXISTS (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent \
-        AND m.delete_pending=0 AND m.disabled=0 AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100)) \
+    AGENTS = "SELECT a.id_agent, a.name, a.alias, a.id_group, a.disabled, \
+        COALESCE(n.normal_count, 0), COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
+        IF(n.unknown_count>0, (SELECT COUNT(*) FROM tagent_module m JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module \
+        WHERE m.id_agent=a.id_agent AND m.prediction_module=1 AND m.delete_pending=0 AND m.disabled=0 AND s.status=3), 0) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         LEFT JOIN tagent_count n ON n.id_agent=a.id_agent";
+    STOPPED_AGENTS = "SELECT a.id_agent FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent a ON a.id_agent=v.id STRAIGHT_JOIN tagent_contact c ON c.id_agent=a.id_agent AND c.server_type=1 \
+        WHERE c.utimestamp>0 AND c.utimestamp+2*a.`interval`<? AND (SELECT COUNT(*) FROM tagent_module m \
+        STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module WHERE m.id_agent=a.id_agent AND m.id_module=1 \
+        AND m.prediction_module=0 AND m.delete_pending=0 AND m.disabled=0 AND s.status=3 AND s.last_status_change>c.utimestamp)>0";
     MATCHES = "SELECT m.id_agent_module FROM tagent a STRAIGHT_JOIN tagent_module m ON m.id_agent=a.id_agent \
         WHERE a.disabled=0 AND (? IS NULL OR FIND_IN_SET(a.id_group, ?)>0) \
         AND (LOWER(a.name) LIKE ? OR LOWER(a.alias) COLLATE utf8mb4_bin LIKE ?) \
@@ -74,6 +80,8 @@ fn module(row: &MySqlRow) -> Result<(ModuleId, ModuleInfo), sqlx::Error> {
         agent_alias: r.take()?,
         group: r.take()?,
         is_disabled: r.take::<i64>()? != 0,
+        needs_reports: r.take::<i64>()? != 0,
+        is_outdated: false,
         is_text: ModuleType::from_id(r.take()?).is_some_and(|one| one.kind() == ValueKind::Text),
         has_thresholds: r.take::<i64>()? != 0,
         has_multiplier: r.take::<i64>()? != 0,
@@ -101,13 +109,14 @@ pub(super) async fn modules(
     rows.iter().map(module).collect()
 }
 
-fn agent(row: &MySqlRow, now: i64) -> Result<(AgentId, AgentInfo), sqlx::Error> {
+fn agent(row: &MySqlRow) -> Result<(AgentId, AgentInfo), sqlx::Error> {
     let mut r = Reader::new(row);
     let (id, name, alias, group, is_disabled) = (r.take()?, r.take()?, r.take()?, r.take()?, r.flag()?);
-    let agent = Agent { interval_s: r.take()?, last_contact: r.take()?, ..Agent::default() };
-    let (normal, critical, warning, unknown) = (r.take()?, r.take()?, r.take()?, r.take()?);
+    let (normal, critical, warning) = (r.take()?, r.take()?, r.take()?);
+    // A prediction may lack data for weeks, which says nothing about its agent.
+    let unknown = r.take::<i64>()? - r.take::<i64>()?;
     let counts = StatusCounts { normal, critical, warning, unknown, ..StatusCounts::default() };
-    let status = match crate::read::severity(&counts, &agent, r.take::<i64>()? != 0, now) {
+    let status = match RollupStatus::from_counts(&counts) {
         RollupStatus::NotInit => Status::NotInit,
         RollupStatus::Normal => Status::Normal,
         RollupStatus::Unknown => Status::Unknown,
@@ -115,6 +124,17 @@ fn agent(row: &MySqlRow, now: i64) -> Result<(AgentId, AgentInfo), sqlx::Error> 
         RollupStatus::Critical | RollupStatus::AlertFired => Status::Critical,
     };
     Ok((AgentId(id), AgentInfo { name, alias, group, is_disabled, status }))
+}
+
+/// Returns those of `agents` that have stopped reporting. The age of the last report alone would include all agents after
+/// an outage of the cluster, so a data server must also have made one of their modules unknown since.
+async fn stopped_agents(
+    c: &mut MySqlConnection,
+    agents: Vec<u32>,
+    now: i64,
+) -> Result<HashSet<AgentId>, sqlx::Error> {
+    let query = sqlx::query_scalar::<_, u32>(STOPPED_AGENTS).bind(json_ids(agents.into_iter())).bind(now);
+    Ok(query.fetch_all(c).await?.into_iter().map(AgentId).collect())
 }
 
 /// Reads the derived modules of `definitions`, their inputs, and the `further` modules. Patterns are not matched.
@@ -125,13 +145,23 @@ pub(super) async fn snapshot(
     now: i64,
 ) -> Result<Snapshot, sqlx::Error> {
     further.extend(definitions.keys().copied().chain(definitions.values().flat_map(|one| one.modules())));
-    let agent_ids: Vec<u32> = definitions.values().flat_map(|one| one.agents()).map(|id| id.0).collect();
+    let mut agent_ids: Vec<u32> = definitions.values().flat_map(|one| one.agents()).map(|id| id.0).collect();
     let rows = match agent_ids.is_empty() {
         true => Vec::new(),
-        false => sqlx::query(AGENTS).bind(json_ids(agent_ids.into_iter())).fetch_all(&mut *c).await?,
+        false => sqlx::query(AGENTS).bind(json_ids(agent_ids.iter().copied())).fetch_all(&mut *c).await?,
     };
-    let agents = rows.iter().map(|row| agent(row, now)).collect::<Result<_, _>>()?;
-    let (modules, groups) = (modules(c, further).await?, groups(c).await?);
+    let mut agents: HashMap<AgentId, AgentInfo> = rows.iter().map(agent).collect::<Result<_, _>>()?;
+    let (mut modules, groups) = (modules(c, further).await?, groups(c).await?);
+    agent_ids.extend(modules.values().filter(|module| module.needs_reports).map(|module| module.agent.0));
+    let stopped = stopped_agents(c, agent_ids, now).await?;
+    for module in modules.values_mut() {
+        module.is_outdated = module.needs_reports && stopped.contains(&module.agent);
+    }
+    for (_, agent) in
+        agents.iter_mut().filter(|(id, one)| stopped.contains(id) && one.status != Status::Critical)
+    {
+        agent.status = Status::Unknown;
+    }
     Ok(Snapshot { modules, agents, groups, matches: HashMap::new() })
 }
 

@@ -171,6 +171,7 @@ impl Candidates {
             Kind::Synthetic if text.contains('*') => {
                 format!("there is no module {text:?}; a pattern must be an argument of sum, avg, min, max or count")
             }
+            _ if text.contains('/') => format!("there is no module {text:?}; check the names on the agent's page"),
             _ => format!("there is no module {text:?}; write it as AGENT/MODULE"),
         })
     }

@@ -10,7 +10,7 @@ use elpis_derived::{
     Definition, Definitions, Evaluation, Formula, InputName, Kind, MAX_DEPTH, Member, ModuleInfo, Snapshot,
     evaluate,
 };
-use elpis_monitor::{GroupId, ModuleId};
+use elpis_monitor::{Agent, GroupId, ModuleId, alert};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
 
@@ -97,6 +97,8 @@ pub struct TreeRow {
     pub rule: Option<String>,
     /// Whether the member is one of the deepest that cause the status of the whole service.
     pub is_root_cause: bool,
+    /// Whether a downtime covers the member now. It still counts with its real status.
+    pub is_in_downtime: bool,
 }
 
 /// The members of a service at all levels.
@@ -106,12 +108,30 @@ struct TreeBuilder<'a> {
     definitions: &'a Definitions,
     results: &'a HashMap<ModuleId, Evaluation>,
     scope: &'a Scope,
-    /// The services whose members are listed already. A repeated service is not expanded again.
-    expanded: HashSet<ModuleId>,
+    snapshot: &'a Snapshot,
+    /// The scopes of the active downtimes.
+    downtimes: &'a [alert::Scope],
+    /// The services whose members are listed already, and whether as causes. A repeated service is expanded again only
+    /// if that differs.
+    expanded: HashSet<(ModuleId, bool)>,
     rows: ServiceTree,
 }
 
 impl TreeBuilder<'_> {
+    fn is_in_downtime(&self, member: &Member) -> bool {
+        let module = member.module.and_then(|id| self.snapshot.modules.get(&id));
+        let (name, alias, module) = match (module, member.agent.and_then(|id| self.snapshot.agents.get(&id)))
+        {
+            (Some(module), _) => (&module.agent_name, &module.agent_alias, module.name.as_str()),
+            // Only a downtime of all modules matches the empty name.
+            (None, Some(agent)) => (&agent.name, &agent.alias, ""),
+            (None, None) => return false,
+        };
+        let (name, alias, group) = (name.clone(), alias.clone(), GroupId(member.group));
+        let agent = Agent { name, alias, group, ..Agent::default() };
+        self.downtimes.iter().any(|scope| scope.covers(&agent, module))
+    }
+
     fn expand(&mut self, service: ModuleId, depth: usize, is_cause: bool) {
         let results = self.results;
         for member in results.get(&service).into_iter().flat_map(|result| &result.members) {
@@ -135,9 +155,11 @@ impl TreeBuilder<'_> {
             let has_causes =
                 nested.and_then(|id| results.get(&id)).is_some_and(|result| !result.root_causes.is_empty());
             let is_cause = member.is_cause;
-            self.rows.push(TreeRow { depth, member, rule, is_root_cause: is_cause && !has_causes });
             let has_room = depth < MAX_DEPTH && self.rows.len() < MAX_TREE_ROWS;
-            if let Some(nested) = nested.filter(|id| has_room && self.expanded.insert(*id)) {
+            let is_root_cause = is_cause && !(has_causes && has_room);
+            let is_in_downtime = self.is_in_downtime(&member);
+            self.rows.push(TreeRow { depth, member, rule, is_root_cause, is_in_downtime });
+            if let Some(nested) = nested.filter(|id| has_room && self.expanded.insert((*id, is_cause))) {
                 self.expand(nested, depth + 1, is_cause);
             }
         }
@@ -160,6 +182,7 @@ async fn read_tree(
     c: &mut MySqlConnection,
     scope: &Scope,
     id: ModuleId,
+    downtimes: &[alert::Scope],
     now: i64,
 ) -> Result<ServiceTree, sqlx::Error> {
     let definitions = nested_services(inputs::definitions(c).await?, id);
@@ -173,7 +196,9 @@ async fn read_tree(
         definitions: &definitions,
         results: &results,
         scope,
-        expanded: [id].into(),
+        snapshot: &snapshot,
+        downtimes,
+        expanded: HashSet::new(),
         rows: Vec::new(),
     };
     builder.expand(id, 1, true);
@@ -187,7 +212,7 @@ async fn read(
 ) -> Result<Vec<DerivedModule>, sqlx::Error> {
     let mut definitions = inputs::definitions(c).await?;
     definitions.retain(is_wanted);
-    // The statuses of agents, which alone depend on the time, are not used.
+    // The time only decides which agents have stopped reporting, which is not used here.
     let snapshot = inputs::snapshot(c, &definitions, Vec::new(), 0).await?;
     let modules = definitions.iter().filter_map(|(id, one)| DerivedModule::new(*id, one, &snapshot, scope));
     let mut modules: Vec<DerivedModule> = modules.collect();
@@ -214,8 +239,18 @@ impl Store {
 
     /// Evaluates a service, and returns its members at all levels. Empty if the service is disabled or in a cycle.
     pub async fn service_tree(&self, id: ModuleId, now: i64) -> Result<ServiceTree, StoreError> {
+        let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
+        let active = alerting.downtimes.into_iter().filter(|one| one.active_until(now, &zone).is_some());
+        let downtimes: Vec<alert::Scope> = active.map(|downtime| downtime.scope).collect();
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the members of a service", |c| Ok(read_tree(c, self.scope(), id, now).await?))
+        run!(conn, "reading the members of a service", |c| Ok(read_tree(
+            c,
+            self.scope(),
+            id,
+            &downtimes,
+            now
+        )
+        .await?))
     }
 }
 

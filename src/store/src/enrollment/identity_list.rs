@@ -21,7 +21,7 @@ macro_rules! matching {
 
 statements! {
     LIST = concat!("SELECT ", identity_columns!(), ", a.id_agent, COALESCE(g.name, ''), \
-        (SELECT MAX(k.utimestamp) FROM tagent_contact k WHERE k.id_agent=a.id_agent AND k.server_type=1) \
+        (SELECT MAX(k.utimestamp) FROM tagent_contact k WHERE k.id_agent=a.id_agent AND k.server_type=1 AND k.utimestamp>0) \
         FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name \
         LEFT JOIN tgroup g ON g.id_group=COALESCE(a.id_group, i.id_group)", matching!(),
         " ORDER BY i.agent_name LIMIT ? OFFSET ?");

@@ -278,7 +278,7 @@ struct Selection {
 
 impl Store {
     /// Returns the rules and downtimes of all groups, because any of them may apply to an agent in the scope.
-    pub(super) async fn complete_alerting(&self) -> Result<AlertingConfig, StoreError> {
+    pub(crate) async fn complete_alerting(&self) -> Result<AlertingConfig, StoreError> {
         Ok(self.with_scope(Scope::All).alerting(None).await?.unwrap_or_default())
     }
 

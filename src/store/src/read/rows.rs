@@ -153,7 +153,7 @@ fn rollup_with_grace(counts: &StatusCounts, agent: &Agent, synchronous: bool, no
 }
 
 /// Returns an agent's roll-up status, disregarding fired alerts.
-pub(crate) fn severity(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
+pub(super) fn severity(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
     rollup_with_grace(&StatusCounts { fired: 0, ..*counts }, agent, synchronous, now)
 }
 

@@ -7,7 +7,8 @@ statements! {
     /// Starts from the tables that have rows only for checks or per agent, to avoid scanning all modules.
     SOURCES = "SELECT EXISTS (SELECT 1 FROM trun_schedule r STRAIGHT_JOIN tagent_module m ON m.id_agent_module=r.id_agent_module \
         WHERE m.id_module=2 AND m.delete_pending=0), \
-        EXISTS (SELECT 1 FROM tagent_contact c STRAIGHT_JOIN tagent a ON a.id_agent=c.id_agent WHERE c.server_type=1 AND a.name<>?)";
+        EXISTS (SELECT 1 FROM tagent_contact c STRAIGHT_JOIN tagent a ON a.id_agent=c.id_agent WHERE c.server_type=1 \
+        AND c.utimestamp>0 AND a.name<>?)";
 }
 
 /// The kinds of data sources that exist.

@@ -1,6 +1,6 @@
 //! Tests of the `derived` job with a real data server: from reported values to statuses and notifications.
 
-use crate::fake::{query_number, wait_until};
+use crate::fake::{ME, query_number, wait_until};
 use crate::trap_rules::values;
 use crate::{World, start_worker};
 use elpis_derived::Kind;
@@ -9,7 +9,7 @@ use elpis_source_api::{DataServerClient, NamedValue, Route, data_server_socket_p
 use elpis_store::derived::SaveDerived;
 use elpis_store::{DeleteModule, ModuleRow, PutChannel, PutRule};
 use elpis_worker::jobs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 impl World {
     async fn send_values(&self, agent: &str, modules: &[(&str, &str, &str)]) {
@@ -35,11 +35,16 @@ impl World {
 
     /// Waits until a module's status, value and status text, separated by spaces, start with `expected`.
     async fn wait_for(&self, id: ModuleId, expected: &str) {
-        wait_until(&format!("module {id} is {expected}"), async || {
+        let deadline = Instant::now() + Duration::from_secs(120);
+        loop {
             let ModuleRow { state, .. } = self.store.module(id).await.unwrap().unwrap();
-            format!("{} {} {}", state.status.as_str(), state.data, state.last_error).starts_with(expected)
-        })
-        .await;
+            let actual = format!("{} {} {}", state.status.as_str(), state.data, state.last_error);
+            if actual.starts_with(expected) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "expected {expected:?}, but module {id} is {actual:?}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
 
     async fn module_id(&self, agent: &str, name: &str) -> ModuleId {
@@ -51,7 +56,7 @@ impl World {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn derived_modules_follow_their_inputs_and_turn_unknown_without_the_job() {
+async fn derived_modules_follow_their_inputs_through_outages_and_a_failover() {
     let jobs = jobs::all(None).into_iter().filter(|job| ["events", "derived"].contains(&job.name()));
     let world = start_worker(jobs.collect()).await;
     let _server = world.start_data_server();
@@ -71,6 +76,15 @@ async fn derived_modules_follow_their_inputs_and_turn_unknown_without_the_job() 
          SELECT {disk}, UNIX_TIMESTAMP()-seq*300, 0, 70-seq*10/288 FROM seq_1_to_600"
     );
     world.db.execute(&history).await.unwrap();
+    // In the last four weeks, the load was 8, 12, 8 and 12. Each value was stored hours before the time that is compared.
+    world.send_values("web-2", &[("Load", "", "14"), ("Job", "async_proc", "1")]).await;
+    let load = world.module_id("web-2", "Load").await;
+    let history = format!(
+        "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
+         SELECT {load}, UNIX_TIMESTAMP()-w.seq*604800+h.seq*21600-10800, 0, IF(h.seq=0, 12-w.seq%2*4, 99) \
+         FROM seq_1_to_4 w, seq_0_to_1 h"
+    );
+    world.db.execute(&history).await.unwrap();
 
     let members = ("members", "web-1/HTTP\nweb-2/http");
     let web = world.derive(Kind::Service, &[("name", "Web"), members, ("rule", "at least 1")]).await;
@@ -83,12 +97,37 @@ async fn derived_modules_follow_their_inputs_and_turn_unknown_without_the_job() 
     let new = world
         .derive(Kind::Prediction, &[("name", "New"), ("source", "web-1/Requests"), ("ahead", "1d")])
         .await;
+    let forecast = [("name", "New"), ("source", "web-2/Requests"), ("ahead", "1d")];
+    let new_2 = world.derive(Kind::Prediction, &forecast).await;
+    let weekly = [("name", "Unusual"), ("source", "web-2/Load"), ("method", "weekly")];
+    let weekly = world.derive(Kind::Prediction, &weekly).await;
+    let job = world.derive(Kind::Service, &[("name", "Jobs"), ("members", "web-2/Job")]).await;
+    world.wait_for(weekly, "normal 2.00000 Now 14; usually 10 ± 2 ").await;
     world.wait_for(shop, "normal 1.0").await;
     world.wait_for(hosts, "normal 1.0").await;
     world.wait_for(share, "normal 75.0").await;
     world.wait_for(full, "warning ").await;
     assert_eq!(world.store.module(full).await.unwrap().unwrap().state.last_error, "Reaches 120 in 5 days");
     world.wait_for(new, "unknown  Cannot be calculated: too little data").await;
+    world.wait_for(new_2, "unknown").await;
+
+    // After an outage of the cluster, all reports are old. That alone does not mean that an agent has stopped.
+    let status = async |id| {
+        let tree = world.store.service_tree(id, jiff::Timestamp::now().as_second() + 3600).await.unwrap();
+        (tree[0].member.status.as_str(), tree[0].member.condition)
+    };
+    assert_eq!(status(hosts).await.0, "normal", "a prediction without enough data does not count either");
+    assert_eq!(status(job).await.0, "normal");
+    let set_load = async |status: u8| {
+        let sql = format!(
+            "UPDATE tmodule_state SET status={status}, last_status_change=UNIX_TIMESTAMP()+600 WHERE id_agent_module={load}"
+        );
+        world.db.execute(&sql).await.unwrap();
+    };
+    set_load(3).await;
+    assert_eq!(status(hosts).await.0, "unknown");
+    assert_eq!(status(job).await, ("unknown", "has an agent that stopped reporting"));
+    set_load(0).await;
 
     world.send_values("web-1", &[("HTTP", "generic_proc", "0"), ("Share", "", "1")]).await;
     assert_eq!(
@@ -109,13 +148,25 @@ async fn derived_modules_follow_their_inputs_and_turn_unknown_without_the_job() 
         "SELECT COUNT(*) FROM tmessage WHERE kind='fired' AND news LIKE '%Root cause: HTTP on web-1%'";
     wait_until("the notification has the root cause", async || query_number(&world.db, notified).await == 1)
         .await;
-    let contact = "SELECT last_contact FROM tagent WHERE name='services-unknown'";
-    assert_eq!(query_number(&world.db, contact).await, 0, "a derived value is no report of the agent");
+    let contact = "SELECT MAX(a.last_contact+c.utimestamp)+1 FROM tagent a JOIN tagent_contact c USING (id_agent) \
+        WHERE a.name='services-unknown'";
+    assert_eq!(query_number(&world.db, contact).await, 1, "a derived value is no report of the agent");
 
     world.execute(&DeleteModule(world.module_id("web-2", "HTTP").await)).await.unwrap();
     world.wait_for(web, "unknown 0.00000 Root cause: web-2/HTTP was deleted").await;
     world.send_values("web-1", &[("HTTP", "generic_proc", "1")]).await;
     world.wait_for(shop, "warning").await;
-    world.daemon.change(|map, _| map.jobs.clear());
-    world.wait_for(shop, "unknown 1.00000 No new value was calculated").await;
+
+    let unknown = "SELECT COUNT(*) FROM tstatus_change WHERE status=3";
+    let unknown = format!("{unknown} AND id_agent_module IN ({shop}, {share}, {full})");
+    let before = query_number(&world.db, &unknown).await;
+    let assignment = elpis_node_api::Job { node: ME, epoch: 4 };
+    world.daemon.change(|map, _| map.jobs = [("events".to_owned(), assignment)].into());
+    wait_until("the job has moved", async || {
+        query_number(&world.db, "SELECT session FROM cluster_fence WHERE writer='job/derived'").await == 4
+    })
+    .await;
+    world.send_values("web-2", &[("Requests", "", "30")]).await;
+    world.wait_for(share, "normal 50.0").await;
+    assert_eq!(query_number(&world.db, &unknown).await, before, "a failover makes no module unknown");
 }

@@ -37,7 +37,7 @@ fn describe(entry: Entry) -> DerivedModule {
     }
 }
 
-fn describe_member(TreeRow { depth, member, is_root_cause, .. }: TreeRow) -> ServiceMember {
+fn describe_member(TreeRow { depth, member, is_root_cause, is_in_downtime, .. }: TreeRow) -> ServiceMember {
     ServiceMember {
         depth,
         name: member.label,
@@ -46,6 +46,7 @@ fn describe_member(TreeRow { depth, member, is_root_cause, .. }: TreeRow) -> Ser
         status: member.status.as_str().to_owned(),
         condition: member.condition.to_owned(),
         root_cause: is_root_cause,
+        in_downtime: is_in_downtime,
     }
 }
 

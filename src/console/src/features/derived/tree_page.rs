@@ -4,7 +4,7 @@ use super::page::{REFRESH_S, buttons, path, status_badge};
 use super::{pages, service};
 use crate::app::App;
 use crate::features::availability;
-use crate::ui::format::group_label;
+use crate::ui::format::{group_label, labelled_badge};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, badge, ellipsize};
 use axum::extract::{Path, State};
@@ -33,8 +33,9 @@ fn branch(rows: &[TreeRow]) -> Markup {
     let depth = rows.first().map_or(0, |row| row.depth);
     let items = rows.chunk_by(|_, next| next.depth > depth).filter_map(<[TreeRow]>::split_first);
     html! { @for (row, below) in items { li {
-        (badge(row.member.status.as_str())) " " (name(row))
+        (badge(row.member.status.as_str())) " " span.in-text { (name(row)) }
         @if row.member.status == Status::Unknown && row.member.condition != "is unknown" { " " (row.member.condition) }
+        @if row.is_in_downtime { " " (labelled_badge("held", "in downtime")) }
         @if row.is_root_cause { " " strong { "· root cause" } }
         @if let Some(rule) = &row.rule { span.under-line { (rule) } }
         @if !below.is_empty() { ul { (branch(below)) } }
@@ -53,6 +54,7 @@ fn root_causes(tree: &[TreeRow]) -> Markup {
         strong { "Root cause: " }
         @for (index, row) in causes.iter().take(MAX_CAUSES).enumerate() {
             @if index > 0 { "; " } (name(row)) " " (row.member.condition)
+            @if row.is_in_downtime { " (in downtime)" }
         }
         @if causes.len() > MAX_CAUSES { "; and " (causes.len() - MAX_CAUSES) " more" }
     } } }

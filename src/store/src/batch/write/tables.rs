@@ -52,7 +52,8 @@ pub(super) const STATES: Bulk = Bulk {
 pub(super) const CONTACTS: Bulk = Bulk {
     head: "INSERT INTO tagent_contact (id_agent, server_type, utimestamp, running_by, seen) VALUES ",
     row: "(?,?,?,?,?)",
-    tail: " ON DUPLICATE KEY UPDATE utimestamp=VALUES(utimestamp), running_by=VALUES(running_by), seen=VALUES(seen)",
+    tail: " ON DUPLICATE KEY UPDATE utimestamp=IF(VALUES(utimestamp)=0, utimestamp, VALUES(utimestamp)), \
+        running_by=VALUES(running_by), seen=VALUES(seen)",
     idempotent: true,
 };
 pub(super) const COUNTS: Bulk = Bulk {

@@ -30,15 +30,21 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// Loads the catalog. Patterns that are in `known` are not matched again.
-    async fn load(run: &RunContext, revision: u64, known: &Matches) -> Result<Catalog, JobError> {
+    /// Loads the definitions, without matching their patterns.
+    async fn load(run: &RunContext, revision: u64) -> Result<Catalog, JobError> {
         if revision == 0 {
             return Ok(Catalog::default());
         }
         let (definitions, graph, groups) = run.store.derived_definitions().await?;
-        let selectors: Vec<Selector> = definitions
+        Ok(Catalog { revision, definitions, levels: graph.levels(), groups, matches: Matches::new() })
+    }
+
+    /// Matches the patterns. Those that are in `known` are not matched again.
+    async fn with_matches(self, run: &RunContext, known: &Matches) -> Result<Catalog, JobError> {
+        let selectors: Vec<Selector> = self
+            .definitions
             .values()
-            .flat_map(|one| one.patterns().map(|pattern| one.selector(pattern, &groups)))
+            .flat_map(|one| one.patterns().map(|pattern| one.selector(pattern, &self.groups)))
             .collect();
         let (mut matches, mut remaining) = (Matches::new(), MAX_TOTAL_MATCHES);
         for selector in selectors {
@@ -58,7 +64,7 @@ impl Catalog {
             });
             matches.insert(selector, found);
         }
-        Ok(Catalog { revision, definitions, levels: graph.levels(), groups, matches })
+        Ok(Catalog { matches, ..self })
     }
 
     pub(super) fn matched_modules(&self) -> Vec<ModuleId> {
@@ -70,8 +76,9 @@ impl Catalog {
 pub(super) struct CatalogLoader(watch::Sender<Arc<Catalog>>);
 
 impl CatalogLoader {
+    /// Returns before the patterns are matched, which may take long and must not delay the services.
     pub(super) async fn start(run: &RunContext) -> Result<CatalogLoader, JobError> {
-        let catalog = Catalog::load(run, run.store.derived_revision().await?, &Matches::new()).await?;
+        let catalog = Catalog::load(run, run.store.derived_revision().await?).await?;
         Ok(CatalogLoader(watch::Sender::new(Arc::new(catalog))))
     }
 
@@ -80,16 +87,19 @@ impl CatalogLoader {
     }
 
     pub(super) async fn refresh_continuously(self, run: &RunContext) -> Result<Infallible, JobError> {
-        let mut matched_at = Instant::now();
+        let (mut next_match, none) = (Instant::now(), Matches::new());
         loop {
-            sleep(POLL_INTERVAL).await;
             let (revision, current) = (run.store.derived_revision().await?, self.0.borrow().clone());
-            if matched_at.elapsed() >= MATCH_INTERVAL {
-                self.0.send_replace(Arc::new(Catalog::load(run, revision, &Matches::new()).await?));
-                matched_at = Instant::now();
-            } else if revision != current.revision {
-                self.0.send_replace(Arc::new(Catalog::load(run, revision, &current.matches).await?));
+            let is_due = Instant::now() >= next_match;
+            if is_due || revision != current.revision {
+                let known = if is_due { &none } else { &current.matches };
+                let catalog = Catalog::load(run, revision).await?.with_matches(run, known).await?;
+                self.0.send_replace(Arc::new(catalog));
             }
+            if is_due {
+                next_match = Instant::now() + MATCH_INTERVAL;
+            }
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

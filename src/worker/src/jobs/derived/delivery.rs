@@ -2,7 +2,7 @@
 //! after it has committed the previous ones, so a slow one delays no other and nothing piles up.
 
 use crate::jobs::source::{connect, owner};
-use elpis_derived::{Evaluation, Snapshot};
+use elpis_derived::{Evaluation, ModuleInfo, Snapshot};
 use elpis_monitor::{ModuleId, Status};
 use elpis_node_api::{NodeClient, NodeId};
 use elpis_source_api::{DataServerClient, DerivedValue, SourceEvent};
@@ -23,13 +23,30 @@ struct Sent {
     /// When it was queued, in Unix seconds.
     at: i64,
     is_first: bool,
+    /// How often it was repeated because the stored status contradicted it.
+    corrections: u32,
 }
 
 impl Sent {
-    fn is_outdated(&self, value: &DerivedValue, stored: Status, interval_s: u32, now: i64) -> bool {
-        let may_be_lost = self.is_first || stored == Status::NotInit;
-        let delay_s = if may_be_lost { REPEAT_DELAY_S.min(interval_s.into()) } else { interval_s.into() };
-        self.value != *value || now - self.at >= delay_s
+    /// Returns whether the value must be sent again although it has not changed.
+    fn is_due(&self, is_contradicted: bool, interval_s: u32, now: i64) -> bool {
+        let delay_s = match () {
+            // The delay grows, because a value outside the module's valid range is never stored.
+            () if is_contradicted => 1 << self.corrections.min(20),
+            () if self.is_first => REPEAT_DELAY_S,
+            () => i64::MAX,
+        };
+        now - self.at >= delay_s.min(interval_s.into())
+    }
+}
+
+/// Returns whether the stored status shows that `result` is not the module's current one. A data server may have ignored
+/// it, or stored a late value from the node that ran the job before.
+fn is_contradicted(result: &Evaluation, module: &ModuleInfo) -> bool {
+    match (result.value, result.status) {
+        (None, _) => module.status != Status::Unknown,
+        (Some(_), Some(status)) if !module.has_thresholds => module.status != status,
+        (Some(_), _) => matches!(module.status, Status::Unknown | Status::NotInit),
     }
 }
 
@@ -90,11 +107,12 @@ impl Delivery {
             let (node, sent) = (owner(&map, &module.agent_name), self.sent.get(id));
             let is_busy =
                 self.connections.get(&node).is_some_and(|connection| !connection.pending.is_empty());
-            if !is_busy
-                && sent.is_none_or(|sent| sent.is_outdated(&value, module.status, module.interval_s, now))
-            {
+            let (same, is_contradicted) =
+                (sent.filter(|sent| sent.value == value), is_contradicted(result, module));
+            if !is_busy && same.is_none_or(|sent| sent.is_due(is_contradicted, module.interval_s, now)) {
+                let corrections = same.filter(|_| is_contradicted).map_or(0, |sent| sent.corrections + 1);
                 let is_first = sent.is_none();
-                self.sent.insert(*id, Sent { value: value.clone(), at: now, is_first });
+                self.sent.insert(*id, Sent { value: value.clone(), at: now, is_first, corrections });
                 due.entry((node, &module.agent_name)).or_default().push(value);
             }
         }
@@ -126,5 +144,27 @@ impl Delivery {
             None => format!("a data server did not store their values within {} s", TIMEOUT.as_secs()),
         };
         Err(format!("derived modules are delayed, because {why}. Check `elpis cluster status`"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeats_a_value_sooner_if_the_stored_status_contradicts_it() {
+        let result = Evaluation::unknown("no data");
+        let value =
+            DerivedValue { module: ModuleId(1), observation: result.observation(), note: String::new() };
+        for (status, corrections, delay_s) in [
+            (Status::Unknown, 0, 60),
+            (Status::Normal, 0, 1),
+            (Status::NotInit, 3, 8),
+            (Status::NotInit, 99, 60),
+        ] {
+            let sent = Sent { value: value.clone(), at: 0, is_first: false, corrections };
+            let is_contradicted = is_contradicted(&result, &ModuleInfo { status, ..ModuleInfo::default() });
+            assert_eq!((0..99).find(|now| sent.is_due(is_contradicted, 60, *now)), Some(delay_s));
+        }
     }
 }

@@ -18,13 +18,40 @@ use tokio::time::{Instant, sleep};
 const RETRY_DELAY_S: i64 = 60;
 /// A result is delivered until this many seconds after its successor was due.
 const GRACE_S: i64 = 60;
+/// Samples may be unreadable for this many seconds, as during a database failover, before a prediction turns unknown.
+const OUTAGE_GRACE_S: i64 = 45;
+/// Seconds between the attempts during that time.
+const OUTAGE_RETRY_S: i64 = 15;
 
 struct Calculated {
     definition: Definition,
     /// When the next calculation is due, in Unix seconds.
     due: i64,
-    /// `None` = the module is disabled or was deleted.
+    /// `None` = there is nothing to deliver.
     result: Option<Evaluation>,
+    /// Since when the samples have been unreadable, in Unix seconds.
+    failing_since: Option<i64>,
+}
+
+impl Calculated {
+    /// `outcome` is the result, or the reason why the samples are unreadable.
+    fn new(
+        definition: Definition,
+        outcome: Result<Option<Evaluation>, &str>,
+        failing_since: Option<i64>,
+        (interval_s, now): (i64, i64),
+    ) -> Calculated {
+        let failing_since = outcome.is_err().then(|| failing_since.unwrap_or(now));
+        let (result, delay_s) = match outcome {
+            Ok(Some(result)) if result.value.is_some() => (Some(result), interval_s),
+            Ok(result) => (result, RETRY_DELAY_S),
+            Err(_) if failing_since.is_some_and(|since| now < since + OUTAGE_GRACE_S) => {
+                (None, OUTAGE_RETRY_S)
+            }
+            Err(why) => (Some(Evaluation::unknown(why)), RETRY_DELAY_S),
+        };
+        Calculated { definition, due: now + delay_s.min(interval_s), result, failing_since }
+    }
 }
 
 /// The latest result of each prediction.
@@ -80,45 +107,65 @@ impl Predictions {
             let snapshot =
                 run.store.derived_snapshot(&[(id, definition.clone())].into(), Vec::new(), now).await?;
             let module = snapshot.modules.get(&id).filter(|module| !module.is_disabled);
-            let result = match (&definition.formula, module) {
+            let outcome = match (&definition.formula, module) {
                 (Formula::Prediction(prediction), Some(module)) => {
-                    Some(match prediction_source(&definition, module, &snapshot) {
-                        Ok(source) => predict(run, prediction, source, now).await?,
-                        Err(why) => Evaluation::unknown(&why),
-                    })
+                    match prediction_source(&definition, module, &snapshot) {
+                        Ok(source) => predict(run, prediction, source, now).await?.map(Some),
+                        Err(why) => Ok(Some(Evaluation::unknown(&why))),
+                    }
                 }
-                _ => None,
+                _ => Ok(None),
             };
             let interval_s = module.map_or(RETRY_DELAY_S, |module| module.interval_s.into());
-            let has_value = result.as_ref().is_some_and(|result| result.value.is_some());
-            let due = now + if has_value { interval_s } else { interval_s.min(RETRY_DELAY_S) };
-            self.lock().insert(id, Calculated { definition, due, result });
+            let failing_since = self.lock().get(&id).and_then(|previous| previous.failing_since);
+            self.lock().insert(id, Calculated::new(definition, outcome, failing_since, (interval_s, now)));
             // The pause limits predictions to half of one connection.
             sleep(started.elapsed()).await;
         }
     }
 }
 
+/// The inner error is the reason why the samples are unreadable.
 async fn predict(
     run: &RunContext,
     prediction: &Prediction,
     (id, source, value): (ModuleId, &elpis_derived::ModuleInfo, f64),
     now: i64,
-) -> Result<Evaluation, JobError> {
+) -> Result<Result<Evaluation, &'static str>, JobError> {
     let mut windows = Vec::new();
     for range in prediction.ranges(now, &run.store.time_zone().await?) {
         match run.store.prediction_window(id, range).await {
             Ok(Some(window)) => windows.push(window),
-            Ok(None) => return Ok(Evaluation::unknown("the history database is unreachable")),
+            Ok(None) => return Ok(Err("the history database is unreachable")),
             Err(error) if error.is_transient() => return Err(error.into()),
             // A history that is too slow to read must not stop the other modules.
             Err(error) => {
                 tracing::warn!(module = id.0, %error, "cannot read the samples for a prediction");
-                return Ok(Evaluation::unknown(
-                    "reading the source's samples failed; the worker's log has the reason",
-                ));
+                return Ok(Err("reading the source's samples failed; the worker's log has the reason"));
             }
         }
     }
-    Ok(prediction.evaluate(source, value, &windows))
+    Ok(Ok(prediction.evaluate(source, value, &windows)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_outage_makes_a_prediction_unknown() {
+        let formula = Formula::Prediction(Prediction::Weekly);
+        let definition = Definition { formula, inputs: Vec::new(), author_groups: None };
+        let (mut since, mut now, mut attempts) = (None, 0, Vec::new());
+        for _ in 0..4 {
+            let next = Calculated::new(definition.clone(), Err("unreachable"), since, (300, now));
+            attempts.push((now, next.result));
+            (since, now) = (next.failing_since, next.due);
+        }
+        assert_eq!(
+            attempts,
+            [(0, None), (15, None), (30, None), (45, Some(Evaluation::unknown("unreachable")))]
+        );
+        assert_eq!(Calculated::new(definition, Ok(None), since, (300, now)).failing_since, None);
+    }
 }
