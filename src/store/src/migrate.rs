@@ -271,6 +271,10 @@ mod tests {
         (41, "79b358a406285f5ca4b18b99"),
         (42, "765351b9555463d99ff8bd4b"),
         (43, "c5bceb984e5b0246964420fc"),
+        (44, "5cd06fb4ee6c6b8b970db2de"),
+        (45, "4d2eea2e5a21d3ca43d7c0e2"),
+        (46, "38ef342214e44ea737a88e8d"),
+        (47, "b68b9164f1ce13b18b6c2828"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -62,6 +62,7 @@ fn discovered_hosts_are_monitored_and_a_service_follows_them() {
 
     dev.run(&["discovery", "accept", "office", "--all"]);
     wait_for_status(&dev, SERVER, "Ping", "normal");
+    wait_for_status(&dev, SERVER, &format!("Port {port}"), "normal");
     wait_for_status(&dev, "core-1", "Uptime", "normal");
     wait_for_status(&dev, "core-1", " status", "normal");
     dev.run(&["discovery", "run", "office", "--wait"]);

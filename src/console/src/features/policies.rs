@@ -65,7 +65,7 @@ pub(crate) fn link(name: &str) -> Markup {
 
 /// Renders a link for each name, separated by commas.
 pub(crate) fn link_list(names: &[String], link: fn(&str) -> Markup) -> Markup {
-    html! { @for (index, name) in names.iter().enumerate() { @if index > 0 { ", " } (link(name)) } }
+    html! { span.in-text { @for (index, name) in names.iter().enumerate() { @if index > 0 { ", " } (link(name)) } } }
 }
 
 fn breadcrumbs() -> Markup {

@@ -225,7 +225,7 @@ async fn the_command_line_and_rules_accept_hosts() {
     let add = format!("add lab --network {first} --network {second}-3 --ports {port} --resolve-names no");
     assert_contains(&run(&add).await, &["task added"]);
     assert_contains(&run("list").await, &["idle"]);
-    assert_contains(&run("set lab --accept-types swich").await, &["FAILED", "use router, switch"]);
+    assert_contains(&run("set lab --accept-types swittch").await, &["FAILED", "use router, switch"]);
     assert_contains(&run("run lab --wait").await, &["scan completed: 3 new"]);
     assert_eq!(json!([&results().await[0]["address"], &results().await[0]["ports"]]), json!([first, [port]]));
 
