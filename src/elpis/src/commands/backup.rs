@@ -638,7 +638,7 @@ async fn restore(
         sleep(POLL_INTERVAL).await;
     }
     let (mut notices, mut history_error) = (outcome.key_notices, None);
-    if let Some(history) = &outcome.history {
+    if let Some(history) = outcome.history {
         if !scope.json {
             output::print_line("main database restored; restoring the history database");
         }

@@ -257,4 +257,11 @@ async fn one_restore_brings_back_both_databases() {
     fs::remove_file(folder.join(numeric_chunks(&folder).first().unwrap())).unwrap();
     assert_contains(&new.run(&restore), "the existing history database was kept");
     assert_eq!(fixture.archived_data(&new, 550).await, expected);
+
+    // An unreadable directory does not prevent the restore of the main database.
+    fs::remove_dir_all(&folder).unwrap();
+    fs::write(&folder, "not a directory").unwrap();
+    let (succeeded, output) = new.try_run(&restore);
+    assert!(!succeeded, "{output}");
+    assert_contains(&output, "the main database was restored, but not the history database: cannot read");
 }

@@ -3,7 +3,7 @@
 
 use super::chunk::is_corruption;
 use super::plan::restore_candidates;
-use super::position::read_position;
+use super::position::{ArchivePosition, read_position};
 use super::repository::{Chunk, Index, Repository, format_day};
 use super::server::{HistoryServer, LOADING_PREFIX, Table, identifier};
 use crate::Error;
@@ -34,15 +34,22 @@ const SET_CLUSTER: &str = "UPDATE elpis.tconfig SET value=? WHERE token='history
 /// The pending restore of a history database that ran on the nodes.
 #[derive(Debug)]
 pub struct HistoryRestore {
-    repository: Repository,
     /// ID of the history database that the restored main database refers to.
     database: String,
-    /// The copy to restore, or `None` if the backup has no readable one.
-    index: Option<Index>,
-    /// Whether the copy has all rows that the restored main database no longer has.
-    is_sufficient: bool,
+    /// The copy to restore, or `None` if the backup has no usable one. An error is reported only when the
+    /// restore runs, so that it does not prevent the restore of the main database.
+    copy: Result<Option<ChosenCopy>, Error>,
     /// Whether the backup is this cluster's, so that the node may still have the history database.
     is_own_backup: bool,
+}
+
+/// The copy that a restore loads.
+#[derive(Debug)]
+struct ChosenCopy {
+    repository: Repository,
+    index: Index,
+    /// Whether the copy has all rows that the restored main database no longer has.
+    is_sufficient: bool,
 }
 
 impl HistoryRestore {
@@ -56,12 +63,69 @@ impl HistoryRestore {
         node: &Path,
     ) -> Result<Option<HistoryRestore>, Error> {
         let Some(position) = read_position(conn).await? else { return Ok(None) };
+        let copy = ChosenCopy::find(entry, &position, target, secrets).await;
+        let uuid = cluster_uuid(node)?;
+        let is_own_backup = uuid == entry.manifest.uuid;
+        let password = keys.encrypt(conn, PASSWORD, &history_password(node)?).await?;
+        for (sql, value) in [(SET_PASSWORD, password), (SET_CLUSTER, uuid)] {
+            let update = sqlx::query(sql).bind(value).execute(&mut *conn);
+            let updated = with_timeout("the restored server did not respond", update).await?;
+            updated.map_err(|error| Error::Sql("updating the history settings", error))?;
+        }
+        Ok(Some(HistoryRestore { database: position.database, copy, is_own_backup }))
+    }
+
+    /// Starts the history database, loads the copy and resumes archiving. The restored main database must be
+    /// running. Returns a notice for the operator.
+    ///
+    /// # Errors
+    /// If the copy cannot be read or loaded, which leaves the existing tables unchanged and archiving paused.
+    pub async fn run(self, node: &Path, secrets: &[SecretKey]) -> Result<String, Error> {
+        let copy = self.copy?;
+        let not_included = "The backup has no usable copy of the history database, so archived data was not \
+            restored and archiving is paused. Create an empty history database with `elpis history set --here --start-fresh`.";
+        if copy.is_none() && !self.is_own_backup {
+            return Ok(not_included.to_owned());
+        }
+        start_server(node).await?;
+        let mut server = HistoryServer::new(node, START_TIMEOUT)?;
+        // An incomplete copy must not replace the database that it was made from.
+        let has_original = server.database_id().await? == self.database;
+        let kept = "The backup lacks some archived data, so the existing history database was kept.";
+        let notice = match &copy {
+            None if !has_original => return Ok(not_included.to_owned()),
+            Some(copy) if copy.is_sufficient || !has_original => {
+                let loaded = copy.load(&mut server, node, secrets).await;
+                let is_accepted = loaded.as_ref().is_ok_and(|lost| lost.is_empty() || !has_original);
+                let finished = match is_accepted {
+                    true => activate_tables(&mut server, &copy.index, &cluster_uuid(node)?).await,
+                    false => drop_tables(&mut server, true).await,
+                };
+                let lost = loaded?;
+                finished?;
+                if is_accepted { copy.describe(&lost) } else { kept.to_owned() }
+            }
+            _ => kept.to_owned(),
+        };
+        resume_archiving(&mut connect(DatabaseDir::main(node).socket()).await?).await?;
+        Ok(notice)
+    }
+}
+
+impl ChosenCopy {
+    /// Chooses the copy for a main database that has been restored to the time `target` and is at `position`.
+    async fn find(
+        entry: &BackupEntry,
+        position: &ArchivePosition,
+        target: i64,
+        secrets: &[SecretKey],
+    ) -> Result<Option<ChosenCopy>, Error> {
         let repository = Repository::open(&entry.destination, &entry.manifest.uuid).await?;
         let (mut index, mut is_sufficient) = (None, false);
         for copy in restore_candidates(&repository.copies(), entry.snapshot_time(), target) {
             let candidate = repository.read_index(copy, secrets).await?;
             if let Some(found) = candidate.filter(|found| found.position.database == position.database) {
-                is_sufficient = found.position.covers(&position);
+                is_sufficient = found.position.covers(position);
                 index = Some(found);
             }
             if is_sufficient {
@@ -76,56 +140,7 @@ impl HistoryRestore {
             let candidate = repository.read_index(copy, secrets).await?;
             index = candidate.filter(|found| found.position.database == position.database);
         }
-        let uuid = cluster_uuid(node)?;
-        let is_own_backup = uuid == entry.manifest.uuid;
-        let password = keys.encrypt(conn, PASSWORD, &history_password(node)?).await?;
-        for (sql, value) in [(SET_PASSWORD, password), (SET_CLUSTER, uuid)] {
-            let update = sqlx::query(sql).bind(value).execute(&mut *conn);
-            let updated = with_timeout("the restored server did not respond", update).await?;
-            updated.map_err(|error| Error::Sql("updating the history settings", error))?;
-        }
-        Ok(Some(HistoryRestore {
-            repository,
-            database: position.database,
-            index,
-            is_sufficient,
-            is_own_backup,
-        }))
-    }
-
-    /// Starts the history database, loads the copy and resumes archiving. The restored main database must be
-    /// running. Returns a notice for the operator.
-    ///
-    /// # Errors
-    /// If the copy cannot be loaded, which leaves the existing tables unchanged and archiving paused.
-    pub async fn run(&self, node: &Path, secrets: &[SecretKey]) -> Result<String, Error> {
-        let not_included = "The backup has no usable copy of the history database, so archived data was not \
-            restored and archiving is paused. Create an empty history database with `elpis history set --here --start-fresh`.";
-        if self.index.is_none() && !self.is_own_backup {
-            return Ok(not_included.to_owned());
-        }
-        start_server(node).await?;
-        let mut server = HistoryServer::new(node, START_TIMEOUT)?;
-        // An incomplete copy must not replace the database that it was made from.
-        let has_original = server.database_id().await? == self.database;
-        let kept = "The backup lacks some archived data, so the existing history database was kept.";
-        let notice = match &self.index {
-            None if !has_original => return Ok(not_included.to_owned()),
-            Some(index) if self.is_sufficient || !has_original => {
-                let loaded = self.load(&mut server, index, node, secrets).await;
-                let is_accepted = loaded.as_ref().is_ok_and(|lost| lost.is_empty() || !has_original);
-                let finished = match is_accepted {
-                    true => activate_tables(&mut server, index, &cluster_uuid(node)?).await,
-                    false => drop_tables(&mut server, true).await,
-                };
-                let lost = loaded?;
-                finished?;
-                if is_accepted { self.describe(&lost) } else { kept.to_owned() }
-            }
-            _ => kept.to_owned(),
-        };
-        resume_archiving(&mut connect(DatabaseDir::main(node).socket()).await?).await?;
-        Ok(notice)
+        Ok(index.map(|index| ChosenCopy { repository, index, is_sufficient }))
     }
 
     fn describe(&self, lost: &[String]) -> String {
@@ -144,18 +159,17 @@ impl HistoryRestore {
         text
     }
 
-    /// Loads a copy into new tables and compares their fingerprints with the index. Returns a description of
+    /// Loads the copy into new tables and compares their fingerprints with the index. Returns a description of
     /// each day whose chunk is missing or damaged.
     async fn load(
         &self,
         server: &mut HistoryServer,
-        index: &Index,
         node: &Path,
         secrets: &[SecretKey],
     ) -> Result<Vec<String>, Error> {
         drop_tables(server, true).await?;
         let mut lost = Vec::new();
-        for (original, chunks) in &index.tables {
+        for (original, chunks) in &self.index.tables {
             let table = Table { name: format!("{LOADING_PREFIX}{}", original.name), ..original.clone() };
             let name = identifier(&table.name);
             let definition = table.definition.replacen(&identifier(&original.name), &name, 1);
