@@ -4,7 +4,7 @@ use super::chunk::ChunkWriter;
 use super::plan::{batches, first_copy_since, is_recheck_due};
 use super::position::{ArchivePosition, read_position};
 use super::repository::{Chunk, HistoryCopy, INDEX_VERSION, Index, Repository};
-use super::server::{DAY_SECS, HistoryServer, LOADING_PREFIX, Table, TableScan};
+use super::server::{DAY_SECS, HistoryServer, Table, TableScan};
 use crate::Error;
 use crate::backup::create::PartialBackup;
 use crate::backup::local_node::{cluster_key, recipients};
@@ -111,7 +111,7 @@ pub async fn back_up_history(
     };
     let mut index = Index { version: INDEX_VERSION, position, tables: Vec::new() };
     for table in exporter.server.tables().await? {
-        if !table.name.starts_with(LOADING_PREFIX) {
+        if !table.is_temporary() {
             let chunks = exporter.copy_table(&table).await?;
             index.tables.push((table, chunks));
         }

@@ -5,7 +5,7 @@ use super::chunk::is_corruption;
 use super::plan::restore_candidates;
 use super::position::{ArchivePosition, read_position};
 use super::repository::{Chunk, Index, Repository, format_day};
-use super::server::{HistoryServer, LOADING_PREFIX, Table, identifier};
+use super::server::{HistoryServer, LOADING_PREFIX, REPLACED_PREFIX, Table, identifier};
 use crate::Error;
 use crate::backup::data_keys::KeyRing;
 use crate::backup::local_node::{cluster_uuid, history_password};
@@ -97,13 +97,21 @@ impl HistoryRestore {
             Some(copy) if copy.is_sufficient || !has_original => {
                 let loaded = copy.load(&mut server, node, secrets).await;
                 let is_accepted = loaded.as_ref().is_ok_and(|lost| lost.is_empty() || !has_original);
-                let finished = match is_accepted {
+                let activated = match is_accepted {
                     true => activate_tables(&mut server, &copy.index, &cluster_uuid(node)?).await,
-                    false => drop_tables(&mut server, true).await,
+                    false => Ok(()),
                 };
+                let dropped = drop_temporary_tables(&mut server).await;
                 let lost = loaded?;
-                finished?;
-                if is_accepted { copy.describe(&lost) } else { kept.to_owned() }
+                activated?;
+                let notice = if is_accepted { copy.describe(&lost) } else { kept.to_owned() };
+                match dropped {
+                    Ok(()) => notice,
+                    Err(error) => format!(
+                        "{notice} WARNING: its unused {LOADING_PREFIX}* or {REPLACED_PREFIX}* tables still take \
+                         up disk space: {error}"
+                    ),
+                }
             }
             _ => kept.to_owned(),
         };
@@ -167,7 +175,8 @@ impl ChosenCopy {
         node: &Path,
         secrets: &[SecretKey],
     ) -> Result<Vec<String>, Error> {
-        drop_tables(server, true).await?;
+        // An interrupted restore may have left some behind.
+        drop_temporary_tables(server).await?;
         let mut lost = Vec::new();
         for (original, chunks) in &self.index.tables {
             let table = Table { name: format!("{LOADING_PREFIX}{}", original.name), ..original.clone() };
@@ -243,10 +252,9 @@ async fn start_server(node: &Path) -> Result<(), Error> {
     }
 }
 
-/// Drops either the tables that a restore is loading, or all others.
-async fn drop_tables(server: &mut HistoryServer, loading: bool) -> Result<(), Error> {
-    let tables = server.tables().await?.into_iter();
-    let tables = tables.filter(|table| table.name.starts_with(LOADING_PREFIX) == loading);
+/// Drops the tables that a restore was loading or has replaced.
+async fn drop_temporary_tables(server: &mut HistoryServer) -> Result<(), Error> {
+    let tables = server.tables().await?.into_iter().filter(Table::is_temporary);
     let names: Vec<String> = tables.map(|table| identifier(&table.name)).collect();
     if !names.is_empty() {
         server.run("dropping history tables", &format!("DROP TABLE IF EXISTS {}", names.join(", "))).await?;
@@ -264,10 +272,37 @@ async fn activate_tables(server: &mut HistoryServer, index: &Index, uuid: &str) 
         quoted(uuid)?
     );
     server.run(operation, &claim).await?;
-    drop_tables(server, false).await?;
-    let rename = |(table, _): &(Table, Vec<Chunk>)| {
-        format!("{} TO {}", identifier(&format!("{LOADING_PREFIX}{}", table.name)), identifier(&table.name))
-    };
-    let renames: Vec<String> = index.tables.iter().map(rename).collect();
-    server.run_once(operation, &format!("RENAME TABLE {}", renames.join(", "))).await.map(drop)
+    let swap = swap_statement(&server.tables().await?, index);
+    server.run_once(operation, &swap).await.map(drop)
+}
+
+/// Returns the statement that atomically replaces all existing tables with the loaded tables of `index`.
+fn swap_statement(existing: &[Table], index: &Index) -> String {
+    let name = |prefix: &str, table: &Table| identifier(&format!("{prefix}{}", table.name));
+    let old = existing.iter().filter(|table| !table.is_temporary());
+    let old = old.map(|table| format!("{} TO {}", name("", table), name(REPLACED_PREFIX, table)));
+    let new = index
+        .tables
+        .iter()
+        .map(|(table, _)| format!("{} TO {}", name(LOADING_PREFIX, table), name("", table)));
+    format!("RENAME TABLE {}", old.chain(new).collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_statement_replaces_the_tables_that_exist() {
+        let table = |name: &str| Table { name: name.to_owned(), ..Table::default() };
+        let tables = vec![(table("a"), Vec::new()), (table("b"), Vec::new())];
+        let index = Index { version: 1, position: ArchivePosition::default(), tables };
+        let new = "`restoring_a` TO `a`, `restoring_b` TO `b`";
+        let existing = ["restoring_a", "restoring_b", "replaced_x", "a", "c"].map(table);
+        assert_eq!(swap_statement(&existing[..3], &index), format!("RENAME TABLE {new}"));
+        assert_eq!(
+            swap_statement(&existing, &index),
+            format!("RENAME TABLE `a` TO `replaced_a`, `c` TO `replaced_c`, {new}")
+        );
+    }
 }

@@ -19,6 +19,8 @@ use tokio::time::{Instant, sleep, timeout};
 pub(super) const DAY_SECS: i64 = 86_400;
 /// Name prefix of the tables that a restore is loading.
 pub(super) const LOADING_PREFIX: &str = "restoring_";
+/// Name prefix of the tables that a restore has replaced but not yet dropped.
+pub(super) const REPLACED_PREFIX: &str = "replaced_";
 /// Approximate number of rows that one statement reads. Short statements let the archiver change partitions
 /// in between.
 const ROWS_PER_STATEMENT: u64 = 1_000_000;
@@ -53,6 +55,11 @@ pub(super) fn identifier(name: &str) -> String {
 }
 
 impl Table {
+    /// Returns whether a restore is loading the table or has replaced it.
+    pub(super) fn is_temporary(&self) -> bool {
+        [LOADING_PREFIX, REPLACED_PREFIX].into_iter().any(|prefix| self.name.starts_with(prefix))
+    }
+
     /// Returns whether the table has one chunk per day. All rows of any other table belong to day 0.
     pub(super) fn is_dated(&self) -> bool {
         self.columns.iter().any(|(name, _)| name == "utimestamp")
@@ -187,7 +194,7 @@ impl HistoryServer {
         }
     }
 
-    /// Lists all tables, including those that a restore is loading.
+    /// Lists all tables, including the temporary ones of a restore.
     pub(super) async fn tables(&mut self) -> Result<Vec<Table>, Error> {
         let operation = "listing the tables of the history database";
         let mut tables: BTreeMap<String, Table> = BTreeMap::new();
