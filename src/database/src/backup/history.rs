@@ -29,4 +29,4 @@ pub use import::HistoryRestore;
 pub use position::HistoryLocation;
 pub(super) use position::read_location;
 pub use upkeep::verify_history;
-pub(super) use upkeep::{add_coverage, prune_history};
+pub(super) use upkeep::{PruneScope, add_coverage, prune_history};

@@ -1,7 +1,7 @@
 //! The backup schedule: each run of the `backup` job archives binary logs, creates a backup if one is due, and
 //! deletes expired ones.
 
-use super::history::{add_coverage, back_up_history, is_copy_due, prune_history};
+use super::history::{PruneScope, add_coverage, back_up_history, is_copy_due, prune_history};
 use super::local_node::{back_up, cluster_key, cluster_uuid, recipients};
 use super::{ArchiveStatus, BackupEntry, Destination, Gtid, mount_check};
 use crate::Error;
@@ -202,18 +202,25 @@ async fn update_history(
             false => Ok(None),
         }
     };
-    let prune =
-        async || prune_history(&newest.destination, &newest.manifest.uuid, &[cluster_key(data)?]).await;
-    let failure = match copy.await {
-        // Do not prune, because the next run reuses the chunks that have been uploaded.
-        Err(error) => Some(format!("the history database was not backed up: {error}")),
+    let mut failures = Vec::new();
+    let scope = match copy.await {
+        Err(error) => {
+            failures.push(format!("the history database was not backed up: {error}"));
+            PruneScope::Expired
+        }
         Ok(None) if !has_new_backup => return,
         Ok(upload) => {
             state.done.extend(upload.map(|upload| format!("; {upload}")));
-            prune().await.err().map(|error| format!("cannot delete expired history backups: {error}"))
+            PruneScope::Unused
         }
     };
-    let failures: Vec<String> = failure.into_iter().chain(add_coverage(entries).await).collect();
+    let prune = async {
+        prune_history(&newest.destination, &newest.manifest.uuid, scope, &[cluster_key(data)?]).await
+    };
+    if let Err(error) = prune.await {
+        failures.push(format!("cannot delete expired history backups: {error}"));
+    }
+    failures.extend(add_coverage(entries).await);
     if !failures.is_empty() {
         let earlier = if state.failed.is_empty() { &state.done } else { &state.failed };
         state.failed = format!("{earlier}; {}", failures.join("; "));

@@ -208,10 +208,10 @@ impl Repository {
         Ok(bytes)
     }
 
-    /// Deletes all files except those with these stems.
-    pub(super) async fn retain(&mut self, stems: &BTreeSet<String>) -> Result<(), Error> {
+    /// Deletes all files except those whose stem satisfies `is_needed`.
+    pub(super) async fn retain(&mut self, is_needed: impl Fn(&str) -> bool) -> Result<(), Error> {
         let mut unused: Vec<String> =
-            self.files.keys().filter(|name| !stems.contains(stem_of(name))).cloned().collect();
+            self.files.keys().filter(|name| !is_needed(stem_of(name))).cloned().collect();
         // Delete the indexes first, so that an interruption leaves no copy without its chunks.
         unused.sort_by_key(|name| !name.starts_with("index-"));
         self.delete(unused).await
@@ -257,9 +257,9 @@ mod tests {
         }
         let (entries, damaged) = list(destination).await.unwrap();
         assert!(entries.is_empty() && damaged.is_empty(), "the directory is not a backup: {damaged:?}");
-        open().await.retain(&[chunk.stem.clone()].into()).await.unwrap();
+        open().await.retain(|stem| stem == chunk.stem).await.unwrap();
         assert_eq!(open().await.files.len(), 1);
-        open().await.retain(&BTreeSet::new()).await.unwrap();
+        open().await.retain(|_| false).await.unwrap();
         assert_eq!(open().await.files.len(), 0);
     }
 

@@ -93,10 +93,20 @@ pub async fn verify_history(entry: &mut BackupEntry, secrets: &[SecretKey]) -> R
     )))
 }
 
-/// Deletes the cluster's copies and chunks that no backup needs, and updates the status of the other copies.
+/// The files that pruning deletes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::backup) enum PruneScope {
+    /// All that no backup needs. The status of the remaining copies is updated.
+    Unused,
+    /// Only those of expired copies, because the retry of an incomplete copy can reuse the others.
+    Expired,
+}
+
+/// Deletes the cluster's copies and chunks that no backup needs.
 pub(in crate::backup) async fn prune_history(
     destination: &Destination,
     uuid: &str,
+    scope: PruneScope,
     secrets: &[SecretKey],
 ) -> Result<(), Error> {
     let mut repository = Repository::open(destination, uuid).await?;
@@ -115,12 +125,79 @@ pub(in crate::backup) async fn prune_history(
     periods.extend(own.enumerate().map(|(age, entry)| {
         entry.snapshot_time()..=if age == 0 { i64::MAX } else { entry.restorable_until() }
     }));
+    let kept = retained(&copies, &periods);
+    if scope == PruneScope::Expired {
+        return prune_expired(&mut repository, &kept, secrets).await;
+    }
     let mut needed = BTreeSet::new();
-    for copy in retained(&copies, &periods) {
+    for copy in kept {
         let index = repository.read_index(copy, secrets).await?;
         update_status(&mut repository, copy, index.as_ref()).await?;
         needed.insert(copy.stem());
         needed.extend(index.iter().flat_map(Index::chunks).map(|chunk| chunk.stem.clone()));
     }
-    repository.retain(&needed).await
+    repository.retain(|stem| needed.contains(stem)).await
+}
+
+/// Deletes the copies other than `kept`, and the chunks that only they refer to. The latest readable copy always
+/// remains: the next copy reuses its chunks, and a restore falls back to it. Writes nothing, because the
+/// destination may be full.
+async fn prune_expired(
+    repository: &mut Repository,
+    kept: &[HistoryCopy],
+    secrets: &[SecretKey],
+) -> Result<(), Error> {
+    let copies = repository.copies();
+    if copies.iter().rev().skip(1).all(|copy| kept.contains(copy)) {
+        return Ok(());
+    }
+    let (mut needed, mut expired) = (BTreeSet::<String>::new(), BTreeSet::<String>::new());
+    let mut has_latest = false;
+    for copy in copies.into_iter().rev() {
+        let index = repository.read_index(copy, secrets).await?;
+        let stems = if has_latest && !kept.contains(&copy) { &mut expired } else { &mut needed };
+        stems.insert(copy.stem());
+        stems.extend(index.iter().flat_map(Index::chunks).map(|chunk| chunk.stem.clone()));
+        has_latest |= index.is_some();
+    }
+    repository.retain(|stem| needed.contains(stem) || !expired.contains(stem)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::chunk::{ChunkWriter, Fingerprint};
+    use super::super::position::ArchivePosition;
+    use super::super::repository::{Chunk, INDEX_VERSION};
+    use super::super::server::Table;
+    use super::*;
+
+    #[tokio::test]
+    async fn pruning_after_a_failure_spares_retained_and_reusable_chunks() {
+        let temp = tempfile::tempdir().unwrap();
+        let [file, marker] = ["file", "note"].map(|name| temp.path().join(name));
+        let secrets = [SecretKey::random().unwrap()];
+        let recipients = [secrets[0].recipient().unwrap()];
+        let destination = Destination::Local(temp.path().to_owned());
+        let mut repository = Repository::open(&destination, "u").await.unwrap();
+        let chunk = |day: i64| Chunk::new("t", day, Fingerprint::default(), &[]);
+        let copy = |at: i64| HistoryCopy { at, bytes: 1 };
+        // Copy 1 is retained, copy 3 is the latest, and the failed copy has uploaded day 5.
+        for (at, days) in [(1, vec![0, 1]), (2, vec![1, 2, 3]), (3, vec![3, 4])] {
+            let chunks: Vec<Chunk> = days.into_iter().map(chunk).collect();
+            let tables = vec![(Table::default(), chunks)];
+            let index = Index { version: INDEX_VERSION, position: ArchivePosition::default(), tables };
+            let mut writer = ChunkWriter::create(&file, &recipients).unwrap();
+            writer.write_line(&serde_json::to_vec(&index).unwrap()).unwrap();
+            writer.finish().unwrap();
+            repository.upload(&copy(at).stem(), &file, &marker).await.unwrap();
+        }
+        for day in 0..6 {
+            repository.upload(&chunk(day).stem, &file, &marker).await.unwrap();
+        }
+        prune_expired(&mut repository, &[copy(1)], &secrets).await.unwrap();
+        let repository = Repository::open(&destination, "u").await.unwrap();
+        assert_eq!(repository.copies(), [copy(1), copy(3)]);
+        let days: Vec<i64> = (0..6).filter(|day| repository.is_intact(&chunk(*day).stem)).collect();
+        assert_eq!(days, [0, 1, 3, 4, 5]);
+    }
 }
