@@ -73,6 +73,11 @@ pub enum Error {
     /// None of the available keys decrypts a backup.
     #[error("{0}")]
     MissingKey(String),
+    /// A backup of the history database reached its time limit after uploading this many chunks.
+    #[error(
+        "the upload was paused after {0} chunks so that binary logs can be archived; the next run continues it"
+    )]
+    UploadPaused(usize),
     #[error("{0}")]
     Other(String),
 }

@@ -14,6 +14,7 @@
 //! Point-in-time recovery replays later deletions, so another copy follows each archiving pass, whose rows
 //! only the next pass deletes.
 
+mod backoff;
 mod chunk;
 mod export;
 mod import;
@@ -23,6 +24,7 @@ mod repository;
 mod server;
 mod upkeep;
 
+pub(super) use backoff::FailedCopy;
 pub use export::{HistoryUpload, back_up_history};
 pub(super) use export::{STAGING_DIR, is_copy_due};
 pub use import::HistoryRestore;

@@ -1,7 +1,9 @@
 //! The backup schedule: each run of the `backup` job archives binary logs, creates a backup if one is due, and
 //! deletes expired ones.
 
-use super::history::{PruneScope, add_coverage, back_up_history, is_copy_due, prune_history};
+use super::history::{
+    FailedCopy, HistoryUpload, PruneScope, add_coverage, back_up_history, is_copy_due, prune_history,
+};
 use super::local_node::{back_up, cluster_key, cluster_uuid, recipients};
 use super::{ArchiveStatus, BackupEntry, Destination, Gtid, mount_check};
 use crate::Error;
@@ -187,6 +189,40 @@ pub async fn run_scheduled(
     Ok(state)
 }
 
+/// Copies the history database if that is due, unless a recent failure postpones it. Errors in reading or writing
+/// the record of that failure do not prevent the copy, and are added to `failures`.
+async fn copy_history(
+    data: &Path,
+    newest: &BackupEntry,
+    failures: &mut Vec<String>,
+) -> Result<Option<HistoryUpload>, Error> {
+    if !is_copy_due(data, newest).await? {
+        return Ok(None);
+    }
+    let previous = FailedCopy::load(data).unwrap_or_else(|error| {
+        failures.push(error.to_string());
+        None
+    });
+    let started = jiff::Timestamp::now().as_second();
+    if let Some(failure) = previous.as_ref().filter(|failure| failure.postpones(&newest.id, started)) {
+        return Err(Error::Other(format!(
+            "{}; the next attempt is postponed until {} so that binary logs can be archived",
+            failure.error,
+            format_utc(failure.pause.end)
+        )));
+    }
+    let result = Box::pin(back_up_history(data, newest, HISTORY_UPLOAD_LIMIT)).await;
+    let attempt = started..jiff::Timestamp::now().as_second();
+    let failure = result
+        .as_ref()
+        .err()
+        .and_then(|error| FailedCopy::after(previous.as_ref(), &newest.id, attempt, error));
+    if let Err(error) = FailedCopy::save(data, failure.as_ref()) {
+        failures.push(error.to_string());
+    }
+    result
+}
+
 /// Backs up the history database if that is due, deletes the parts that no backup needs, and adds the result to
 /// `state`. It runs last, so that it cannot delay or prevent the backup of the main database.
 async fn update_history(
@@ -196,16 +232,10 @@ async fn update_history(
     state: &mut BackupState,
 ) {
     let Some(newest) = entries.iter().find(|entry| entry.verified_at.is_some()) else { return };
-    let copy = async {
-        match is_copy_due(data, newest).await? {
-            true => Box::pin(back_up_history(data, newest, HISTORY_UPLOAD_LIMIT)).await,
-            false => Ok(None),
-        }
-    };
     let mut failures = Vec::new();
-    let scope = match copy.await {
+    let scope = match copy_history(data, newest, &mut failures).await {
         Err(error) => {
-            failures.push(format!("the history database was not backed up: {error}"));
+            failures.insert(0, format!("the history database was not backed up: {error}"));
             PruneScope::Expired
         }
         Ok(None) if !has_new_backup => return,

@@ -148,11 +148,7 @@ impl Exporter {
         }
         for days in batches(&changed) {
             if self.remaining.is_zero() {
-                return Err(Error::Other(format!(
-                    "the upload was paused after {} chunks so that binary logs can be archived; the next run \
-                     continues it",
-                    self.upload.uploaded_chunks
-                )));
+                return Err(Error::UploadPaused(self.upload.uploaded_chunks));
             }
             let started = Instant::now();
             chunks.extend(self.upload_days(table, &scan, &days).await?);
