@@ -10,6 +10,7 @@ use super::local_node::wrapping_key;
 use super::pause::{PausedJobs, pause_jobs};
 use super::replay::RecoveryTarget;
 use super::verify::{RestoreError, ScratchServer};
+use super::with_timeout;
 use crate::Error;
 use crate::datadir::{DatabaseDir, user_name};
 use crate::seed::{POSITION_FILE, gtid_position};
@@ -64,17 +65,19 @@ impl DatabaseSummary {
     }
 }
 
-/// Summarizes the data that a restore would replace.
+/// Summarizes the data that a restore would replace. The self-monitoring agent, whose name is
+/// `built_in_agent`, does not count, because every new cluster creates it within seconds.
 ///
 /// # Errors
 /// If the node's database server does not respond.
-pub async fn summarize(node: &Path) -> Result<DatabaseSummary, Error> {
+pub async fn summarize(node: &Path, built_in_agent: &str) -> Result<DatabaseSummary, Error> {
     let mut conn = connect(DatabaseDir::main(node).socket()).await?;
     let number = |text: String| text.parse().unwrap_or(0);
-    // Every new cluster creates the self-monitoring agent within seconds.
-    let count_agents = "SELECT COUNT(*) AS value FROM elpis.tagent WHERE name<>'elpis-self-monitoring'";
+    let count = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM elpis.tagent WHERE name<>?");
+    let count = count.bind(built_in_agent).fetch_one(&mut conn);
+    let agents = with_timeout("MariaDB did not respond", count).await?;
     Ok(DatabaseSummary {
-        agents: number(query_value(&mut conn, count_agents).await?),
+        agents: agents.map_err(|error| Error::Sql("counting the agents", error))?.unsigned_abs(),
         users: number(query_value(&mut conn, "SELECT COUNT(*) AS value FROM elpis.tuser").await?),
         events: number(query_value(&mut conn, "SELECT COUNT(*) AS value FROM elpis.tevent").await?),
         seq: gtid_sequence(&query_value(&mut conn, "SELECT @@gtid_binlog_pos AS value").await?),

@@ -17,6 +17,7 @@ use elpis_database::backup::{
     self, BackupEntry, Destination, PausedJobs, Recipient, RecoveryTarget, RemoteConfig, SecretKey,
 };
 use elpis_monitor::GlobalSettings;
+use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_monitor::time::{Direction, format_time, parse_time, zone_name};
 use elpis_node_api::{DatabaseKind, HistoryCoverage, Method, NodeApiError};
 use elpis_store::{HistorySettings, RestorePause, RetentionHold};
@@ -575,7 +576,7 @@ async fn restore(
         "{name} has more than one node, but a backup can only be restored on a single node; remove the \
          others with `elpis node remove`, and let them join again afterwards"
     );
-    let existing = backup::summarize(data_dir).await.flatten_error()?;
+    let existing = backup::summarize(data_dir, AGENT_NAME).await.flatten_error()?;
     let format_count =
         |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let contents = [(existing.agents, "agent"), (existing.users, "user"), (existing.events, "event")];
