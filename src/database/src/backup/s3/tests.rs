@@ -18,7 +18,8 @@ async fn download_all(bucket: &Bucket, name: &str, size: u64) -> std::io::Result
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upload_is_atomic_and_survives_brief_outage() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(mut store) = Minio::start(free_address(), &folder.path().join("store")) else { return };
+    let store_address = free_address();
+    let Some(mut store) = Minio::start(store_address, &folder.path().join("store")) else { return };
     let url = store.url();
     let access = |secret: &str| RemoteConfig {
         endpoint: url.clone(),
@@ -40,9 +41,12 @@ async fn upload_is_atomic_and_survives_brief_outage() {
         assert!(error.to_string().contains(why), "{error}");
     }
 
+    // The server returns only after the first attempt has failed.
     store.stop();
+    let outage = tokio::net::TcpListener::bind(store_address).await.unwrap();
     let (put, ()) = tokio::join!(bucket.upload("x/data.age", &file, &marker), async {
-        sleep(Duration::from_millis(300)).await;
+        drop(timeout(REQUEST_TIMEOUT, outage.accept()).await.unwrap().unwrap());
+        drop(outage);
         store.restart();
     });
     put.unwrap();
