@@ -159,7 +159,7 @@ pub async fn find(from: &Destination, id: &str) -> Result<BackupEntry, Error> {
     })?;
     let mut entry = entry(from, id, &files).await?;
     for error in add_coverage(std::slice::from_mut(&mut entry)).await {
-        tracing::warn!(error, "cannot tell whether the backup includes the history database");
+        tracing::warn!(error, "cannot determine whether the backup includes the history database");
     }
     Ok(entry)
 }

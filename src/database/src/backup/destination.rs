@@ -152,7 +152,7 @@ impl Destination {
                 let relative =
                     |(path, bytes): (String, u64)| Some((path.strip_prefix(&prefix)?.to_owned(), bytes));
                 let files: FileSizes = remote.list(&prefix).await?.into_iter().filter_map(relative).collect();
-                // An empty name stands for an SFTP directory that cannot be opened.
+                // An empty name indicates an SFTP directory that cannot be opened.
                 match files.contains_key("") && matches!(**remote, RemoteStorage::Sftp(_)) {
                     true => Err(Error::Other(format!(
                         "cannot read {name} in {}; check its permissions",

@@ -49,7 +49,7 @@ const MAX_LISTED_OBJECTS: usize = 100_000;
 pub struct Bucket {
     /// The bucket in the addressing style that is tried first.
     preferred: rusty_s3::Bucket,
-    /// The bucket in virtual-hosted style, if that may be used once the service asks for it.
+    /// The bucket in virtual-hosted style, if that may be used once the service requires it.
     fallback: Option<rusty_s3::Bucket>,
     uses_fallback: AtomicBool,
     credentials: Credentials,
@@ -159,7 +159,7 @@ impl Bucket {
         Error::Other(format!("cannot {operation} {}: {}", self.display_name(), failure.message))
     }
 
-    /// Sends one request, and repeats it only if the service asks for another addressing style. `address` returns the
+    /// Sends one request, and repeats it only if the service requires another addressing style. `address` returns the
     /// signed URL. Any status other than success becomes an error.
     async fn send_once(
         &self,

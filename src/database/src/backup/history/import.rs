@@ -234,7 +234,7 @@ impl ChosenCopy {
     }
 }
 
-/// Asks the node daemon to run the history database. It refuses until the master knows this node's version.
+/// Starts the history database. The node daemon rejects the request until the master knows this node's version.
 async fn start_server(node: &Path) -> Result<(), Error> {
     let (socket, started, body) = (node.join("run/node.sock"), Instant::now(), serde_json::json!({}));
     loop {
