@@ -1,9 +1,9 @@
 //! Keeps Elpis's own lag out of unknown detection and the status history (docs/how-to/overload.md).
 //!
-//! A module times out by its **horizon** instead of the clock: the time up to which Elpis has asked for its data and
-//! processed it. While Elpis keeps up, the two are equal.
+//! A module times out by its **horizon** instead of the clock: the time up to which Elpis has requested and
+//! processed its data. While Elpis keeps up, the two are equal.
 
-use elpis_monitor::ModuleState;
+use elpis_monitor::{AgentId, ModuleState};
 use elpis_node_api::{Progress, RateMeter, boottime_ms};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
@@ -44,19 +44,23 @@ pub(crate) struct SpoolPosition {
     /// When the spool was last searched for new reports.
     pub(crate) listed_at: Instant,
     /// The receive time of the oldest uncommitted report of each shard that has one (cluster time, Unix milliseconds).
+    /// Deferred reports and isolated unreadable ones do not count.
     pub(crate) oldest_ms: HashMap<u16, i64>,
+    /// The receive time of the oldest uncommitted deferred report of each agent that has one.
+    pub(crate) deferred_ms: HashMap<AgentId, i64>,
 }
 
 impl SpoolPosition {
-    /// Returns the time before which all of a shard's reports are committed, in Unix seconds.
-    pub(crate) fn horizon(&self, shard: u16, now: i64) -> i64 {
+    /// Returns the time before which all reports of an agent in `shard` are committed, in Unix seconds.
+    pub(crate) fn horizon(&self, shard: u16, agent: AgentId, now: i64) -> i64 {
         let listed = now.saturating_sub_unsigned(self.listed_at.elapsed().as_secs());
-        self.oldest_ms.get(&shard).map_or(listed, |oldest_ms| listed.min(oldest_ms.div_euclid(1000)))
+        let oldest_ms = self.oldest_ms.get(&shard).into_iter().chain(self.deferred_ms.get(&agent));
+        oldest_ms.map(|ms| ms.div_euclid(1000)).fold(listed, i64::min)
     }
 
     /// Returns the age of the oldest uncommitted report, in milliseconds.
     pub(crate) fn lag_ms(&self, now_ms: i64) -> u64 {
-        let oldest_ms = self.oldest_ms.values().min();
+        let oldest_ms = self.oldest_ms.values().chain(self.deferred_ms.values()).min();
         oldest_ms.map_or(0, |oldest_ms| u64::try_from(now_ms.saturating_sub(*oldest_ms)).unwrap_or(0))
     }
 }

@@ -53,14 +53,14 @@ impl UnknownDetector {
         self.paused_until = now;
     }
 
-    /// Scans the next group of agents. `spool_horizon` returns the time before which all reports of a shard are
-    /// committed, or `None` if the shard is not active. `write` records an outcome and returns the module's
+    /// Scans the next group of agents. `spool_horizon` returns the time before which all reports of an agent are
+    /// committed, or `None` if its shard is not active. `write` records an outcome and returns the module's
     /// new state. `coverage` returns the coverage of a module, given its shard and pinned nodes, or `None`
     /// if missing data must be ignored.
     pub(crate) fn scan_next(
         &mut self,
         cache: &mut AgentCache,
-        spool_horizon: impl Fn(u16) -> Option<i64>,
+        spool_horizon: impl Fn(u16, AgentId) -> Option<i64>,
         coverage: impl Fn(u16, &[String], &Module) -> Option<Coverage>,
         ctx: &Context<'_>,
         mut write: impl FnMut(&Agent, &Module, Outcome) -> ModuleState,
@@ -74,7 +74,7 @@ impl UnknownDetector {
         for _ in 0..self.agents_per_tick {
             let Some(id) = self.remaining.pop() else { break };
             let Some(cached) = cache.get_mut(id) else { continue };
-            let Some(spool_horizon) = spool_horizon(cached.shard) else { continue };
+            let Some(spool_horizon) = spool_horizon(cached.shard, id) else { continue };
             let late_plugins = late_plugin_checks(cached, ctx.now);
             let safe_mode_trigger = cached.safe_mode_trigger();
             let since = cached.monitored_since.max(self.paused_until);
@@ -249,7 +249,7 @@ mod tests {
             let coverage = |_, _: &[String], _: &Module| Some(Coverage::Monitored(0));
             let findings = detector.scan_next(
                 &mut cache,
-                |_| Some(spool_horizon),
+                |_, _| Some(spool_horizon),
                 coverage,
                 &at(5000),
                 |_, _, outcome| outcome.state,
@@ -295,7 +295,7 @@ mod tests {
             let ctx = Context { now, local_offset_s: 0, mute: false, settings: &settings };
             detector.scan_next(
                 &mut cache,
-                |_| Some(now),
+                |_, _| Some(now),
                 |_, _, _| Some(Coverage::Monitored(0)),
                 &ctx,
                 |_, _, outcome| {

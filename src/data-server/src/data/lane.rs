@@ -564,7 +564,9 @@ impl Lane {
         let write = |agent: &Agent, module: &Module, outcome| batch.add_outcome(agent, module, outcome);
         let findings = self.unknown_detector.scan_next(
             &mut self.cache,
-            |shard| shards.is_active(shard).then(|| self.spool_reader.position.horizon(shard, now)),
+            |shard, agent| {
+                shards.is_active(shard).then(|| self.spool_reader.position.horizon(shard, agent, now))
+            },
             coverage,
             &ctx,
             write,

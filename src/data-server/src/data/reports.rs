@@ -233,6 +233,11 @@ impl Lane {
         }
         let received = parsed.received_ms.div_euclid(1000);
         if self.reports.deferred.applies_to(&parsed) {
+            if let Origin::Spool(entry, _) = &parsed.origin
+                && let Some(agent) = parsed.agent().and_then(|name| self.agent_ids.get(name))
+            {
+                self.spool_reader.deferred(entry, *agent);
+            }
             self.reports.deferred.push(parsed);
             return Ok(());
         }

@@ -6,8 +6,9 @@ use super::crashes::{CrashTracker, MAX_CRASHES, QUARANTINE_REASON};
 use super::incoming::{IncomingReport, Rejection, read_file};
 use crate::lag::SpoolPosition;
 use elpis_agentxml::extract_agent_name;
+use elpis_monitor::AgentId;
 use elpis_tentacle::spool::{Entry, EntryId, Spool, SpoolError, Stored, Tail};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -26,6 +27,12 @@ const MAX_FILES_PER_READ: usize = 500;
 const MAX_BYTES_PER_READ: usize = 16 << 20;
 /// Number of files read from one shard before moving on to the next.
 const FILES_PER_SHARD_ROUND: usize = 32;
+/// Number of consecutive read errors, one per listing, after which an entry is skipped so that its shard can continue.
+const MAX_READ_ERRORS: u32 = 100;
+/// Maximum number of skipped entries per shard. A further unreadable entry blocks the shard.
+const MAX_SKIPPED_PER_SHARD: usize = 64;
+/// Interval at which skipped entries are tried again.
+const SKIPPED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 struct ShardQueue {
@@ -41,8 +48,14 @@ struct ShardQueue {
     waiting: BTreeMap<EntryId, Entry>,
     /// The first file that has not been listed. No entry from this id on may be returned until it is listed.
     first_unlisted: Option<EntryId>,
-    /// Entries that were passed to the lane and are not finished yet.
-    in_flight: BTreeSet<EntryId>,
+    /// Entries that were passed to the lane and are not finished yet, with the agent of those that it has deferred.
+    in_flight: BTreeMap<EntryId, Option<AgentId>>,
+    /// Entries with a lasting read error, which later entries do not wait for.
+    skipped: BTreeMap<EntryId, Entry>,
+    /// Number of consecutive read errors of the first waiting entry.
+    read_errors: u32,
+    /// The newest entry that has been read.
+    last_read: Option<EntryId>,
 }
 
 /// Tracks the pending spool entries of one lane's shards.
@@ -55,6 +68,7 @@ pub(super) struct Scanner {
     listed_at: Instant,
     next_list: Instant,
     next_full_list: Instant,
+    next_skipped_retry: Instant,
     /// The spool's change timestamp at the last listing.
     changed_at: Option<SystemTime>,
     /// Whether the next listing must check all directories, because one was skipped or the change timestamp
@@ -78,6 +92,7 @@ impl Scanner {
             listed_at: Instant::now(),
             next_list: Instant::now(),
             next_full_list: Instant::now(),
+            next_skipped_retry: Instant::now(),
             changed_at: None,
             needs_full_list: true,
             is_list_due: true,
@@ -108,6 +123,13 @@ impl Scanner {
         }
     }
 
+    /// Records that an entry waits behind the other reports of its agent, so it holds back no other agent's horizon.
+    pub(super) fn mark_deferred(&mut self, shard: u16, id: EntryId, agent: AgentId) {
+        if let Some(queue) = self.queues.get_mut(&shard) {
+            queue.in_flight.entry(id).and_modify(|deferred| *deferred = Some(agent));
+        }
+    }
+
     /// Requeues an unprocessed entry. It is returned again after the next listing, and later entries wait
     /// behind it.
     pub(super) fn requeue(&mut self, entry: Entry) {
@@ -124,6 +146,7 @@ impl Scanner {
         if Instant::now() >= self.next_list {
             self.listed_at = Instant::now();
             self.list();
+            self.retry_skipped();
             self.next_list = Instant::now() + LIST_INTERVAL;
         }
         let (mut found, mut values_read, mut bytes) = (Vec::new(), 0, 0);
@@ -151,19 +174,31 @@ impl Scanner {
                     self.is_list_due |= queue.needs_relist;
                     let Some((id, entry)) = next else { break };
                     self.listed -= 1;
-                    queue.in_flight.insert(id);
                     let parsed = match self.spool.read(&entry) {
                         // The entry was removed concurrently.
                         Err(error) if error.is_not_found() => {
-                            self.mark_finished(shard, id);
+                            queue.read_errors = 0;
                             continue;
                         }
-                        Err(error) if !matches!(error, SpoolError::Corrupt { .. }) => {
+                        Err(error) if is_read_error(&error) => {
+                            queue.read_errors = queue.read_errors.saturating_add(1);
+                            if queue.read_errors >= MAX_READ_ERRORS
+                                && queue.skipped.len() < MAX_SKIPPED_PER_SHARD
+                            {
+                                tracing::error!(entry = %id, %error, "cannot read a spooled report; skipping it until it is readable");
+                                queue.read_errors = 0;
+                                queue.skipped.insert(id, entry);
+                                continue;
+                            }
                             tracing::warn!(entry = %id, %error, "cannot read a spooled report; retrying");
                             self.requeue(entry);
                             break;
                         }
-                        stored => self.parse(entry, stored),
+                        stored => {
+                            (queue.read_errors, queue.last_read) = (0, queue.last_read.max(Some(id)));
+                            queue.in_flight.insert(id, None);
+                            self.parse(entry, stored)
+                        }
                     };
                     bytes += parsed.bytes;
                     values_read += parsed.value_count();
@@ -183,16 +218,35 @@ impl Scanner {
 
     /// Returns how far the spool has been processed.
     pub(super) fn position(&self) -> SpoolPosition {
-        let oldest = |(shard, queue): (&u16, &ShardQueue)| {
-            let first = [queue.in_flight.first(), queue.waiting.keys().next(), queue.first_unlisted.as_ref()];
-            // The placeholder for a directory that cannot be listed has no time.
-            let times = first.into_iter().flatten().map(|id| id.receive_ms).filter(|ms| *ms != i64::MIN);
-            Some((*shard, times.min()?))
-        };
-        SpoolPosition {
-            listed_at: self.listed_at,
-            oldest_ms: self.queues.iter().filter_map(oldest).collect(),
+        let (mut oldest_ms, mut deferred_ms) = (HashMap::new(), HashMap::new());
+        for (shard, queue) in &self.queues {
+            oldest_ms.extend(queue.oldest_ms().map(|ms| (*shard, ms)));
+            for (id, agent) in &queue.in_flight {
+                if let Some(agent) = agent {
+                    let oldest = deferred_ms.entry(*agent).or_insert(id.receive_ms);
+                    *oldest = id.receive_ms.min(*oldest);
+                }
+            }
         }
+        SpoolPosition { listed_at: self.listed_at, oldest_ms, deferred_ms }
+    }
+
+    /// Queues the skipped entries whose read error has ended.
+    fn retry_skipped(&mut self) {
+        if Instant::now() < self.next_skipped_retry {
+            return;
+        }
+        for queue in self.queues.values_mut() {
+            for (id, entry) in std::mem::take(&mut queue.skipped) {
+                let entry = self.spool.relocated(&entry).unwrap_or(entry);
+                if self.spool.read(&entry).is_err_and(|error| is_read_error(&error)) {
+                    queue.skipped.insert(id, entry);
+                } else {
+                    self.listed += usize::from(queue.waiting.insert(id, entry).is_none());
+                }
+            }
+        }
+        self.next_skipped_retry = Instant::now() + SKIPPED_RETRY_INTERVAL;
     }
 
     fn parse(&self, entry: Entry, stored: Result<Stored, SpoolError>) -> IncomingReport {
@@ -251,7 +305,7 @@ impl Scanner {
             queue.modified = time;
             match self.spool.files(shard) {
                 Ok(files) => {
-                    let new = files.into_iter().filter(|file| !queue.in_flight.contains(&file.id));
+                    let new = files.into_iter().filter(|file| !queue.is_taken(file.id));
                     let mut new =
                         new.filter(|file| !queue.waiting.contains_key(&file.id)).collect::<Vec<_>>();
                     queue.first_unlisted = new.get(limit).map(|file| file.id);
@@ -302,12 +356,17 @@ impl Scanner {
         }
         for entry in polled.entries {
             let Some(queue) = self.queues.get_mut(&entry.shard) else { continue };
-            if !queue.in_flight.contains(&entry.id) && queue.waiting.insert(entry.id, entry).is_none() {
+            if !queue.is_taken(entry.id) && queue.waiting.insert(entry.id, entry).is_none() {
                 self.listed += 1;
             }
         }
         self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = false);
     }
+}
+
+/// Returns whether an error leaves the entry's content unknown, so that it must be read again.
+fn is_read_error(error: &SpoolError) -> bool {
+    !error.is_not_found() && !matches!(error, SpoolError::Corrupt { .. })
 }
 
 /// Returns a key that identifies an entry on every node before its report key is known.
@@ -320,6 +379,24 @@ fn crash_key(id: EntryId) -> [u8; 32] {
 }
 
 impl ShardQueue {
+    /// Returns whether an entry is in flight or skipped, so that it must not be listed again.
+    fn is_taken(&self, id: EntryId) -> bool {
+        self.in_flight.contains_key(&id) || self.skipped.contains_key(&id)
+    }
+
+    /// Returns the receive time of the oldest entry that holds back the horizon of the whole shard.
+    fn oldest_ms(&self) -> Option<i64> {
+        let in_flight = self.in_flight.iter().find(|(_, deferred)| deferred.is_none()).map(|(id, _)| id);
+        let waiting = self.waiting.keys().next();
+        // If the entries after a skipped one are unread too, the whole spool may be unreadable.
+        let mut skipped = self.skipped.keys().filter(|id| Some(**id) > self.last_read);
+        let first_skipped = skipped.next();
+        let unreadable = first_skipped.filter(|_| waiting.is_some() || skipped.next().is_some());
+        let first = [in_flight, waiting, unreadable, self.first_unlisted.as_ref()];
+        // The placeholder for a directory that cannot be listed has no time.
+        first.into_iter().flatten().map(|id| id.receive_ms).filter(|ms| *ms != i64::MIN).min()
+    }
+
     /// Updates the entries that were moved from a deleted journal segment to their own files. Drops those
     /// beyond the listing limit and returns their number.
     fn update_moved_entries(&mut self, spool: &Spool, limit: usize) -> usize {
@@ -360,6 +437,47 @@ mod tests {
             names.extend(found.into_iter().map(|parsed| parsed.name));
         }
         names
+    }
+
+    #[test]
+    fn unreadable_and_deferred_reports_do_not_hold_back_their_shard() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::open(folder.path(), elpis_tentacle::spool::Limits::default()).unwrap();
+        let intake = Intake::open(spool.clone(), 1).unwrap();
+        spool.set_readiness(&[(7, 1)].into()).unwrap();
+        let mut scanner = Scanner::new(spool.clone(), Arc::new(CrashTracker::open(folder.path()).unwrap()));
+        scanner.add_shard(7, 1);
+        let accept = |name: &str, receive_ms: i64| drop(intake.accept(name, b"<a/>", 7, receive_ms).unwrap());
+        accept("a.data", 10);
+        accept("b.data", 20);
+        intake.clean_up(true).unwrap();
+        // A directory in place of the file causes a read error, even for root.
+        let unreadable = spool.files(7).unwrap();
+        let saved = tempfile::tempdir().unwrap();
+        let saved_path = |entry: &Entry| saved.path().join(entry.id.receive_ms.to_string());
+        for entry in &unreadable {
+            std::fs::rename(entry.path(), saved_path(entry)).unwrap();
+            std::fs::create_dir(entry.path()).unwrap();
+        }
+        for _ in 0..MAX_READ_ERRORS {
+            assert!(read_all(&mut scanner).is_empty());
+            assert_eq!(scanner.position().oldest_ms, [(7, 10)].into(), "the whole spool may be unreadable");
+        }
+        accept("c.data", 30);
+        assert_eq!(read_all(&mut scanner), ["c.data"]);
+        assert_eq!(scanner.position().oldest_ms, [(7, 30)].into());
+        let id = scanner.queues[&7].last_read.unwrap();
+        scanner.mark_deferred(7, id, AgentId(1));
+        let position = scanner.position();
+        assert_eq!((position.horizon(7, AgentId(1), 9000), position.lag_ms(100)), (0, 70));
+        assert!(position.oldest_ms.is_empty() && position.horizon(7, AgentId(2), 9000) > 0);
+        for entry in &unreadable {
+            std::fs::remove_dir(entry.path()).unwrap();
+            std::fs::rename(saved_path(entry), entry.path()).unwrap();
+        }
+        scanner.next_skipped_retry = Instant::now();
+        assert_eq!(read_all(&mut scanner), ["a.data", "b.data"]);
+        assert_eq!(scanner.listed, 0);
     }
 
     #[test]

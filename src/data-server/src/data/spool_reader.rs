@@ -4,6 +4,7 @@ use super::crashes::CrashTracker;
 use super::incoming::IncomingReport;
 use super::scanner::Scanner;
 use crate::lag::SpoolPosition;
+use elpis_monitor::AgentId;
 use elpis_tentacle::spool::{Entry, EntryId, Spool};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,6 +23,8 @@ pub(super) struct SpoolReader {
     read_task: Option<JoinHandle<(Scanner, Vec<IncomingReport>)>>,
     /// Finished entries to pass to the scanner before its next read.
     finished: Vec<(u16, EntryId)>,
+    /// Deferred entries and their agents, to pass to the scanner before its next read.
+    deferred: Vec<(u16, EntryId, AgentId)>,
     /// Unprocessed entries to requeue before the next read.
     requeue: Vec<Entry>,
     next_read: Instant,
@@ -41,6 +44,7 @@ impl SpoolReader {
             scanner: Some(scanner),
             read_task: None,
             finished: Vec::new(),
+            deferred: Vec::new(),
             requeue: Vec::new(),
             next_read: Instant::now(),
             has_more: false,
@@ -58,6 +62,9 @@ impl SpoolReader {
             return;
         }
         let Some(mut scanner) = self.scanner.take() else { return };
+        for (shard, id, agent) in self.deferred.drain(..) {
+            scanner.mark_deferred(shard, id, agent);
+        }
         for (shard, id) in self.finished.drain(..) {
             scanner.mark_finished(shard, id);
         }
@@ -88,6 +95,11 @@ impl SpoolReader {
     /// Records that these entries have been removed from the spool.
     pub(super) fn finished(&mut self, entries: impl Iterator<Item = (u16, EntryId)>) {
         self.finished.extend(entries);
+    }
+
+    /// Records that an entry has been deferred, and whose report it is.
+    pub(super) fn deferred(&mut self, entry: &Entry, agent: AgentId) {
+        self.deferred.push((entry.shard, entry.id, agent));
     }
 
     /// Requeues an unprocessed entry, so that it is read again.

@@ -199,7 +199,7 @@ impl World {
         alerts.tick(&ctx);
         let write = |agent: &Agent, module: &Module, outcome| builder.add_outcome(agent, module, outcome);
         let coverage = |_, _: &[String], _: &Module| Some(Coverage::Monitored(0));
-        let findings = self.detector.scan_next(cache, |_| Some(ctx.now), coverage, &ctx, write);
+        let findings = self.detector.scan_next(cache, |_, _| Some(ctx.now), coverage, &ctx, write);
         alerts.apply_findings(cache, findings, eval, builder);
         for step in 0.. {
             if !alerts.has_work(self.now) {
