@@ -73,9 +73,10 @@ pub(crate) struct ReportState {
     /// Time of the last event about a rejected value, in Unix seconds.
     pub(crate) last_rejection_event: i64,
     pub(crate) gap: Option<Box<DataGap>>,
-    /// Seconds for which the last sample waited in the spool. For a check, the seconds of skipped runs since its last
-    /// sample.
+    /// Seconds for which the last sample waited to be processed, since its report's arrival or its check's slot.
     pub(crate) lag_s: u32,
+    /// The seconds of a check's skipped runs since its last sample.
+    pub(crate) skipped_s: u32,
     /// The stored series, cached while late samples keep arriving.
     pub(crate) late_series: Option<Box<CachedSeries>>,
 }

@@ -146,16 +146,17 @@ impl UnknownDetector {
 
 /// Returns the [horizon](crate::lag) of a module, which may be in the future.
 fn horizon(agent: &Agent, module: &CachedModule, spool_horizon: i64, late_plugins: &[(String, i64)]) -> i64 {
-    let (settings, lag_s) = (&module.settings, module.report_state.lag_s);
+    // The timeout counts from the processing of the last sample, but horizons are slots or receive times.
+    let (settings, lag_s) = (&module.settings, i64::from(module.report_state.lag_s));
     if settings.is_check() {
-        return check_horizon(&module.state, effective_interval(agent, settings), lag_s);
+        let interval_s = effective_interval(agent, settings);
+        return check_horizon(&module.state, interval_s, module.report_state.skipped_s) + lag_s;
     }
     if settings.is_derived {
         return i64::MAX;
     }
     let plugins = late_plugins.iter().filter(|(prefix, _)| settings.name.starts_with(prefix));
-    // The timeout counts from the processing of the last sample, and the spool's horizon is a receive time.
-    plugins.map(|(_, horizon)| *horizon).fold(spool_horizon + i64::from(lag_s), i64::min)
+    plugins.map(|(_, horizon)| *horizon).fold(spool_horizon + lag_s, i64::min)
 }
 
 /// Returns the plugin checks whose next run is late: the name prefix of their performance data, and their horizon.
@@ -255,6 +256,32 @@ mod tests {
                 |_, _, outcome| outcome.state,
             );
             assert_eq!(findings.changed, expected, "at {spool_horizon}");
+        }
+    }
+
+    #[test]
+    fn a_check_turns_unknown_after_two_failed_runs_despite_late_results_and_skipped_runs() {
+        let agent = Agent { id: AgentId(1), interval_s: 10, ..Agent::default() };
+        let module = Module::with_defaults(agent.id, "ping", ModuleType::from_name("remote_icmp").unwrap());
+        let module = Module { id: ModuleId(1), check: Some(Check::default()), ..module };
+        // The sample of slot 1000 was processed 300 s late.
+        let state = ModuleState { status: Status::Normal, utimestamp: 1300, ..ModuleState::default() };
+        let (settings, mut detector) = (GlobalSettings::default(), UnknownDetector::default());
+        let at = |now| Context { now, local_offset_s: 0, mute: false, settings: &settings };
+        let mut cache = cache_of(agent, vec![(module, state)], &at(0));
+        for (last_slot, skipped_s, changes) in [(1000, 0, 0), (1040, 30, 0), (1050, 30, 1)] {
+            let cached = &mut cache.get_mut(AgentId(1)).unwrap().modules[0];
+            cached.state.last_slot = last_slot;
+            (cached.report_state.lag_s, cached.report_state.skipped_s) = (300, skipped_s);
+            let coverage = |_, _: &[String], _: &Module| Some(Coverage::Monitored(0));
+            let findings = detector.scan_next(
+                &mut cache,
+                |_, _| Some(5000),
+                coverage,
+                &at(5000),
+                |_, _, outcome| outcome.state,
+            );
+            assert_eq!(findings.changed.len(), changes, "after slot {last_slot}");
         }
     }
 

@@ -144,10 +144,17 @@ impl Lane {
             return None;
         }
         let interval_s = effective_interval(&agent.agent, &module);
-        let skipped_s =
-            cached.report_state.lag_s.saturating_add(lag::skipped_s(&cached.state, result.slot, interval_s));
-        cached.report_state.lag_s =
-            if outcome.state.utimestamp == now && has_responded { 0 } else { skipped_s };
+        let skipped_s = cached.report_state.skipped_s.saturating_add(lag::skipped_s(
+            &cached.state,
+            result.slot,
+            interval_s,
+        ));
+        if outcome.state.utimestamp == now && has_responded {
+            cached.report_state.lag_s = lag::clamp_lag(now - result.slot);
+            cached.report_state.skipped_s = 0;
+        } else {
+            cached.report_state.skipped_s = skipped_s;
+        }
         // Runs that were missed during a failover or restart, or while the check was unknown, remain a gap.
         let was_covered = || {
             let check = module.check.as_ref()?;
