@@ -36,6 +36,8 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MIN_RUN_DURATION: Duration = Duration::from_secs(600);
 /// A run that is never idle continues: ending it would interrupt deliveries. Each step in it has its own timeout.
 const RUN_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+/// Minimum interval between warnings about failed polls.
+const POLL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A poll that returns this many rows may have reached the outbox query's limit.
 const LARGE_POLL_ROWS: usize = 1_000;
 
@@ -119,6 +121,7 @@ impl Dispatcher {
     }
 
     async fn run(mut self) -> JobResult {
+        let mut next_warning = Instant::now();
         loop {
             let started = Instant::now();
             let pause = match Box::pin(self.poll()).await {
@@ -126,7 +129,10 @@ impl Dispatcher {
                 Err(error) if self.tasks.is_empty() => return Err(error),
                 // Ending the run now would repeat the notifications whose results are not recorded yet.
                 Err(error) => {
-                    tracing::debug!(%error, "the outbox cannot be read; deliveries in progress continue");
+                    if Instant::now() >= next_warning {
+                        next_warning = Instant::now() + POLL_WARNING_INTERVAL;
+                        tracing::warn!(%error, "cannot read the outbox; new notifications are delayed");
+                    }
                     MIN_POLL_INTERVAL
                 }
             };
