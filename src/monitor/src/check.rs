@@ -86,11 +86,22 @@ pub struct Variant {
     pub name: &'static str,
     /// The description in `ttype_module`.
     pub description: &'static str,
+    is_response_time: bool,
 }
 
 impl Variant {
     const fn new(keyword: &'static str, id: u16, name: &'static str, description: &'static str) -> Variant {
-        Variant { keyword, id, name, description }
+        Variant { keyword, id, name, description, is_response_time: false }
+    }
+
+    /// Marks the variant's value as a response time.
+    const fn timed(self) -> Variant {
+        Variant { is_response_time: true, ..self }
+    }
+
+    /// Returns whether the value is the time that the target took to respond.
+    pub fn is_response_time(&self) -> bool {
+        self.is_response_time
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) static TYPE: CheckType = CheckType {
     name: "dns",
     variants: &[
         Variant::new("dns", 61, "remote_dns_proc", "DNS boolean"),
-        Variant::new("dns-time", RESPONSE_TIME_ID, "remote_dns", "DNS response time (ms)"),
+        Variant::new("dns-time", RESPONSE_TIME_ID, "remote_dns", "DNS response time (ms)").timed(),
         Variant::new("dns-text", 63, "remote_dns_string", "DNS answer"),
     ],
     settings: &[&QUERY, &RECORD_TYPE, &RESOLVER, &TARGET, &PORT, &TRANSPORT, &EXPECT, &TIMEOUT, &TRIES],

@@ -10,6 +10,7 @@ mod status;
 mod tests;
 mod transaction;
 
+pub use address::percent_decode;
 pub use status::StatusSet;
 pub use transaction::{Assertion, Auth, Extraction, Phase, Proxy, Step, Transaction};
 
@@ -32,7 +33,7 @@ pub(super) static TYPE: CheckType = CheckType {
     name: "http",
     variants: &[
         Variant::new("http", AVAILABILITY_ID, "web_proc", "Web boolean"),
-        Variant::new("http-time", RESPONSE_TIME_ID, "web_data", "Web response time (s)"),
+        Variant::new("http-time", RESPONSE_TIME_ID, "web_data", "Web response time (s)").timed(),
         Variant::new("http-number", 32, "web_content_data", "Web content, numeric"),
         Variant::new("http-text", 33, "web_content_string", "Web content, text"),
         Variant::new("http-status", 38, "web_server_status_code_string", "Web status line"),

@@ -10,7 +10,7 @@ pub(super) static TYPE: CheckType = CheckType {
     name: "icmp",
     variants: &[
         Variant::new("ping", 6, "remote_icmp_proc", "ICMP reachability"),
-        Variant::new("latency", 7, "remote_icmp", "ICMP round trip (ms)"),
+        Variant::new("latency", 7, "remote_icmp", "ICMP round trip (ms)").timed(),
     ],
     settings: &[&TARGET, &TIMEOUT, &PACKETS],
     parse,

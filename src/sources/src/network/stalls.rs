@@ -85,9 +85,7 @@ impl StallDetector {
 
 fn is_response_time(module_type: ModuleType) -> bool {
     let mut variants = module_type.check_type().into_iter().flat_map(|check_type| check_type.variants);
-    variants.any(|variant| {
-        variant.id == module_type.id() && (variant.keyword == "latency" || variant.keyword.ends_with("-time"))
-    })
+    variants.any(|variant| variant.id == module_type.id() && variant.is_response_time())
 }
 
 #[cfg(test)]
@@ -118,5 +116,6 @@ mod tests {
         assert!(!is_discarded("remote_icmp_proc", "no reply", 0, 11_000), "the target had most of its time");
         assert!(!is_discarded("remote_icmp_proc", "no reply", 10_000, 11_000));
         assert_eq!(detector.discarded(), 3);
+        assert!(is_discarded("remote_dns", "", 5000, 11_000) && is_discarded("web_data", "", 5000, 11_000));
     }
 }
