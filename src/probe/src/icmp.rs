@@ -44,8 +44,8 @@ const SENDS_PER_DRAIN: u32 = 64;
 const MAX_DRAINED_PACKETS: usize = 16_384;
 /// Maximum number of times that a check runs if its replies may have been dropped by this node.
 const MAX_ROUNDS: u32 = 3;
-const REPLIES_DROPPED: &str = "this node receives more ICMP packets than it can read, so it cannot tell whether the target \
-    replied; raise net.core.rmem_max to 4194304 and restart the network server";
+const REPLIES_DROPPED: &str = "this node receives more ICMP packets than it can read, so the target's reply may \
+    have been dropped; raise net.core.rmem_max to 4194304 and restart the network server";
 
 impl Job<'_> {
     fn timeout_message(&self) -> String {
