@@ -28,6 +28,15 @@ async fn an_overdue_module_is_delayed_only_while_its_node_is_behind() {
     let page = web.wait_for(&format!("/modules/{}", module["id"]), "behind with storing reports").await;
     assert!(page.contains("Monitoring is delayed") && page.contains("st loud delayed"), "{page}");
     web.wait_for("/modules", "was normal").await;
+    let widgets = json!([{ "type": "value", "agent": module["agent"], "module": module["name"] }]);
+    ok(
+        &world,
+        "POST",
+        "dashboards",
+        json!({ "name": "Operations", "group": "Databases", "widgets": widgets }),
+    )
+    .await;
+    web.wait_for("/dashboards/1", "widget-metric delayed").await;
     set_lag(0);
     wait_until("the recovery", async || normal_module().await["delayed"] == false).await;
 }

@@ -37,7 +37,12 @@ pub(super) async fn render_grid(
         let url = format!("{}/widgets/new", page::path(dashboard.summary.id));
         return Ok(empty_panel(&html! { div.tools { a.button href=(url) { "Add a widget" } } }));
     }
-    let context = RenderContext { now: view.now, zone: &view.zone, is_monitoring: view.fault.is_none() };
+    let context = RenderContext {
+        now: view.now,
+        zone: &view.zone,
+        is_monitoring: view.fault.is_none(),
+        cluster: view.cluster.as_deref(),
+    };
     render_widgets(store, dashboard, range_s, mode, &context).await
 }
 
@@ -79,7 +84,8 @@ async fn render_widgets(
         })
         .collect();
     let now = context.now;
-    let mut loaded = Box::pin(load(store, &requests, (now - i64::from(range_s), now), now)).await?;
+    let mut loaded =
+        Box::pin(load(store, &requests, (now - i64::from(range_s), now), now, context.cluster)).await?;
     for why in loaded.iter_mut().filter_map(|widget| widget.content.as_mut().err()) {
         *why = without_driver_text(why);
     }

@@ -151,7 +151,7 @@ impl Loader<'_> {
             source: &item.source,
             is_restricted: item.names.is_none(),
         }];
-        let loaded = Box::pin(load_widgets(self.store, &request, self.span(), self.now)).await;
+        let loaded = Box::pin(load_widgets(self.store, &request, self.span(), self.now, None)).await;
         let graph = loaded
             .map_err(Failure::of_read)?
             .pop()

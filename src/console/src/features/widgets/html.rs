@@ -1,8 +1,9 @@
 //! Renders loaded widgets as HTML. Performs no I/O.
 
-use super::data::{Content, LoadedWidget, ProblemRow, Reading, Tile};
+use super::data::{Content, DELAYED, LoadedWidget, ProblemRow, Reading, Tile};
 use crate::features::availability::summary::AvailabilitySummary;
 use crate::features::graphs::{compact, module_label};
+use crate::node_status::Status;
 use crate::ui::format::{emphasized_badge, format_elapsed, state_label};
 use crate::ui::{badge, count_of, labelled_badge};
 use elpis_api::availability::format_percent;
@@ -23,11 +24,13 @@ pub(crate) struct RenderContext<'a> {
     pub(crate) zone: &'a TimeZone,
     /// Whether monitoring works. If not, the stored states may be out of date, and none is shown as healthy.
     pub(crate) is_monitoring: bool,
+    /// The cluster status, which determines whether modules are delayed.
+    pub(crate) cluster: Option<&'a Status>,
 }
 
 impl RenderContext<'_> {
     fn state(&self, stored: &'static str) -> &'static str {
-        if stored == "normal" && !self.is_monitoring { "unknown" } else { stored }
+        if matches!(stored, "normal" | DELAYED) && !self.is_monitoring { "unknown" } else { stored }
     }
 }
 

@@ -6,6 +6,8 @@ use super::select::{Inventory, Reads, matches_modules};
 use super::summarize::Details;
 use crate::features::availability::summary::{self, AvailabilitySummary};
 use crate::http::error::ApiError;
+use crate::node_status::Status;
+use crate::ui::delay::is_delayed;
 use elpis_monitor::ModuleId;
 use elpis_store::widgets::WidgetSource;
 use elpis_store::{ModuleRow, ProblemFilter, ScopedStore};
@@ -76,6 +78,7 @@ pub(crate) async fn load(
     widgets: &[WidgetRequest<'_>],
     span: (i64, i64),
     now: i64,
+    cluster: Option<&Status>,
 ) -> Result<Vec<LoadedWidget>, ApiError> {
     let Ok(Ok(_permit)) = tokio::time::timeout(QUEUE_TIMEOUT, LOAD_PERMITS.acquire()).await else {
         return Err(ApiError::unavailable("too many dashboards are being loaded; try again in a moment"));
@@ -114,9 +117,12 @@ pub(crate) async fn load(
         summaries.map(|list| sla_widgets.into_iter().zip(list.into_iter().map(describe)).collect());
     let disabled_agents =
         inventory.agents.iter().filter(|row| row.agent.disabled).map(|row| row.agent.id).collect();
+    let delayed =
+        rows.values().filter(|row| is_delayed(row, cluster, now)).map(|row| row.module.id).collect();
     let details = Details {
         groups: &inventory.groups,
         disabled_agents,
+        delayed,
         rows,
         rows_error,
         histories,

@@ -44,7 +44,7 @@ pub(crate) struct Selection<'a> {
 
 /// Returns a state's position in a list that starts with the most severe.
 pub(super) fn severity_rank(state: &str) -> usize {
-    ["critical", "alert_fired", "warning", "unknown", "not_init", "normal"]
+    ["critical", "alert_fired", "warning", "unknown", "not_init", "delayed", "normal"]
         .iter()
         .position(|one| *one == state)
         .unwrap_or(usize::MAX)

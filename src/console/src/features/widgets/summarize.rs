@@ -1,6 +1,6 @@
 //! Turns what was read into the data of each widget. Performs no I/O.
 
-use super::data::{Content, DISABLED, LoadedWidget, ProblemRow, Reading, Tile};
+use super::data::{Content, DELAYED, DISABLED, LoadedWidget, ProblemRow, Reading, Tile};
 use super::definition::{Definition, Kind, Rank, Tiles};
 use super::select::{Selection, is_monitored, severity_rank};
 use crate::features::availability::summary::AvailabilitySummary;
@@ -19,6 +19,7 @@ const MAX_TILES: usize = 200;
 pub(super) struct Details<'a> {
     pub(super) groups: &'a [Group],
     pub(super) disabled_agents: HashSet<AgentId>,
+    pub(super) delayed: HashSet<ModuleId>,
     pub(super) rows: HashMap<ModuleId, ModuleRow>,
     /// Why `rows` could not be read.
     pub(super) rows_error: Option<String>,
@@ -32,6 +33,7 @@ pub(super) struct Details<'a> {
 struct Modules<'a> {
     rows: Vec<&'a ModuleRow>,
     disabled_agents: &'a HashSet<AgentId>,
+    delayed: &'a HashSet<ModuleId>,
 }
 
 impl Modules<'_> {
@@ -40,7 +42,12 @@ impl Modules<'_> {
     }
 
     fn state(&self, row: &ModuleRow) -> &'static str {
-        if self.is_disabled(row) { DISABLED } else { row.state.status.as_str() }
+        match row.state.status {
+            _ if self.is_disabled(row) => DISABLED,
+            // A delay never hides a problem.
+            Status::Normal if self.delayed.contains(&row.module.id) => DELAYED,
+            status => status.as_str(),
+        }
     }
 
     fn is_current(&self, row: &ModuleRow) -> bool {
@@ -169,6 +176,7 @@ impl Details<'_> {
         let modules = Modules {
             rows: selection.modules.iter().filter_map(|id| self.rows.get(id)).collect(),
             disabled_agents: &self.disabled_agents,
+            delayed: &self.delayed,
         };
         let name = selection.name.map(|name| group_label(name).to_owned());
         let qualified = |heading: &str, detail: Option<String>| match detail {
