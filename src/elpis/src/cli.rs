@@ -61,8 +61,8 @@ pub(crate) use appliance::Appliance;
 pub(crate) use audit_integrity::{AuditIntegrityCommand, AuditStreamCommand};
 pub(crate) use backup::{Backup, RemoteCredentials};
 pub(crate) use cluster::{
-    AddressAction, Adopt, Certificate, Cluster, DEFAULT_DATABASE_USER, Database, DatabaseArgs, Init, Join,
-    LogLevel, NodeAction, NodeCommand, Purge, Recover, Retention, Update,
+    AddressAction, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, LogLevel, NodeAction,
+    NodeCommand, Purge, Recover, Retention, Update,
 };
 pub(crate) use credentials::CredentialCommand;
 pub(crate) use custom_fields::CustomFieldCommand;

@@ -214,8 +214,6 @@ pub(crate) struct Init {
     pub(crate) take_over: bool,
 }
 
-pub(crate) const DEFAULT_DATABASE_USER: &str = "elpis";
-
 /// Connection to an external database. No option takes a password, because other users can see command lines.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DatabaseArgs {
@@ -223,7 +221,7 @@ pub(crate) struct DatabaseArgs {
     #[arg(long = "database-url", value_name = "URL")]
     pub(crate) url: String,
     /// Administration account; it needs CREATE USER, and all privileges on the database WITH GRANT OPTION
-    #[arg(long = "database-user", value_name = "USER", default_value = DEFAULT_DATABASE_USER)]
+    #[arg(long = "database-user", value_name = "USER", default_value = "elpis")]
     pub(crate) user: String,
     /// Read the account's password from FILE; by default, or with "-", from standard input
     #[arg(long, value_name = "FILE")]

@@ -1,9 +1,9 @@
 //! Checks and prepares an external database for `elpis cluster init`, `elpis cluster database` and `elpis dev up`.
 
 use super::secret;
-use crate::cli::{DEFAULT_DATABASE_USER, DatabaseArgs};
+use crate::cli::DatabaseArgs;
 use crate::output;
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, ensure};
 use elpis_store::{Endpoint, ExternalInspection, NormalizedUrl, Secret};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -12,16 +12,22 @@ use std::time::Duration;
 /// How long a database is watched for another cluster's writes. A running cluster writes every five seconds.
 const ACTIVITY_WINDOW: Duration = Duration::from_secs(12);
 
-/// Validates the options and reads the password.
+/// Validates the options, prints the warnings about the URL, and reads the password. If that is empty, the URL's is used.
 pub(crate) fn admin_endpoint(args: &DatabaseArgs) -> Result<Endpoint> {
-    let NormalizedUrl { url, user } = elpis_store::normalize_url(&args.url).map_err(unchanged)?;
-    let user = match user {
-        Some(user) if args.user != user && args.user != DEFAULT_DATABASE_USER => {
-            bail!("the URL names the user {user}, but --database-user is {}; specify only one", args.user)
-        }
-        user => user.unwrap_or_else(|| args.user.clone()),
-    };
-    Ok(Endpoint { epoch: 0, url, user, password: Secret::new(secret::read(args.password_file.as_deref())?) })
+    let NormalizedUrl { url, user, password, mut warnings } =
+        elpis_store::normalize_url(&args.url).map_err(unchanged)?;
+    if user.is_some_and(|user| user != args.user) {
+        warnings.push(format!(
+            "the user is ignored; connecting as {}. Use --database-user to change that",
+            args.user
+        ));
+    }
+    for warning in warnings {
+        output::print_error(&format!("warning: in the database URL, {warning}"));
+    }
+    let entered = secret::read(args.password_file.as_deref())?;
+    let password = if entered.is_empty() { password } else { Secret::new(entered) };
+    Ok(Endpoint { epoch: 0, url, user: args.user.clone(), password })
 }
 
 /// Returns the database as the node daemon's requests describe it.
@@ -38,7 +44,7 @@ pub(crate) async fn prepare_for_new_cluster(admin: &Endpoint, take_over: bool) -
         ensure!(
             take_over,
             "this database belongs to another cluster; nothing was changed. Specify another database name or, if that \
-             cluster is gone for good, continue with its data by adding --take-over"
+             cluster no longer exists, continue with its data by adding --take-over"
         );
         tokio::time::sleep(ACTIVITY_WINDOW).await;
         ensure!(

@@ -1,7 +1,9 @@
 //! Validates a database URL that an operator has entered. The driver ignores parameters that it does not know, so a typing
-//! error could otherwise turn off the verification of the server's certificate.
+//! error could otherwise turn off the verification of the server's certificate unnoticed. What is unsafe or has no effect
+//! causes a warning instead of an error, because released versions accepted it.
 
 use crate::{Endpoint, Secret, StoreError};
+use elpis_monitor::check::http::percent_decode;
 use std::collections::BTreeMap;
 
 const MAX_URL_BYTES: usize = 1024;
@@ -15,10 +17,14 @@ pub struct NormalizedUrl {
     pub url: String,
     /// The user name, if the URL contained one.
     pub user: Option<String>,
+    /// The password that the URL contained; empty = none.
+    pub password: Secret,
+    /// What is unsafe in the URL, or is ignored.
+    pub warnings: Vec<String>,
 }
 
-/// Validates a URL and converts its usual variations to one form. Errors do not repeat the URL, which may contain a
-/// password.
+/// Validates a URL and converts its usual variations to one form. Errors and warnings do not repeat the URL, which may
+/// contain a password.
 pub fn normalize_url(text: &str) -> Result<NormalizedUrl, StoreError> {
     let normalized = normalize(text.trim()).map_err(StoreError::Endpoint)?;
     let endpoint =
@@ -36,9 +42,9 @@ fn normalize(text: &str) -> Result<NormalizedUrl, String> {
         return Err("it must begin with mysql://".to_owned());
     }
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (user, address) = address.rsplit_once('@').unwrap_or(("", address));
+    let (login, address) = address.rsplit_once('@').unwrap_or(("", address));
     // A password may contain a question mark, which makes its remainder look like a parameter name.
-    if user.contains(':') || query.split('=').next().is_some_and(|name| name.contains('@')) {
+    if query.split('=').next().is_some_and(|name| name.contains('@')) {
         return Err("it contains a password; remove it and use --password-file".to_owned());
     }
     let (host, name) = address.trim_end_matches('/').split_once('/').unwrap_or((address, ""));
@@ -48,7 +54,14 @@ fn normalize(text: &str) -> Result<NormalizedUrl, String> {
     if name.is_empty() {
         return Err("it names no database; expected a URL such as mysql://host:3306/elpis".to_owned());
     }
-    let parameters = parameters(query)?;
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let mut warnings = Vec::new();
+    if !password.is_empty() {
+        warnings.push(
+            "other users of this machine can see the password; remove it and use --password-file".to_owned(),
+        );
+    }
+    let parameters = parameters(query, &mut warnings)?;
     let host = match (host, parameters.contains_key("socket")) {
         ("", true) => "localhost",
         ("", false) => return Err("it names no host".to_owned()),
@@ -58,11 +71,13 @@ fn normalize(text: &str) -> Result<NormalizedUrl, String> {
     let separator = if query.is_empty() { "" } else { "?" };
     Ok(NormalizedUrl {
         url: format!("mysql://{host}/{name}{separator}{}", query.join("&")),
-        user: (!user.is_empty()).then(|| user.replace("%40", "@")),
+        user: (!user.is_empty()).then(|| percent_decode(user)),
+        password: Secret::new(percent_decode(password)),
+        warnings,
     })
 }
 
-fn parameters(query: &str) -> Result<BTreeMap<&'static str, String>, String> {
+fn parameters(query: &str, warnings: &mut Vec<String>) -> Result<BTreeMap<&'static str, String>, String> {
     let mut parameters = BTreeMap::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -70,7 +85,9 @@ fn parameters(query: &str) -> Result<BTreeMap<&'static str, String>, String> {
         let others = ["ssl-mode", "charset", "collation", "timezone", "statement-cache-capacity"];
         let known = FILE_PARAMETERS.into_iter().chain(others);
         let Some(key) = known.clone().find(|name| compact(name) == compact(key)) else {
-            return Err(format!("unknown parameter {key:?}; valid: {}", Vec::from_iter(known).join(", ")));
+            let valid = Vec::from_iter(known).join(", ");
+            warnings.push(format!("the unknown parameter {key:?} is ignored; valid: {valid}"));
+            continue;
         };
         let value = match key {
             "ssl-mode" => {
@@ -78,19 +95,30 @@ fn parameters(query: &str) -> Result<BTreeMap<&'static str, String>, String> {
                 mode.ok_or_else(|| format!("ssl-mode must be one of {}", SSL_MODES.join(", ")))?
             }
             "charset" if value.eq_ignore_ascii_case("utf8mb4") => continue,
-            "charset" => return Err("charset must be utf8mb4".to_owned()),
-            "collation" | "timezone" | "statement-cache-capacity" => value,
+            "collation" if value.to_lowercase().starts_with("utf8mb4_") => value,
+            "charset" | "collation" => {
+                warnings.push(format!("{key} is ignored, because connections always use utf8mb4"));
+                continue;
+            }
+            "timezone" | "statement-cache-capacity" => value,
             _ if value.starts_with('/') || value.to_lowercase().starts_with("%2f") => value,
-            _ => return Err(format!("{key} must be an absolute path that exists on every node")),
+            _ => {
+                warnings.push(format!(
+                    "{key} depends on each process's working directory; use an absolute path that exists on every node"
+                ));
+                value
+            }
         };
         if parameters.insert(key, value.to_owned()).is_some() {
-            return Err(format!("{key} is specified twice"));
+            warnings.push(format!("{key} is specified twice; the last value applies"));
         }
     }
     if parameters.contains_key("ssl-ca") {
         let mode = parameters.entry("ssl-mode").or_insert_with(|| "verify_identity".to_owned());
         if !mode.starts_with("verify") {
-            return Err(format!("ssl-ca has no effect with ssl-mode={mode}; use ssl-mode=verify_identity"));
+            warnings.push(format!(
+                "ssl-ca has no effect with ssl-mode={mode}, so the server is not verified; use ssl-mode=verify_identity"
+            ));
         }
     }
     Ok(parameters)
@@ -115,24 +143,40 @@ mod tests {
         ] {
             let normalized = normalize_url(text).unwrap();
             assert_eq!((normalized.url.as_str(), normalized.user.as_deref()), (url, user));
+            assert!(normalized.warnings.is_empty(), "{normalized:?}");
         }
+    }
+
+    #[test]
+    fn accepts_released_urls_with_a_warning_and_separates_the_password() {
+        for (text, query, warning) in [
+            ("mysql://kim:hunter2@db/e", "", "--password-file"),
+            ("mysql://db/e?password=hunter2", "", "unknown parameter"),
+            ("mysql://db/e?charset=utf8", "", "charset is ignored"),
+            ("mysql://db/e?collation=utf8_general_ci", "", "collation is ignored"),
+            ("mysql://db/e?socket=run/s", "?socket=run/s", "absolute"),
+            ("mysql://db/e?sslmode=required&ssl-mode=disabled", "?ssl-mode=disabled", "twice"),
+            ("mysql://db/e?ssl-mode=REQUIRED&ssl-ca=/ca", "?ssl-ca=/ca&ssl-mode=required", "no effect"),
+        ] {
+            let normalized = normalize_url(text).unwrap();
+            assert_eq!(normalized.url, format!("mysql://db/e{query}"));
+            assert!(matches!(&normalized.warnings[..], [one] if one.contains(warning)), "{normalized:?}");
+            assert!(!format!("{normalized:?}").contains("hunter2"));
+        }
+        let normalized = normalize_url("mysql://kim:a%2Fb+:@c@db/e").unwrap();
+        assert_eq!((normalized.user.as_deref(), normalized.password.expose()), (Some("kim"), "a/b+:@c"));
     }
 
     #[test]
     fn rejects_mistakes_without_repeating_a_password() {
         for (text, reason) in [
             ("postgres://db/e", "mysql://"),
-            ("mysql://kim:hunter2@db/e", "--password-file"),
             ("mysql://kim:hunter2?/@db/e", "--password-file"),
-            ("mysql://db/e?password=hunter2", "unknown parameter"),
-            ("mysql://db:3306/", "no database"),
+            ("mysql://kim:hunter2@db:3306/", "no database"),
             ("mysql://db:port/e", "expected a URL"),
             ("mysql://a,b/e", "several servers"),
             ("mysql://db/a`b", "invalid database name"),
             ("mysql://db/e?ssl-mode=on", "one of"),
-            ("mysql://db/e?sslmode=required&ssl-mode=disabled", "twice"),
-            ("mysql://db/e?ssl-ca=ca.pem", "absolute"),
-            ("mysql://db/e?ssl-ca=/ca.pem&ssl-mode=required", "no effect"),
         ] {
             let error = normalize_url(text).unwrap_err().to_string();
             assert!(error.contains(reason) && !error.contains("hunter2"), "{text}: {error}");

@@ -94,7 +94,8 @@ fn split_login(login: &str) -> (String, String) {
     }
 }
 
-fn percent_decode(text: &str) -> String {
+/// Decodes the `%XX` escapes in the user name or password of a URL.
+pub fn percent_decode(text: &str) -> String {
     // The form decoder gives these three characters a meaning that they do not have here.
     let escaped = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
     form_urlencoded::parse(escaped.as_bytes()).map(|(decoded, _)| decoded).collect()
