@@ -34,7 +34,8 @@ statements! {
 /// Returns the name and SQL text of each statement that a role executes.
 #[cfg(feature = "testdb")]
 pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().filter(|_| role == crate::DbRole::Console);
+    use crate::DbRole::{Console, Worker};
+    let own = STATEMENTS.iter().filter(|(name, _)| role == Console || (role == Worker && *name == "READ"));
     own.map(|(name, sql)| (format!("SQL_ACCESS_{name}"), (*sql).to_owned())).collect()
 }
 

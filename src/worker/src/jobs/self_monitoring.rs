@@ -23,6 +23,7 @@ mod remote_gateways;
 mod report;
 mod report_schedules;
 mod servers;
+mod sql_views;
 mod status;
 mod sync_remotes;
 #[cfg(test)]
@@ -127,6 +128,8 @@ impl SelfMonitoring {
         if run.store.is_external() {
             database_settings::measure(&mut report, &run.store.server_warnings().await);
         }
+        let sql_access = run.store.sql_access().await;
+        sql_views::measure(&mut report, &sql_access, run.store.is_external());
         // A read error fails the report, because omitting these modules would resolve their alerts.
         sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
         export_targets::measure(&mut report, &run.store.export_targets().await?, run.cluster());

@@ -3,7 +3,7 @@
 use super::report::{Report, boolean, capped, numeric, round_to_tenths};
 use super::status::ClusterStatus;
 use crate::Schedule;
-use crate::jobs::heartbeat;
+use crate::jobs::{heartbeat, purge};
 use elpis_monitor::Status;
 use elpis_monitor::self_monitoring::Observation;
 use elpis_store::{INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// Seconds that a job may keep failing before it is critical, if its retry delay is shorter than this.
 const JOB_GRACE_S: i64 = 90;
+/// Seconds that a purge of archived data may stay postponed, which includes at least one of the hourly retries.
+const POSTPONED_GRACE_S: i64 = 7200;
 /// A continuous job is healthy again once a run has lasted this many seconds.
 const STABLE_RUN_S: i64 = 30;
 /// A job that has not started this long after it was due, plus its retry interval, is stalled.
@@ -86,6 +88,8 @@ pub(super) fn measure(
         if is_archiving {
             let in_maintenance = status.nodes.iter().any(|node| node.drained || status.is_updating(node));
             report.add_check(definition, history_error(status).or(error), JOB_GRACE_S, in_maintenance);
+        } else if error.as_ref().is_some_and(|error| error.contains(purge::POSTPONED)) {
+            report.add_check(definition, error, POSTPONED_GRACE_S, false);
         } else {
             let is_retried_soon = schedule.retry_delay_s < JOB_GRACE_S;
             report.add_check(definition, error, if is_retried_soon { JOB_GRACE_S } else { 0 }, false);
@@ -175,6 +179,7 @@ fn job_error(
         return Some(format!("The job is overdue, and the worker on {} has not started it", row.node));
     }
     match row.state {
+        JobState::Done if row.result.contains(purge::POSTPONED) => Some(row.result.clone()),
         JobState::New | JobState::Done => None,
         JobState::Running if schedule.interval_s == 0 && report.now - row.started >= STABLE_RUN_S => None,
         JobState::Running => previous.cloned(),

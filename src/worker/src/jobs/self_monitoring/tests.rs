@@ -19,10 +19,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const START: i64 = 1_800_000_000;
-const SCHEDULES: [(&str, Schedule); 3] = [
+const SCHEDULES: [(&str, Schedule); 4] = [
     ("alerts", Schedule { interval_s: 0, retry_delay_s: 1, takeover_delay_s: 0 }),
     ("backup", Schedule { interval_s: 600, retry_delay_s: 900, takeover_delay_s: 60 }),
     ("history", Schedule { interval_s: 600, retry_delay_s: 60, takeover_delay_s: 60 }),
+    ("purge", Schedule { interval_s: 3600, retry_delay_s: 60, takeover_delay_s: 60 }),
 ];
 const NONE: [&str; 0] = [];
 
@@ -419,6 +420,21 @@ fn a_job_that_keeps_failing_is_critical_until_a_run_succeeds() {
     cluster.operations.is_archiving_enabled = Ok(true);
     cluster.job("history", JobState::Failed, "the history database is unreachable");
     assert_eq!(cluster.run_for(100), ["critical Archiving"]);
+}
+
+#[test]
+fn a_purge_of_archived_data_that_stays_postponed_is_critical() {
+    let mut cluster = Cluster::new(3);
+    let result = format!("0 rows deleted; {}: archiving is off", crate::jobs::purge::POSTPONED);
+    cluster.job("purge", JobState::Done, &result);
+    assert_eq!(cluster.run_for(3600), NONE);
+    cluster.job("purge", JobState::Running, "");
+    assert_eq!(cluster.run_for(60), NONE);
+    cluster.job("purge", JobState::Done, &result);
+    assert_eq!(cluster.run_for(3600), ["critical Job purge"]);
+    assert_eq!(cluster.state("Job purge").last_error, result);
+    cluster.job("purge", JobState::Done, "0 rows deleted");
+    assert_eq!(cluster.run_for(5), NONE);
 }
 
 #[test]
