@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -142,7 +142,7 @@ async fn sign_in(
     let Some(login) = protocol::parse_login(&response) else {
         return connection.refuse(1043, "08S01", "the handshake is invalid").await;
     };
-    // A client that prefers another method than the greeting's may send no proof until it is asked.
+    // A client that prefers another method than the greeting's may send no proof until the server requests it.
     let (method, proof) = match login.method {
         Some(method) if !login.proof.is_empty() => (method, login.proof.to_vec()),
         method => {
@@ -195,6 +195,14 @@ fn check_schema(app: &App, name: &[u8]) -> std::result::Result<(), String> {
     }
 }
 
+/// Completes when the client disconnects, unless it has sent another command, which stays in the stream.
+async fn disconnected(stream: &mut (impl AsyncBufRead + Unpin)) {
+    let has_data = stream.fill_buf().await.is_ok_and(|data| !data.is_empty());
+    if has_data {
+        std::future::pending::<()>().await;
+    }
+}
+
 async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<()> {
     let mut time_zone = None;
     loop {
@@ -218,7 +226,15 @@ async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<
         let outcome = match statement {
             Ok(Statement::Query(query)) => {
                 let access = shared.access.borrow().clone();
-                match run_query(&shared.app, &access, (query, time_zone.clone()), MAX_RESULT_BYTES).await {
+                let run =
+                    Box::pin(run_query(&shared.app, &access, (query, time_zone.clone()), MAX_RESULT_BYTES));
+                // Some drivers cancel a statement by disconnecting. This removes it from the queue.
+                let outcome = tokio::select! {
+                    biased;
+                    () = disconnected(&mut connection.stream) => return Ok(()),
+                    outcome = run => outcome,
+                };
+                match outcome {
                     Ok((result, _permit)) => {
                         let mut packets = Vec::new();
                         protocol::frame_result(&mut packets, &mut connection.sequence, &result);
@@ -244,5 +260,19 @@ async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<
                 &outcome.map_or_else(|error| protocol::statement_error(&error), |()| protocol::OK.to_vec()),
             )
             .await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn detects_a_disconnect_without_consuming_a_command() {
+        let (mut closed, mut pipelined): (&[u8], &[u8]) = (&[], &[COM_PING]);
+        assert!(disconnected(&mut closed).now_or_never().is_some());
+        assert!(disconnected(&mut pipelined).now_or_never().is_none());
+        assert_eq!(pipelined, [COM_PING]);
     }
 }
