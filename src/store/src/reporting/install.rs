@@ -116,51 +116,81 @@ async fn update(
     let consoles: Vec<&DbAccount> = consoles.filter(|account| account.role == DbRole::Console).collect();
     // Forget these accounts until they are provisioned, so that a failure is retried.
     status.accounts.retain(|user| !consoles.iter().any(|account| account.user == *user));
-    update_objects(c, &schema, &definer, status)
-        .await
-        .map_err(|error| explain_denial(error, &schema, &definer))?;
-    status.templates = template_items::refresh(c, &schema, &status.templates).await?;
+    let usable = open_schema(c, &schema).await.map_err(|error| explain_denial(error, &schema, &definer))?;
+    // Each step runs even if an earlier one has failed, so that the remaining views can be used.
+    let objects = update_objects(c, &schema, &definer, &usable, status).await;
+    let templates = template_items::refresh(c, &schema, &status.templates).await;
+    let templates = templates.map(|fingerprint| status.templates = fingerprint);
+    let mut accounts = Ok(());
     if !consoles.is_empty() {
-        let provisioned = provision_reporting_accounts(admin, &schema, &consoles).await;
-        provisioned.map_err(|error| {
-            StoreError::Conflict(format!("cannot create the reporting accounts for {schema}: {error}"))
-        })?;
-        status.accounts.extend(consoles.iter().map(|account| account.user.clone()));
+        match provision_reporting_accounts(admin, &schema, &consoles).await {
+            Ok(()) => status.accounts.extend(consoles.iter().map(|account| account.user.clone())),
+            Err(error) => {
+                accounts = Err(StoreError::Conflict(format!(
+                    "cannot create the reporting accounts for {schema}: {error}"
+                )));
+            }
+        }
     }
-    Ok(())
+    objects.and(templates).and(accounts)
 }
 
-/// Creates the objects that are missing or outdated.
-async fn update_objects(
-    c: &mut MySqlConnection,
-    schema: &str,
-    definer: &str,
-    status: &mut Status,
-) -> Result<(), StoreError> {
-    let existing: Vec<String> = sqlx::query_scalar(EXISTING).bind(schema).fetch_all(&mut *c).await?;
-    if existing.is_empty() {
+/// Creates the schema if it is missing, and returns the names of its usable objects.
+async fn open_schema(c: &mut MySqlConnection, schema: &str) -> Result<Vec<String>, StoreError> {
+    let usable: Vec<String> = sqlx::query_scalar(EXISTING).bind(schema).fetch_all(&mut *c).await?;
+    if usable.is_empty() {
         let create =
             format!("CREATE DATABASE IF NOT EXISTS `{schema}` CHARACTER SET utf8mb4 COLLATE {COLLATION}");
         c.execute(AssertSqlSafe(create)).await?;
     }
+    Ok(usable)
+}
+
+/// Creates the objects that are missing or outdated. Continues after a failure, and returns the first one.
+async fn update_objects(
+    c: &mut MySqlConnection,
+    schema: &str,
+    definer: &str,
+    usable: &[String],
+    status: &mut Status,
+) -> Result<(), StoreError> {
     let mut objects = vec![("TABLE", template_items::TABLE, template_items::create_statement(schema))];
     objects.extend(views().map(|view| ("VIEW", view.name, view.create_statement(schema))));
+    let mut result = Ok(());
     for (object_type, name, create) in objects {
         let wanted = fingerprint(&format!("{definer} {create}"));
-        let (is_usable, installed) = (existing.iter().any(|one| one == name), status.objects.get(name));
+        let (is_usable, installed) = (usable.iter().any(|one| one == name), status.objects.get(name));
         if is_usable && installed == Some(&wanted) {
             continue;
         }
-        if is_usable || installed.is_some() {
-            // The appliance does not allow `CREATE OR REPLACE VIEW`.
-            c.execute(AssertSqlSafe(format!("DROP {object_type} IF EXISTS `{schema}`.`{name}`"))).await?;
-        }
+        // The appliance does not allow `CREATE OR REPLACE VIEW`.
+        let drop_old = (is_usable || installed.is_some())
+            .then(|| format!("DROP {object_type} IF EXISTS `{schema}`.`{name}`"));
         if name == template_items::TABLE {
             status.templates.clear();
         }
-        c.execute(AssertSqlSafe(create)).await?;
-        status.objects.insert(name.to_owned(), wanted);
+        match replace_object(c, drop_old, create).await {
+            Ok(()) => {
+                status.objects.insert(name.to_owned(), wanted);
+            }
+            Err(error) => {
+                let error = explain_denial(error, schema, definer);
+                result = result.and(Err(StoreError::Conflict(format!("cannot create {name}: {error}"))));
+            }
+        }
     }
+    result
+}
+
+async fn replace_object(
+    c: &mut MySqlConnection,
+    drop_old: Option<String>,
+    create: String,
+) -> Result<(), StoreError> {
+    if let Some(drop_old) = drop_old {
+        c.execute(AssertSqlSafe(drop_old)).await?;
+    }
+    c.execute(AssertSqlSafe(create)).await?;
     Ok(())
 }
 

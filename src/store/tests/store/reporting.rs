@@ -100,4 +100,16 @@ async fn installs_and_repairs_the_views_once_the_admin_account_may() {
 
     provision_accounts(&admin, &[], &[consoles[0].user.clone()]).await.unwrap();
     assert_eq!(db.rows(accounts).await.unwrap(), ["0"]);
+
+    // A rejected view affects neither the later ones nor the accounts.
+    db.execute(&format!("DROP VIEW {schema}.tnews, {schema}.tgraph; RENAME TABLE tnews TO tnews_moved"))
+        .await
+        .unwrap();
+    let problem = install(&admin, &consoles, &[]).await.unwrap_err();
+    assert!(problem.starts_with("cannot create tnews"), "{problem}");
+    db.rows(&format!("SELECT name FROM {schema}.tgraph")).await.unwrap();
+    assert_eq!(db.rows(accounts).await.unwrap(), ["1"]);
+    db.execute("RENAME TABLE tnews_moved TO tnews").await.unwrap();
+    install(&admin, &[], &consoles).await.unwrap();
+    provision_accounts(&admin, &[], &[consoles[0].user.clone()]).await.unwrap();
 }
