@@ -307,6 +307,15 @@ impl Caller {
         Ok(())
     }
 
+    /// Writes an audit log entry for a request that was rejected.
+    pub(crate) async fn audit_rejection(&self, app: &App, summary: &str) {
+        let Principal { auth_method: source, address, .. } = &self.principal;
+        let (user, operation) = (&self.principal.label(), self.operation.name);
+        let event =
+            security_log::SecurityEvent { user, source, address, operation, is_refused: true, summary };
+        security_log::record(app, event).await;
+    }
+
     /// Sends a command to the node daemon; works without the database. `description` is recorded in the
     /// cluster's audit log.
     pub(crate) async fn cluster_command(

@@ -18,7 +18,7 @@ pub use access::{
 };
 pub use install::install;
 pub use query::{SqlColumn, SqlError, SqlRequest, SqlResult, replica_problem, run};
-pub use statement::{MAX_STATEMENT_BYTES, Query, Statement, classify, split_statements};
+pub use statement::{MAX_STATEMENT_BYTES, Query, Statement, classify, mask_strings, split_statements};
 pub use views::{View, views};
 
 use crate::{Endpoint, StoreError};

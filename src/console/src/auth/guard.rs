@@ -1,6 +1,5 @@
 //! Permission check before each operation. Unauthorized callers get 403, and denied requests are audited.
 
-use super::security_log::{self, SecurityEvent};
 use super::sign_in::redirect;
 use super::{Caller, Principal, read_only};
 use crate::app::App;
@@ -164,14 +163,12 @@ fn read_only_denial(app: &App, operation: &Operation) -> ApiError {
 }
 
 async fn audit_denial(app: &App, caller: &Caller, is_read: bool, summary: &str) {
-    let Principal { auth_method: source, address, .. } = &caller.principal;
     let (user, operation) = (&caller.principal.label(), caller.operation.name);
     if is_read && app.denied_reads.acquire(&format!("{operation} {user}"), Instant::now()).is_err() {
         return;
     }
     tracing::warn!(%user, operation, "permission denied");
-    security_log::record(app, SecurityEvent { user, source, address, operation, is_refused: true, summary })
-        .await;
+    caller.audit_rejection(app, summary).await;
 }
 
 #[cfg(test)]

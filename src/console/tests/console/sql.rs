@@ -46,7 +46,13 @@ async fn runs_the_manuals_examples_within_limits_and_audits_them() {
 
     let main = world.db.rows("SELECT DATABASE()").await.unwrap().remove(0);
     expect(query(&world, &format!("SELECT password FROM {main}.tuser")).await, 400, "denied");
-    expect(query(&world, "DELETE FROM tagent").await, 400, "read-only");
+    expect(query(&world, "DELETE FROM tagent WHERE name='a'").await, 400, "read-only");
+    let rejected = "SELECT summary FROM taudit WHERE operation='database sql' AND refused=1";
+    let rejected = world.db.rows(rejected).await.unwrap();
+    assert!(
+        matches!(&rejected[..], [one] if one.ends_with(": DELETE FROM tagent WHERE name='?'")),
+        "{rejected:?}"
+    );
     expect(
         query(&world, "SELECT REPEAT('x', 100000) FROM tagent_module, tgroup").await,
         400,

@@ -6,7 +6,8 @@
 /// Maximum size of a statement.
 pub const MAX_STATEMENT_BYTES: usize = 64 * 1024;
 
-/// What clients set when they connect. None of it affects a result that is read in one statement and sent as UTF-8.
+/// What clients set when they connect. Except for `SQL_SELECT_LIMIT`, which the manual lists as a limitation, none of it
+/// affects a result that is read in one statement and sent as UTF-8.
 const IGNORED_SETTINGS: [&str; 18] = [
     "AUTOCOMMIT",
     "CHARACTER",
@@ -114,6 +115,22 @@ pub fn split_statements(script: &str) -> (Vec<&str>, &str) {
         has_content = token != Token::Symbol(b';');
     }
     (statements, if has_content { &script[start..] } else { "" })
+}
+
+/// Replaces the content of each string with a question mark. Names in backticks remain.
+pub fn mask_strings(text: &str) -> String {
+    let (mut masked, mut copied) = (String::new(), 0);
+    for (token, end) in tokenize(text) {
+        if let Token::Quoted(content) = token
+            && !text[..end].ends_with('`')
+        {
+            masked.push_str(&text[copied..end - 1 - content.len()]);
+            masked.push('?');
+            copied = end - 1;
+        }
+    }
+    masked.push_str(&text[copied..]);
+    masked
 }
 
 /// Classifies one statement.
@@ -267,6 +284,11 @@ mod tests {
                 classify(statement)
             );
         }
+    }
+
+    #[test]
+    fn masks_strings_but_not_names() {
+        assert_eq!(mask_strings("é `a` 'b\\'é', \"\" c"), "é `a` '?', \"?\" c");
     }
 
     #[test]

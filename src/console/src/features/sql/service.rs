@@ -6,7 +6,7 @@ use crate::auth::{Caller, secrets};
 use crate::http::error::ApiError;
 use elpis_api::sql::{SqlAccess, SqlColumn, SqlPassword, SqlQueryResponse};
 use elpis_store::Secret;
-use elpis_store::reporting::{self, SQL_USER, SetSqlPassword, SqlError, Statement, classify};
+use elpis_store::reporting::{self, SQL_USER, SetSqlPassword, SqlError, Statement, classify, mask_strings};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,17 +18,28 @@ const MAX_AUDITED_CHARS: usize = 16_000;
 /// How long the status waits for a replica. It is below the CLI's response timeout.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Returns a statement as the audit log records it.
+fn audited_text(statement: &str) -> String {
+    let words: Vec<&str> = statement.split_whitespace().collect();
+    words.join(" ").chars().take(MAX_AUDITED_CHARS).collect()
+}
+
 pub(super) async fn query(caller: &Caller, app: &App, statement: &str) -> Result<SqlQueryResponse, ApiError> {
-    let Statement::Query(query) = classify(statement).map_err(ApiError::bad_request)? else {
-        return Err(ApiError::bad_request(
-            "each statement has a session of its own, so this one would have no effect",
-        ));
+    let classified = classify(statement).and_then(|classified| match classified {
+        Statement::Query(query) => Ok(query),
+        _ => Err("each statement has a session of its own, so this one would have no effect".to_owned()),
+    });
+    let query = match classified {
+        Ok(query) => query,
+        Err(why) => {
+            // A statement such as `CREATE USER` contains a password.
+            let summary = format!("{why}: {}", audited_text(&mask_strings(statement)));
+            Box::pin(caller.audit_rejection(app, &summary)).await;
+            return Err(ApiError::bad_request(why));
+        }
     };
     let access = caller.store(app)?.sql_access().await?;
-    let words: Vec<&str> = statement.split_whitespace().collect();
-    caller
-        .audit_local_change(app, &words.join(" ").chars().take(MAX_AUDITED_CHARS).collect::<String>())
-        .await?;
+    caller.audit_local_change(app, &audited_text(statement)).await?;
     let (result, _permit) =
         run_query(app, &access, (query, None), MAX_RESULT_BYTES).await.map_err(|error| match error {
             SqlError::Rejected { message, .. } => ApiError::bad_request(message),
