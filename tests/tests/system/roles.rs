@@ -90,12 +90,16 @@ fn observed_flows(dev: &DevCluster, collection_point: u16) -> (BTreeSet<String>,
     let ports: Value = serde_json::from_str(&dev.read("ports.json")).unwrap();
     let mut standard_ports = BTreeMap::new();
     for node in ports["nodes"].as_array().unwrap() {
-        let kinds =
-            [("console", 443), ("tentacle", 41_121), ("cluster", 7946), ("spool", 7947), ("gate", 7948)];
+        let kinds = [
+            ("console", 443),
+            ("tentacle", 41_121),
+            ("cluster", 7946),
+            ("spool", 7947),
+            ("gate", 7948),
+            ("sql", 7949),
+        ];
         standard_ports.extend(kinds.map(|(kind, port)| (node[kind].to_string(), port.to_string())));
         let name = node["name"].as_str().unwrap();
-        let sql_address = dev.env(&format!("ELPIS_SQL_{}", name.trim_start_matches('n')));
-        standard_ports.insert(sql_address.rsplit(':').next().unwrap().to_owned(), "7949".to_owned());
         for file in ["replication.port", "history-replication.port"] {
             let port = dev.read(&format!("{name}/run/gate/{file}"));
             standard_ports.insert(port, "Dynamic, on loopback".to_owned());
