@@ -1,4 +1,4 @@
-//! Tells MariaDB from MySQL.
+//! Distinguishes MariaDB from MySQL.
 //!
 //! Statements are written to run on both. Where a clause cannot, it goes into an executable comment:
 //! `/*M! … */` runs only on MariaDB, and `/*!80000 … */` only on MySQL.

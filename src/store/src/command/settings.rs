@@ -281,7 +281,7 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
         "S3 addressing style",
         FieldType::Choice(S3_ADDRESSING_STYLES),
         "Where URLs name the bucket: path = HOST/BUCKET; virtual = BUCKET.HOST; auto = virtual on Amazon S3 and on \
-         services that ask for it, otherwise path",
+         services that require it, otherwise path",
         |g| g.backups.s3_addressing.clone(),
         |g, input| match input.trim().to_lowercase().as_str() {
             "" => "auto".clone_into(&mut g.backups.s3_addressing),

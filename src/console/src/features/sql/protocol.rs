@@ -77,7 +77,7 @@ pub(super) fn greeting(server_version: &str, connection_id: u32, challenge: &[u8
     parts.concat()
 }
 
-/// Returns the request to answer the challenge with this method.
+/// Returns the request to respond to the challenge with this method.
 pub(super) fn auth_switch(method: AuthMethod, challenge: &[u8]) -> Vec<u8> {
     [&[0xfe], plugin_name(method), &[0], challenge, &[0]].concat()
 }
@@ -154,7 +154,7 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
 fn column_definition(column: &SqlColumn) -> Vec<u8> {
     const UNSIGNED_FLAG: u8 = 32;
     const VAR_STRING: u8 = 253;
-    /// The number of decimals that stands for "not fixed".
+    /// The number of decimals that means "not fixed".
     const ANY_DECIMALS: u8 = 31;
     let (type_code, length, decimals): (u8, u32, u8) = match column.sql_type.trim_end_matches(" UNSIGNED") {
         "BOOLEAN" | "TINYINT" => (1, 4, 0),
