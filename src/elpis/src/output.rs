@@ -14,6 +14,11 @@ pub(crate) fn print(text: &str) {
     write(&escape::multi_line(text));
 }
 
+/// Prints exported data in a format that has no escapes, such as CSV. It is escaped only on a terminal.
+pub(crate) fn print_data(text: &str) {
+    if is_terminal() { print(text) } else { write(text) }
+}
+
 /// Sends a control sequence to the terminal.
 pub(crate) fn print_control(sequence: &'static str) {
     write(sequence);

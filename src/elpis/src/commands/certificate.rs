@@ -55,7 +55,8 @@ pub(super) async fn run(
         }
         Some(Certificate::Pem) => {
             let certificate = cluster.call_api(Method::GET, PATH, None).await?;
-            output::print(&parse::<certificates::Certificate>(&certificate)?.pem);
+            // The console sends CRLF line endings, and a carriage return would be printed as an escape.
+            output::print(&parse::<certificates::Certificate>(&certificate)?.pem.replace("\r\n", "\n"));
         }
     }
     Ok(())

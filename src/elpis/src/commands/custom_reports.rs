@@ -71,7 +71,7 @@ impl OutputOptions {
             None if format == ReportFormat::Json => {
                 output::print_json(&serde_json::from_slice(&bytes).context("the console sent invalid JSON")?);
             }
-            None => output::print(
+            None => output::print_data(
                 &String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n"),
             ),
         }

@@ -75,7 +75,7 @@ async fn run_statement(cluster: &ClusterClient, statement: &str, format: SqlForm
         parse(&cluster.call_api(Method::POST, "/api/v1/sql/query", Some(&request)).await?)?;
     match format {
         SqlFormat::Table => output::print(&to_table(result)),
-        SqlFormat::Csv => output::print(&to_csv(&result)),
+        SqlFormat::Csv => output::print_data(&to_csv(&result)),
         SqlFormat::Json => output::print_json(&to_json(result)?),
     }
     Ok(())
