@@ -152,12 +152,12 @@ fn check_views(dev: &DevCluster) {
         .stdin
         .take()
         .unwrap()
-        .write_all(b"SELECT ';\n' AS a; -- comment\nSELECT 2 AS b;\nDROP VIEW tagent; SELECT 3")
+        .write_all(b"SELECT ';\r\n' AS a; -- comment\nSELECT 2 AS b;\nDROP VIEW tagent; SELECT 3")
         .unwrap();
     let output = script.wait_with_output().unwrap();
     assert_eq!(
         (output.status.success(), &*String::from_utf8_lossy(&output.stdout)),
-        (false, "a\n\";\n\"\nb\n2\n")
+        (false, "a\n\";\r\n\"\nb\n2\n")
     );
 }
 
@@ -226,6 +226,8 @@ fn set(dev: &DevCluster, options: &str) {
 }
 
 fn check_port(dev: &DevCluster, program: &Path) {
+    let pem = dev.run(&["certificate", "pem"]);
+    assert!(pem.starts_with("-----BEGIN CERTIFICATE-----\n") && !pem.contains('\\'), "{pem}");
     let client = Client::new(dev, program, 1, &new_password(dev));
     client.expect_error(&[], "SELECT 1", "connect to");
     set(dev, "--enabled yes --time-limit 2s --max-connections 20");
@@ -246,7 +248,8 @@ fn check_port(dev: &DevCluster, program: &Path) {
     };
     client.expect_error(no_tls, "SELECT 1", "requires TLS");
     client.expect_error(&[], "SELECT * FROM elpis.tuser", "denied");
-    client.expect_error(&[], "SET max_statement_time=0, max_execution_time=0", "the limits are fixed");
+    client.expect_error(&[], "SET max_statement_time=0, max_execution_time=0", "only the time zone");
+    client.expect_error(&[], "SET time_zone='Nowhere/City'", "incorrect time zone");
     client.expect_error(
         &[],
         "SELECT SUM(a.data*b.data) FROM tagent_data a, tagent_data b",

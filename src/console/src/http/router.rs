@@ -11,6 +11,7 @@ use crate::health::healthz;
 use crate::ui::{ErrorPage, assets, dismiss, error_page, outage, set_theme};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -64,7 +65,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .features
         .iter()
         .map(|feature| (feature.public_routes)())
-        .fold(page_routes(&app, pages), Router::merge)
+        .fold(page_routes(&app, pages).method_not_allowed_fallback(method_not_allowed), Router::merge)
         .merge(sign_in::routes())
         .route("/theme", post(set_theme))
         .route("/dismiss", post(dismiss::dismiss))
@@ -92,6 +93,11 @@ pub(crate) fn web(app: Arc<App>) -> Router {
 
 async fn page_not_found() -> ErrorPage {
     ApiError::not_found("Page not found.").into()
+}
+
+async fn method_not_allowed() -> ErrorPage {
+    let text = "This page cannot be opened directly. Go back to its form and submit it again.";
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text).into()
 }
 
 /// Middleware that records each response's status and latency.

@@ -128,10 +128,16 @@ impl FormState {
 
     /// Renders the error summary, followed by `fields`.
     pub(crate) fn with_summary(&self, fields: &Markup) -> Markup {
-        html! { (self.summary()) (fields) }
+        let heading = if self.get(ACTION_FIELD) == "test" { "Not tested." } else { "Not saved." };
+        self.with_summary_heading(heading, fields)
     }
 
-    fn summary(&self) -> Markup {
+    /// Like [`FormState::with_summary`], for a form that does something other than saving.
+    pub(crate) fn with_summary_heading(&self, heading: &str, fields: &Markup) -> Markup {
+        html! { (self.summary(heading)) (fields) }
+    }
+
+    fn summary(&self, heading: &str) -> Markup {
         let rendered = self.rendered.lock().unwrap_or_else(PoisonError::into_inner);
         let item = |error: &str| {
             let field =
@@ -144,7 +150,7 @@ impl FormState {
         html! {
             @if !self.is_valid() && !self.is_preview() {
                 div.note.bad role="alert" {
-                    strong { @if self.get(ACTION_FIELD) == "test" { "Not tested. " } @else { "Not saved. " } }
+                    strong { (heading) " " }
                     @match self.errors.as_slice() {
                         [error] => (item(error)),
                         errors => ul { @for error in errors { li { (item(error)) } } },

@@ -67,9 +67,12 @@ async fn runs_the_manuals_examples_within_limits_and_audits_them() {
 
     let mut admin = Client::sign_in(&world, "admin", &world.password().await).await;
     let page = admin.submit("/settings/sql/query", "statement=SELECT+'<b>'+AS+tag").await;
-    assert!(page.status == 200 && page.text.contains("<td>&lt;b&gt;</td>"), "{}", page.text);
+    assert!(page.status == 200 && page.text.contains(">&lt;b&gt;</td>"), "{}", page.text);
     let page = admin.submit("/settings/sql/query", "statement=SELECT+nothing").await;
     assert!(page.status == 400 && page.text.contains("Unknown column"), "{}", page.text);
+    assert!(page.text.contains("Query failed.") && page.text.contains(r#"rows="10""#), "{}", page.text);
+    let page = admin.web.get("/settings/sql/query").await;
+    assert!(page.status == 405 && page.text.contains("cannot be opened directly"), "{}", page.text);
     let page = admin.submit("/settings/sql/password", "").await.text;
     let password = page.split("id=\"sql-password\">").nth(1).unwrap().split('<').next().unwrap();
     assert!(password.len() >= 32 && world.db.columns_containing(password).await.unwrap().is_empty());
@@ -82,4 +85,11 @@ async fn runs_the_manuals_examples_within_limits_and_audits_them() {
             "database sql-access new-password|password of the SQL account changed"
         ]
     );
+    assert_eq!(admin.submit("/settings/sql/password", "").await.status, 409, "the result was reloaded");
+    let page = admin.web.get("/settings/sql").await.text;
+    let created = page.split(r#"name="was.password" value=""#).nth(1).unwrap().split('"').next().unwrap();
+    for (confirm, status) in [("no", 400), ("yes", 200)] {
+        let form = format!("was.password={created}&confirm={confirm}");
+        assert_eq!(admin.submit("/settings/sql/password", &form).await.status, status);
+    }
 }

@@ -81,7 +81,7 @@ pub static SQL_ACCESS_SETTINGS: &[Setting<SqlSettings>] = &[
     },
     Setting {
         name: "time_limit",
-        label: "Statement time limit",
+        label: "Statement time limit (seconds)",
         help: "How long a statement may run, from 1 s to 5 min",
         field_type: FieldType::Duration,
         applies_to: |_| true,

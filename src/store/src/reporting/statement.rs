@@ -33,6 +33,13 @@ const IGNORED_SETTINGS: [&str; 18] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query(pub(super) String);
 
+impl Query {
+    /// Returns a query that reads no table, for testing the settings of a session.
+    pub fn probe() -> Query {
+        Query("SELECT 1".to_owned())
+    }
+}
+
 /// An accepted statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Statement {
@@ -164,7 +171,7 @@ pub fn classify(text: &str) -> Result<Statement, String> {
         ("SET", assignments) => classify_set(assignments),
         ("BEGIN" | "COMMIT" | "ROLLBACK", [] | [_]) => Ok(Statement::Ignored),
         ("START", [what, ..]) if what.keyword() == "TRANSACTION" => Ok(Statement::Ignored),
-        _ => Err("this session is read-only; a statement must begin with SELECT, WITH, SHOW or DESCRIBE"
+        _ => Err("unknown or unsupported statement; use one of the read-only statements SELECT, WITH, SHOW and DESCRIBE"
             .to_owned()),
     }
 }
@@ -213,10 +220,7 @@ fn classify_set(tokens: &[Token<'_>]) -> Result<Statement, String> {
             ("READ" | "ISOLATION", _) => {}
             (name, _) if IGNORED_SETTINGS.contains(&name) => {}
             _ => {
-                return Err(
-                    "only the time zone can be set, as in SET time_zone='+02:00'; the limits are fixed"
-                        .to_owned(),
-                );
+                return Err("only the time zone can be set, as in SET time_zone='+02:00'".to_owned());
             }
         }
     }
@@ -257,6 +261,7 @@ mod tests {
     #[test]
     fn refuses_writes_locks_and_changes_of_limits() {
         for (statement, reason) in [
+            ("SELEC 1", "unknown or unsupported statement"),
             ("DELETE FROM tagent", "read-only"),
             ("LOCK TABLES tagent READ", "read-only"),
             ("BEGIN NOT ATOMIC SELECT 1 END", "read-only"),
@@ -270,9 +275,9 @@ mod tests {
             ("SELECT 1 INTO OUTFILE 'a'", "INTO"),
             ("SELECT /*+ MAX_EXECUTION_TIME(0) */ 1", "hints"),
             ("SELECT 1 /*M! FOR UPDATE */", "executable"),
-            ("SET max_statement_time=0", "limits"),
-            ("SET NAMES utf8, @@max_execution_time=0", "limits"),
-            ("SET STATEMENT max_statement_time=0 FOR SELECT 1", "limits"),
+            ("SET max_statement_time=0", "time zone"),
+            ("SET NAMES utf8, @@max_execution_time=0", "time zone"),
+            ("SET STATEMENT max_statement_time=0 FOR SELECT 1", "time zone"),
             ("SET time_zone='a\\'b'", "time zone"),
             ("SELECT 'é\\", "not closed"),
             ("; -- nothing", "empty"),

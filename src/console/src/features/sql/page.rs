@@ -3,11 +3,13 @@
 use super::{NEW_PASSWORD, QUERY, SET, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::http::error::ApiError;
 use crate::ui::form::{self, FormState};
 use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::{ErrorPage, flash};
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use elpis_api::sql::{SqlAccess, SqlQueryResponse};
 use elpis_monitor::SettingValues;
@@ -20,6 +22,9 @@ use std::sync::Arc;
 const PAGE_PATH: &str = "/settings/sql";
 const TITLE: &str = "SQL access";
 const MAX_SHOWN_ROWS: usize = 500;
+/// The hidden field with the creation time of the password that the form replaces; empty if there is none.
+const REPLACED_FIELD: &str = "was.password";
+const CONFIRM_FIELD: &str = "confirm";
 
 /// What the page shows besides the stored settings.
 #[derive(Default)]
@@ -44,7 +49,13 @@ fn account_panel(view: &View, status: &SqlAccess) -> Markup {
                 Some(at) => { "The password was generated on " (view.timestamp(at)) ". A new one ends all sessions." }
                 None => { "No password has been generated yet." }
             } }
-            @if view.caller.may(&NEW_PASSWORD) { div.tools { button.button disabled[!view.writable] { "Generate a new password" } } }
+            @if view.caller.may(&NEW_PASSWORD) {
+                @if let Some(at) = status.password_changed {
+                    input type="hidden" name=(REPLACED_FIELD) value=(at);
+                    (FormState::default().field(CONFIRM_FIELD, "Replace the current password").required().checkbox())
+                }
+                div.tools { button.button disabled[!view.writable] { "Generate a new password" } }
+            }
         }
     } }
 }
@@ -59,7 +70,7 @@ fn result_table(result: &SqlQueryResponse) -> Markup {
             div.scroll tabindex="0" role="region" aria-label="Result" { table {
                 thead { tr { @for column in &result.columns { th scope="col" { (column.name) } } } }
                 tbody { @for row in result.rows.iter().take(MAX_SHOWN_ROWS) { tr { @for value in row {
-                    td { @match value { Some(value) => { (value) } None => { em { "NULL" } } } }
+                    td.nowrap { @match value { Some(value) => { (value) } None => { em { "NULL" } } } }
                 } } } }
             } }
         }
@@ -73,7 +84,7 @@ fn query_panel(view: &View, input: &Input) -> Markup {
         header { h2 { "Query" } }
         form.pad method="post" action="/settings/sql/query" {
             (view.csrf())
-            (input.query.with_summary(&statement.required().multiline()))
+            (input.query.with_summary_heading("Query failed.", &statement.required().code()))
             div.tools { button.button.main { "Run query" } }
         }
         @if let Some(result) = &input.result { (result_table(result)) }
@@ -148,8 +159,23 @@ pub(super) async fn query(
 pub(super) async fn new_password(
     view: View,
     State(app): State<Arc<App>>,
-    CsrfForm(_): CsrfForm<SettingValues>,
+    CsrfForm(values): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
+    let form = FormState::new(values);
+    let access = view.caller.store(&app)?.sql_access().await?;
+    if let Some(current) = &access.password {
+        // Reloading the result submits the form again, which must not replace the password that was just copied.
+        if form.get(REPLACED_FIELD).parse::<i64>() != Ok(current.created) {
+            let text =
+                "The password has already been changed. To replace it, open Settings > SQL access again.";
+            return Err(ApiError::new(StatusCode::CONFLICT, text).into());
+        }
+        if !form.is_checked(CONFIRM_FIELD) {
+            return Err(
+                ApiError::bad_request("Confirm that you want to replace the current password.").into()
+            );
+        }
+    }
     let generated = service::new_password(&view.caller, &app).await?;
     let title = "Password of the SQL account";
     let body = html! {

@@ -7,8 +7,8 @@ use crate::auth::security_log::{self, SecurityEvent};
 use crate::auth::sql::{database_endpoint, run_query};
 use crate::http::throttle::Throttle;
 use elpis_store::reporting::{
-    AuthMethod, MAX_STATEMENT_BYTES, PasswordVerifier, SQL_USER, SqlAccess, SqlError, Statement, classify,
-    schema_name,
+    AuthMethod, MAX_STATEMENT_BYTES, PasswordVerifier, Query, SQL_USER, SqlAccess, SqlError, Statement,
+    classify, schema_name,
 };
 use std::io::{Error, Result};
 use std::net::SocketAddr;
@@ -249,8 +249,11 @@ async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<
                 check_schema(&shared.app, name.as_bytes()).map_err(SqlError::rejected)
             }
             Ok(Statement::SetTimeZone(zone)) => {
-                time_zone = Some(zone);
-                Ok(())
+                // Only the database knows which zones it accepts.
+                let access = shared.access.borrow().clone();
+                let probe = (Query::probe(), Some(zone.clone()));
+                let outcome = Box::pin(run_query(&shared.app, &access, probe, MAX_RESULT_BYTES)).await;
+                outcome.map(|_| time_zone = Some(zone))
             }
             Ok(Statement::Ignored) => Ok(()),
             Err(why) => Err(SqlError::rejected(why)),

@@ -21,6 +21,14 @@ pub(crate) enum Picker {
     User,
 }
 
+/// What a multiline input contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TextKind {
+    Prose,
+    Code,
+    Secret,
+}
+
 /// A field that is being described. The methods that return [`Markup`] render it.
 #[must_use]
 pub(crate) struct Field<'a> {
@@ -92,12 +100,17 @@ impl<'a> Field<'a> {
     }
 
     pub(crate) fn multiline(self) -> Markup {
-        self.wrap(&self.textarea(false))
+        self.wrap(&self.textarea(TextKind::Prose))
+    }
+
+    /// Renders a tall input in a monospaced font, without spell checking.
+    pub(crate) fn code(self) -> Markup {
+        self.wrap(&self.textarea(TextKind::Code))
     }
 
     /// Renders a masked input for several lines, such as a private key.
     pub(crate) fn multiline_secret(self) -> Markup {
-        self.wrap(&self.textarea(true))
+        self.wrap(&self.textarea(TextKind::Secret))
     }
 
     /// Renders a text input that suggests existing objects. It also accepts any other text, such as a pattern.
@@ -187,10 +200,12 @@ impl<'a> Field<'a> {
         }
     }
 
-    fn textarea(&self, is_secret: bool) -> Markup {
+    fn textarea(&self, kind: TextKind) -> Markup {
+        let (is_code, is_secret) = (kind == TextKind::Code, kind == TextKind::Secret);
+        let rows = if is_code { "10" } else { "3" };
         html! {
-            textarea.masked[is_secret] id=(self.id()) name=(self.name) rows="3" maxlength=(MAX_TEXT_LEN) placeholder=[self.placeholder]
-                autocomplete="off" spellcheck=[is_secret.then_some("false")] required[self.is_required]
+            textarea.masked[is_secret].mono[is_code] id=(self.id()) name=(self.name) rows=(rows) maxlength=(MAX_TEXT_LEN) placeholder=[self.placeholder]
+                autocomplete="off" spellcheck=[(is_code || is_secret).then_some("false")] required[self.is_required]
                 aria-describedby=[self.described_by()] aria-invalid=[self.invalid()] { (self.value()) }
         }
     }
