@@ -4,6 +4,9 @@ use crate::time::TimeInput;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// A disk that lasts at least this many days is shown as not expected to fill up.
+pub const FORECAST_HORIZON_DAYS: i64 = 10 * 365;
+
 /// The database's version, size and growth.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

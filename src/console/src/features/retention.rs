@@ -50,6 +50,6 @@ fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
         let retention = caller.store(app)?.retention().await?;
         let days = |n: u32| if n == 0 { "forever".to_owned() } else { count_of(n, "day") };
         let [samples, texts, events] = [retention.samples, retention.texts, retention.events].map(days);
-        Ok(Some(format!("numeric data {samples}, text data {texts}, events {events}")))
+        Ok(Some(format!("numeric data {samples}, text data {texts}, events {events}; purge old data")))
     })
 }

@@ -74,7 +74,7 @@ async fn reports_database_storage_usage() {
     fixtures::fill(&world, 12).await;
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/storage").await.text;
-    for part in ["tagent_data", "Next deletion", ">Retention</a>"] {
+    for part in ["tagent_data", "Next deletion", ">Retention and purge</a>"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let response: Value = serde_json::from_str(&web.get("/api/v1/database").await.text).unwrap();

@@ -57,6 +57,10 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let form =
         format!("csrf={}&agent=old+%3Cb%3E&group=&type=&older_than=10", session["csrf"].as_str().unwrap());
+    let unselected = web.post("/settings/purge", &form.replace("old+%3Cb%3E", "")).await;
+    let message = "Nothing was deleted. </strong>Select an agent";
+    assert!(unselected.status == 400 && unselected.text.contains(message), "{}", unselected.text);
+    assert!(web.get("/search?q=purge").await.text.contains("purge old data"));
     let preview = web.post("/settings/purge", &form).await;
     assert!(preview.status == 200 && preview.text.contains("old &lt;b&gt;"), "{}", preview.text);
     assert!(

@@ -65,7 +65,7 @@ pub(crate) enum Backup {
     /// the nodes' history database
     Now {
         /// Backup destination: a directory (preferably on another machine), s3://BUCKET/FOLDER or
-        /// sftp://USER@HOST/FOLDER
+        /// sftp://USER@HOST/FOLDER. To use the configured destination, run `elpis job run backup` instead
         #[arg(long, value_name = "DESTINATION")]
         to: PathBuf,
         #[command(flatten)]

@@ -12,7 +12,7 @@ pub(crate) enum History {
     /// To use an external MariaDB, in which Elpis creates the tables: `elpis history set --url
     /// mysql://elpis@db2.example.org/history --password-file FILE --days 30`
     Set {
-        /// Run the history database on the cluster's nodes, with two replicas
+        /// Run the history database on the cluster's nodes, as a primary and one replica
         #[arg(long, conflicts_with_all = ["url", "password", "same_host"])]
         here: bool,
         #[command(flatten)]

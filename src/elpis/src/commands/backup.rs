@@ -14,6 +14,7 @@ use crate::output;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use elpis_api::restore::ResumeRequest;
 use elpis_database::backup::{self, BackupEntry, Destination, RecoveryTarget, RemoteConfig};
+use elpis_monitor::format::format_size;
 use elpis_node_api::{DatabaseKind, HistoryCoverage, Method};
 use elpis_tls::outbound::OutboundSettings;
 use keys::{decryption_keys, explain_key_error, read_key_file, set_key};
@@ -374,7 +375,7 @@ async fn list(scope: &GlobalOptions, from: &Destination, page: cli::PageOptions)
         let until = format!("{}{gap}", time::format_utc(entry.restorable_until()));
         let history = match entry.history_bytes {
             0 => entry.history.label().to_owned(),
-            bytes => format!("{}, {}", entry.history.label(), format_mib(bytes)),
+            bytes => format!("{}, {}", entry.history.label(), format_size(bytes as f64)),
         };
         vec![
             entry.id.clone(),

@@ -7,7 +7,8 @@ use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
 use elpis_api::database::{
-    DatabaseInfo, DatabaseQuery, PredictedSize, PurgeRequest, PurgeSummary, StorageForecast, TableSize,
+    DatabaseInfo, DatabaseQuery, FORECAST_HORIZON_DAYS, PredictedSize, PurgeRequest, PurgeSummary,
+    StorageForecast, TableSize,
 };
 use elpis_monitor::format;
 use elpis_node_api::Method;
@@ -81,7 +82,11 @@ fn format_diagnostics(info: &DatabaseInfo) -> String {
         text.push_str(&format!("the oldest month will be deleted at {}\n", time::format_utc(at)));
     }
     for disk in &info.disks {
-        let time_left = disk.days_left.map_or_else(String::new, |days| format!(", {days} days until full"));
+        let time_left = match disk.days_left {
+            Some(days) if days < FORECAST_HORIZON_DAYS => format!(", {days} days until full"),
+            Some(_) => ", not expected to fill up".to_owned(),
+            None => String::new(),
+        };
         let free = format::format_size(disk.free_bytes as f64);
         text.push_str(&format!("{}: {free} free{time_left}\n", output::sanitize(&disk.node)));
     }
@@ -188,5 +193,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{text}");
         }
+        diagnostics["disks"][0]["days_left"] = 35_932.into();
+        assert!(format_diagnostics(&parse(&diagnostics).unwrap()).contains("free, not expected to fill up"));
     }
 }

@@ -201,27 +201,27 @@ pub static HISTORY_SETTINGS: &[Setting<HistorySettings>] = &[
         |h| h.password.expose().to_owned(),
         |h, input| h.password = Secret::new(parse_line(input, 200)?)
     ),
-    setting!("days", "Archive numeric samples after", Days 1..=36_500, "Days before numeric samples are archived", |h| h.days),
+    setting!("days", "Archive numeric samples after (days)", Days 1..=36_500, "Days before numeric samples are archived", |h| h.days),
     setting!(
         "text_days",
-        "Archive text samples after",
+        "Archive text samples after (days)",
         Days 0..=36_500,
         "Days before text samples are archived; 0 = never",
         |h| h.text_days
     ),
     setting!(
         "event_days",
-        "Archive events after",
+        "Archive events after (days)",
         Days 0..=36_500,
         "Days before events are archived; 0 = never",
         |h| h.event_days
     ),
     setting!("step", "Batch size", 100..=MAX_BATCH_SIZE, "Number of rows that are archived at once", |h| h
         .batch_size),
-    setting!("delay", "Batch delay", Seconds 0..=3600, "Seconds between batches; 0 = no delay", |h| h.delay_s),
+    setting!("delay", "Batch delay (seconds)", Seconds 0..=3600, "Seconds between batches; 0 = no delay", |h| h.delay_s),
     setting!(
         "overlap",
-        "Overlap",
+        "Overlap (hours)",
         Hours 1..=8760,
         "Hours for which archived samples also remain in the main database",
         |h| h.overlap_h
@@ -273,14 +273,14 @@ impl HistoryRetention {
 pub static HISTORY_RETENTION_SETTINGS: &[Setting<HistoryRetention>] = &[
     setting!(
         "keep",
-        "Numeric sample retention",
+        "Numeric sample retention (days)",
         Days 0..=36_500,
         "Days for which the history database retains numeric samples; 0 = forever",
         |k| k.numeric_days
     ),
     setting!(
         "text_keep",
-        "Text sample retention",
+        "Text sample retention (days)",
         Days 0..=36_500,
         "Days for which the history database retains text samples; 0 = forever. Required when you \
          start archiving text samples",
@@ -288,7 +288,7 @@ pub static HISTORY_RETENTION_SETTINGS: &[Setting<HistoryRetention>] = &[
     ),
     setting!(
         "event_keep",
-        "Event retention",
+        "Event retention (days)",
         Days 0..=36_500,
         "Days for which the history database retains events; 0 = forever",
         |k| k.event_days

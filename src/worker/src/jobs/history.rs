@@ -39,7 +39,7 @@ fn summarize(archived: Option<&ArchiveStats>) -> String {
     match archived {
         None => "no history database is in use".to_owned(),
         Some(archived) if archived.is_idle => {
-            "no data is due; archived samples remain in the main database for the overlap period".to_owned()
+            "waiting for the next pass, which starts when the overlap period has elapsed".to_owned()
         }
         Some(ArchiveStats {
             copied,
@@ -76,6 +76,8 @@ mod tests {
     #[test]
     fn summarizes_archiving_result() {
         assert_eq!(summarize(None), "no history database is in use");
+        let idle = ArchiveStats { is_idle: true, ..ArchiveStats::default() };
+        assert!(summarize(Some(&idle)).starts_with("waiting for the next pass"));
         let archived = ArchiveStats { copied: 7, deleted: 5, has_more: true, ..ArchiveStats::default() };
         assert_eq!(
             summarize(Some(&archived)),

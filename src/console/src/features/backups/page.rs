@@ -202,7 +202,7 @@ fn backup_list(view: &View) -> List<'_, BackupInfo> {
             }
         }).class("nowrap"),
         Column::new("node", "Source node", |backup: &BackupInfo| backup.node.clone()).hide_on_phone(),
-        Column::new("name", "Name", |backup: &BackupInfo| backup.id.clone()).class("mono").class("nowrap"),
+        Column::new("name", "ID", |backup: &BackupInfo| backup.id.clone()).class("mono").class("nowrap"),
     ];
     List::new("backup", columns)
         .empty(html! { strong { "No backups yet" } "Backups are listed here after the backup job has checked the destination." })

@@ -19,6 +19,8 @@ use std::sync::Arc;
 const SAME_HOST_FIELD: &str = "same_host";
 /// The settings that are not folded away.
 const BASIC: [&str; 4] = ["url", "password", "days", "keep"];
+/// The settings that do not apply to a history database on the nodes.
+const SERVER: [&str; 2] = ["url", "password"];
 
 async fn render_page(
     view: &View,
@@ -29,9 +31,13 @@ async fn render_page(
 ) -> Result<Response, ErrorPage> {
     let (history, retention, state) = load_status(&view.caller, app).await?;
     let form = FormState::new(input.clone()).with_errors(error);
+    let is_unused = |name: &str| history.runs_on_nodes() && SERVER.contains(&name);
+    let same_host = html! { @if view.caller.may(&super::SET) {
+        (form.field(SAME_HOST_FIELD, "Allow the history database to run on the same host as the main database").checkbox())
+    } };
     let fields = |is_basic: bool| {
         html! {
-            @for setting in HISTORY_SETTINGS.iter().filter(|one| BASIC.contains(&one.name) == is_basic) { (form.setting(setting, &history)) }
+            @for setting in HISTORY_SETTINGS.iter().filter(|one| BASIC.contains(&one.name) == is_basic && !is_unused(one.name)) { (form.setting(setting, &history)) }
             @for setting in HISTORY_RETENTION_SETTINGS.iter().filter(|one| BASIC.contains(&one.name) == is_basic) { (form.setting(setting, &retention)) }
         }
     };
@@ -64,9 +70,14 @@ async fn render_page(
             (form.with_summary(&html! {
                 (fields(true))
                 (form::advanced("Text samples, events and batches", &fields(false)))
+                @if history.runs_on_nodes() {
+                    (form::advanced("Use an external server", &html! {
+                        @for setting in HISTORY_SETTINGS.iter().filter(|one| is_unused(one.name)) { (form.setting(setting, &history)) }
+                        (same_host)
+                    }))
+                } @else { (same_host) }
             }))
             @if view.caller.may(&super::SET) {
-                (form.field(SAME_HOST_FIELD, "Allow the history database to run on the same host as the main database").checkbox())
                 div.tools {
                     button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Start archiving" } }
                     button.button name=(ACTION_FIELD) value="test" { "Test connection" }

@@ -4,6 +4,7 @@ use super::page::render_page;
 use super::service::prepare_purge;
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::http::error::ApiError;
 use crate::ui::form::{FormState, Picker};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, count_of, flash, format};
@@ -24,7 +25,7 @@ pub(super) fn panel(view: &View, form: &FormState) -> Markup {
         header { h2 { "Purge data" } span.muted { "delete old data of specific modules before it expires" } }
         form.pad method="post" action="/settings/purge" {
             (view.csrf())
-            (form.with_summary(&html! {
+            (form.with_summary_heading("Nothing was deleted.", &html! {
                 (form.field("agent", "Agent").placeholder("any").picker(Picker::Agent))
                 (form.field("group", "Group").placeholder("any").picker(Picker::Group))
                 (form.field("type", "Module type").select(std::iter::once(("", "any")).chain(types)))
@@ -46,7 +47,12 @@ pub(crate) async fn submit(
     let include_archived = form.is_checked("include_archived");
     let request =
         PurgeRequest { agent, group, kind, older_than: TimeInput(days), include_archived, dry_run: false };
-    let command = match prepare_purge(&view.caller, &app, &request).await {
+    let prepared = if request.agent.is_empty() && request.group.is_empty() && request.kind.is_empty() {
+        Err(ApiError::bad_request("Select an agent, a group or a module type."))
+    } else {
+        prepare_purge(&view.caller, &app, &request).await
+    };
+    let command = match prepared {
         Ok(command) => command,
         Err(error) => {
             let page =

@@ -39,13 +39,13 @@ pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {
         false => format!("up to {}", format_size(size.bytes)),
     };
     html! { section.panel #forecast {
-        header { h2 { "Forecast" } span.muted { "numeric samples, with the current retention" } }
+        header { h2 { "Forecast" } span.muted { "numeric samples, from the current intervals and retention" } }
         form.pad method="get" action="/cluster/storage#forecast" {
             (form.field("modules", "Numeric modules").placeholder(&forecast.modules.to_string()).number())
             button.button { "Predict disk usage" }
         }
         dl.facts.pad {
-            dt { "Growth per day" } dd { (format_size(forecast.bytes_per_day)) }
+            dt { "Predicted growth per day" } dd { (format_size(forecast.bytes_per_day)) }
             dt { "Main database, per node" } dd { (size(forecast.main)) }
             @if let Some(history) = forecast.history { dt { "History database" } dd { (size(history)) } }
             dt { "Based on" } dd {

@@ -12,7 +12,7 @@ use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, format_utc, labelled_badge};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_api::database::{DatabaseQuery, Disk};
+use elpis_api::database::{DatabaseQuery, Disk, FORECAST_HORIZON_DAYS};
 use elpis_monitor::format::format_size;
 use elpis_store::TableSize;
 use maud::{Markup, html};
@@ -52,8 +52,8 @@ pub(crate) async fn show(
             @if let Some((_, history)) = &storage.history {
                 @if !history.tables.is_empty() { (tables_panel("Tables of the history database", &history.tables)) }
             }
+            p.muted { "CLI: " code { "elpis database show" } ". " a href="/settings/retention" { "Retention and purge" } " · " a href="/settings/history" { "History database" } }
         }
-        p.muted { "CLI: " code { "elpis database show" } ". " a href="/settings/retention" { "Retention" } " · " a href="/settings/history" { "History database" } }
     };
     Ok(view.render("Storage", "Cluster", &LiveUpdate::Refresh(60), &body))
 }
@@ -67,9 +67,9 @@ fn tables_panel(title: &str, tables: &[TableSize]) -> Markup {
         div.scroll tabindex="0" role="region" aria-label=(title) { table {
             thead { tr { th { "Table" } th.num { "Size" } th.num { "Share" } th.num { "Rows (approx.)" } } }
             tbody { @for table in tables.iter().take(MAX_LISTED_TABLES) { tr {
-                td.name.mono { (table.name) }
-                td.num { (format_size(table_bytes(table) as f64)) }
-                td.num { (format!("{:.0} %", table_bytes(table) as f64 / total_bytes.max(1) as f64 * 100.0)) }
+                td.name.mono.nowrap { (table.name) }
+                td.num.nowrap { (format_size(table_bytes(table) as f64)) }
+                td.num.nowrap { (format!("{:.0} %", table_bytes(table) as f64 / total_bytes.max(1) as f64 * 100.0)) }
                 td.num { (table.rows) }
             } } }
         } }
@@ -98,7 +98,7 @@ fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes
         }
         div { dt { "Next deletion" } dd { @match storage.next_purge() {
             _ if storage.is_archiving => { "after archiving" small { a href="/settings/history" { "the history database" } " receives old numeric data" } }
-            Some((until, at)) => { (format_utc(until - 1, "%B %Y")) small { "this data will be deleted on " (view.format_time(at, "%Y-%m-%d")) ", when the whole month has expired" } }
+            Some((until, at)) => { (view.format_time(at, "%Y-%m-%d")) small { "numeric data from " (format_utc(until - 1, "%B %Y")) ", when the whole month has expired" } }
             None => { "none" small { "numeric data is retained forever" } }
         } } }
         div { dt { a href="/cluster/backups" { "Backups" } } dd {
@@ -111,7 +111,7 @@ fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes
 fn time_until_full(disk: &Disk, storage: &Storage, now: i64) -> Markup {
     match disk.days_left {
         Some(days) if days < CRITICAL_DAYS_LEFT => labelled_badge("critical", &count_of(days, "day")),
-        Some(days) if days < 10 * 365 => html! { (count_of(days, "day")) },
+        Some(days) if days < FORECAST_HORIZON_DAYS => html! { (count_of(days, "day")) },
         _ if storage.samples.growth(now).is_none() => html! { span.muted { "not known yet" } },
         _ => labelled_badge("normal", "not expected to fill up"),
     }
