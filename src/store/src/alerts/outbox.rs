@@ -48,10 +48,10 @@ statements! {
         LEFT JOIN tproblem p ON p.id_agent_module=m.id_agent_module AND (p.until=0 OR p.until>?) \
         WHERE m.state='queued' AND ((m.due_ms<=? AND m.later=1 AND m.repeated=0 \
         AND (w.id_agent_module IS NULL OR p.id_agent_module IS NOT NULL)) \
-        OR (m.kind='recovered' AND m.tries=0 AND (SELECT 1 FROM tmessage f WHERE f.id_agent_module=m.id_agent_module \
+        OR (m.kind='recovered' AND m.tries=0 AND (SELECT 1 FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=m.id_agent_module \
         AND f.id_alert_template=m.id_alert_template AND f.id_alert_action=m.id_alert_action AND f.kind='fired' \
         AND f.reference=m.reference AND (f.state NOT IN ('dropped', 'failed') OR f.repeated=1) AND (f.later=0 OR f.tries>0) \
-        LIMIT 1) IS NULL AND (SELECT 1 FROM tmessage f WHERE f.id_agent_module=m.id_agent_module \
+        LIMIT 1) IS NULL AND (SELECT 1 FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=m.id_agent_module \
         AND f.id_alert_template=m.id_alert_template AND f.kind='fired' AND f.reference=m.reference \
         AND (f.state='sent' OR f.repeated=1) \
         AND CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED)=m.id_alert_action LIMIT 1) IS NULL))";
@@ -61,18 +61,19 @@ statements! {
     /// Due notifications, and those not yet due that can be grouped with them. Busy channels are skipped, so
     /// that one channel's backlog cannot hide the notifications of others. A notification is also skipped
     /// while an earlier one for the same alert awaits a retry, so that the resolve arrives last. After a storm, the
-    /// index still has the entries of sent notifications, so the optimizer would read the whole log instead.
+    /// index still has the entries of sent notifications and the statistics are outdated. Without the hints, the optimizer
+    /// would read the whole log, in the subqueries once per row.
     DUE = "SELECT id, id_alert_action, kind, id_agent, id_agent_module, id_alert_template, reference, queued_ms, due_ms, \
         tried_ms, gather, letter, tries, repeated, rest, token, news, IF(kind='recovered', COALESCE((SELECT MAX(f.sent_ms) \
-        FROM tmessage f WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
+        FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
         AND f.id_alert_action=m.id_alert_action AND f.kind='fired' AND f.reference=m.reference), 0), 0), \
         IF(kind='recovered', (SELECT CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED) \
-        FROM tmessage f WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
+        FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
         AND f.id_alert_action=m.id_alert_action AND f.kind='fired' AND f.reference=m.reference AND f.tries>0 \
         ORDER BY f.id DESC LIMIT 1), NULL) \
         FROM tmessage m FORCE INDEX (state) WHERE state='queued' \
         AND NOT JSON_CONTAINS(?, CAST(m.id_alert_action AS CHAR)) AND (due_ms<=? OR (gather=1 AND later=0 AND letter=0 AND due_ms<=?)) \
-        AND NOT EXISTS (SELECT 1 FROM tmessage o WHERE o.id_agent_module=m.id_agent_module AND m.id_agent_module>0 \
+        AND NOT EXISTS (SELECT 1 FROM tmessage o FORCE INDEX (once) WHERE o.id_agent_module=m.id_agent_module AND m.id_agent_module>0 \
         AND o.id_alert_template=m.id_alert_template AND o.id_alert_action=m.id_alert_action AND o.id<m.id AND o.state='queued' \
         AND o.letter>0 AND o.due_ms>?) ORDER BY m.due_ms>?, id LIMIT ?";
     /// A trigger for a rotation records the member who is on call in its payload, as `member`. Its resolve goes there.
@@ -92,12 +93,12 @@ statements! {
         v.w, m.kind, m.reference, m.times_fired, ?, ?, 1, IF(JSON_VALID(m.news), JSON_REMOVE(m.news, '$.member'), m.news) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (id BIGINT UNSIGNED PATH '$.i', w INT UNSIGNED PATH '$.w')) v STRAIGHT_JOIN tmessage o ON o.id=v.id \
-        STRAIGHT_JOIN tmessage m ON m.id_agent_module=o.id_agent_module AND m.id_alert_template=o.id_alert_template \
+        STRAIGHT_JOIN tmessage m FORCE INDEX (once) ON m.id_agent_module=o.id_agent_module AND m.id_alert_template=o.id_alert_template \
         AND m.id_alert_action=o.id_alert_action AND (m.id=o.id OR (m.id>o.id AND m.id_agent_module>0 AND m.state='queued' \
         AND m.later=0))";
     /// A fallback channel that is also an escalation channel has the trigger queued already, but for later.
     ESCALATE_NOW = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', w INT UNSIGNED PATH '$.w')) v \
-        STRAIGHT_JOIN tmessage o ON o.id=v.id STRAIGHT_JOIN tmessage e ON e.id_agent_module=o.id_agent_module \
+        STRAIGHT_JOIN tmessage o ON o.id=v.id STRAIGHT_JOIN tmessage e FORCE INDEX (once) ON e.id_agent_module=o.id_agent_module \
         AND e.id_alert_template=o.id_alert_template AND e.id_alert_action=v.w AND e.kind=o.kind AND e.reference=o.reference \
         AND e.times_fired=o.times_fired SET e.due_ms=LEAST(e.due_ms, ?), e.later=0 \
         WHERE e.state='queued' AND e.later=1 AND e.tries=0";

@@ -25,9 +25,9 @@ statements! {
         f.id_alert_action, 'recovered', f.reference, v.n, ?, ?, f.gather, \
         JSON_SET(IF(JSON_VALID(f.news), f.news, '{}'), '$.resolution', v.why, '$.text', '') FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (m INT UNSIGNED PATH '$.m', t INT UNSIGNED PATH '$.t', b BIGINT PATH '$.b', n INT UNSIGNED PATH '$.n', \
-        r INT PATH '$.r', why VARCHAR(100) PATH '$.w')) v STRAIGHT_JOIN tmessage f ON f.id_agent_module=v.m \
+        r INT PATH '$.r', why VARCHAR(100) PATH '$.w')) v STRAIGHT_JOIN tmessage f FORCE INDEX (once) ON f.id_agent_module=v.m \
         AND f.id_alert_template=v.t AND f.kind='fired' AND f.reference=v.b AND f.state<>'dropped' \
-        WHERE v.r=1 AND NOT EXISTS (SELECT 1 FROM tmessage o WHERE o.id_agent_module=v.m AND o.id_alert_template=v.t \
+        WHERE v.r=1 AND NOT EXISTS (SELECT 1 FROM tmessage o FORCE INDEX (once) WHERE o.id_agent_module=v.m AND o.id_alert_template=v.t \
         AND o.id_alert_action=f.id_alert_action AND o.kind='recovered' AND o.reference=v.b) ORDER BY f.id DESC";
     /// Deletes the alert states, unless a data server has stored another firing in the meantime; the next
     /// call resolves that one.
@@ -40,9 +40,11 @@ statements! {
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i')) v \
         STRAIGHT_JOIN tmessage r ON r.id=v.id AND r.kind='recovered' AND r.tries=0 AND r.id_agent_module>0 \
         STRAIGHT_JOIN talert_actions a ON a.id<>r.id_alert_action \
-        WHERE EXISTS (SELECT 1 FROM tmessage f WHERE f.id_agent_module=r.id_agent_module AND f.id_alert_template=r.id_alert_template \
+        WHERE EXISTS (SELECT 1 FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=r.id_agent_module \
+        AND f.id_alert_template=r.id_alert_template \
         AND f.id_alert_action=a.id AND f.kind='fired' AND f.reference=r.reference AND f.state<>'dropped') \
-        AND NOT EXISTS (SELECT 1 FROM tmessage o WHERE o.id_agent_module=r.id_agent_module AND o.id_alert_template=r.id_alert_template \
+        AND NOT EXISTS (SELECT 1 FROM tmessage o FORCE INDEX (once) WHERE o.id_agent_module=r.id_agent_module \
+        AND o.id_alert_template=r.id_alert_template \
         AND o.id_alert_action=a.id AND o.kind='recovered' AND o.reference=r.reference)";
     /// A rotation's resolve goes to the member who received the last trigger. Members of earlier shifts get a copy.
     COPY_TO_MEMBERS = "INSERT IGNORE INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, \
@@ -50,10 +52,11 @@ statements! {
         r.kind, r.reference, r.times_fired, r.queued_ms, r.due_ms, r.gather, r.news \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i')) v \
         STRAIGHT_JOIN tmessage r ON r.id=v.id AND r.kind='recovered' AND r.tries=0 AND r.id_agent_module>0 \
-        STRAIGHT_JOIN tmessage f ON f.id_agent_module=r.id_agent_module AND f.id_alert_template=r.id_alert_template \
+        STRAIGHT_JOIN tmessage f FORCE INDEX (once) ON f.id_agent_module=r.id_agent_module AND f.id_alert_template=r.id_alert_template \
         AND f.id_alert_action=r.id_alert_action AND f.kind='fired' AND f.reference=r.reference AND (f.state='sent' OR f.repeated=1) \
         STRAIGHT_JOIN talert_actions a ON a.id=CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED) \
-        WHERE NOT a.id<=>(SELECT CAST(IF(JSON_VALID(l.news), JSON_EXTRACT(l.news, '$.member'), NULL) AS UNSIGNED) FROM tmessage l \
+        WHERE NOT a.id<=>(SELECT CAST(IF(JSON_VALID(l.news), JSON_EXTRACT(l.news, '$.member'), NULL) AS UNSIGNED) \
+        FROM tmessage l FORCE INDEX (once) \
         WHERE l.id_agent_module=r.id_agent_module AND l.id_alert_template=r.id_alert_template \
         AND l.id_alert_action=r.id_alert_action AND l.kind='fired' AND l.reference=r.reference AND l.tries>0 \
         ORDER BY l.id DESC LIMIT 1)";

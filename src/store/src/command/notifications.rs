@@ -16,7 +16,7 @@ statements! {
     RESEND = "UPDATE tmessage SET state='queued', due_ms=?, tried_ms=0, tries=0, later=0, result='' \
         WHERE state IN ('failed', 'held') AND (id=? OR (letter>0 AND letter=?))";
     /// The resolves that were cancelled because these triggers had failed. They come later in the queue.
-    REQUEUE_RESOLVES = "UPDATE tmessage f STRAIGHT_JOIN tmessage r ON r.id_agent_module=f.id_agent_module \
+    REQUEUE_RESOLVES = "UPDATE tmessage f STRAIGHT_JOIN tmessage r FORCE INDEX (once) ON r.id_agent_module=f.id_agent_module \
         AND r.id_alert_template=f.id_alert_template AND r.id_alert_action=f.id_alert_action AND r.kind='recovered' \
         AND r.reference=f.reference SET r.state='queued', r.due_ms=?, r.gather=0, r.result='' \
         WHERE f.kind='fired' AND f.state IN ('failed', 'held') AND (f.id=? OR (f.letter>0 AND f.letter=?)) \
@@ -27,12 +27,12 @@ statements! {
     FAILED_TRIGGERS = "SELECT m.id FROM tmessage m JOIN talert_template_modules w ON w.id_agent_module=m.id_agent_module \
         AND w.id_alert_template=m.id_alert_template AND w.internal_counter>0 AND w.begin=m.reference \
         AND w.standby=0 AND w.disabled=0 WHERE m.state='failed' AND m.kind='fired' AND JSON_CONTAINS(?, CONCAT(m.id_alert_action)) \
-        AND NOT EXISTS (SELECT 1 FROM tmessage n WHERE n.id_agent_module=m.id_agent_module \
+        AND NOT EXISTS (SELECT 1 FROM tmessage n FORCE INDEX (once) WHERE n.id_agent_module=m.id_agent_module \
         AND n.id_alert_template=m.id_alert_template AND n.id_alert_action=m.id_alert_action AND n.kind='fired' \
         AND n.reference=m.reference AND n.id>m.id AND n.state<>'dropped')";
     /// Failed resolves, unless the channel has since been sent a trigger of the same rule and module.
     FAILED_RESOLVES = "SELECT m.id FROM tmessage m WHERE m.state='failed' AND m.kind='recovered' \
-        AND JSON_CONTAINS(?, CONCAT(m.id_alert_action)) AND NOT EXISTS (SELECT 1 FROM tmessage n \
+        AND JSON_CONTAINS(?, CONCAT(m.id_alert_action)) AND NOT EXISTS (SELECT 1 FROM tmessage n FORCE INDEX (once) \
         WHERE n.id_agent_module=m.id_agent_module AND n.id_alert_template=m.id_alert_template \
         AND n.id_alert_action=m.id_alert_action AND n.kind='fired' AND n.id>m.id AND n.state='sent')";
     /// The notifications are regrouped, because other problems of their group may have been resolved.

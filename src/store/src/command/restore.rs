@@ -19,7 +19,7 @@ statements! {
     RESUME_HEARTBEAT = "UPDATE tdelivery SET value='' WHERE token='paused_heartbeat'";
     COUNT_RESTORED = "SELECT COUNT(*) FROM tmessage WHERE state='held' AND result LIKE 'restored from a backup%'";
     /// A trigger that followed its own resolve would leave an incident open at the receiver.
-    CANCEL_RESOLVED = "UPDATE tmessage m JOIN tmessage r ON r.id_agent_module=m.id_agent_module \
+    CANCEL_RESOLVED = "UPDATE tmessage m JOIN tmessage r FORCE INDEX (once) ON r.id_agent_module=m.id_agent_module \
         AND r.id_alert_template=m.id_alert_template AND r.reference=m.reference AND r.kind='recovered' AND r.state<>'held' \
         SET m.state='dropped', m.result='resolved after the restore' \
         WHERE m.state='held' AND m.kind='fired' AND m.result LIKE 'restored from a backup%'";

@@ -68,7 +68,7 @@ statements! {
         since BIGINT PATH '$[1]')) v STRAIGHT_JOIN tagent_module m ON m.id_agent=v.id";
     RELATED_NOTIFICATIONS = concat!("SELECT m.id, m.id_agent, m.queued_ms, m.sent_ms, CAST(m.kind AS CHAR), \
         CAST(m.state AS CHAR), CAST(COALESCE(a.name, '') AS CHAR) FROM ", linked_modules!(),
-        " STRAIGHT_JOIN tmessage m ON m.id_agent_module=v.id LEFT JOIN talert_actions a ON a.id=m.id_alert_action \
+        " STRAIGHT_JOIN tmessage m FORCE INDEX (once) ON m.id_agent_module=v.id LEFT JOIN talert_actions a ON a.id=m.id_alert_action \
         WHERE m.queued_ms DIV 1000 BETWEEN v.since AND ? AND ", agent_in_scope!("m.id_agent"),
         " AND (? IS NULL OR JSON_CONTAINS(?, CAST(m.id_alert_action AS CHAR))) ORDER BY m.id DESC LIMIT ?");
 }

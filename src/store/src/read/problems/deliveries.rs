@@ -17,7 +17,8 @@ statements! {
         JSON_VALUE(m.news, '$.member'), NULL), 0) AS UNSIGNED), m.state, m.due_ms, m.sent_ms, m.tries, m.later, \
         SUBSTRING_INDEX(m.result, '; output: ', 1) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (problem INT UNSIGNED PATH '$[0]', id INT UNSIGNED PATH '$[1]', began BIGINT PATH '$[2]')) v \
-        STRAIGHT_JOIN tmessage m ON m.id_agent_module=v.id AND m.kind='fired' AND m.queued_ms>=v.began AND m.state<>'dropped' \
+        STRAIGHT_JOIN tmessage m FORCE INDEX (once) ON m.id_agent_module=v.id AND m.kind='fired' AND m.queued_ms>=v.began \
+        AND m.state<>'dropped' \
         LEFT JOIN talert_template_modules w ON w.id_agent_module=m.id_agent_module AND w.id_alert_template=m.id_alert_template \
         AND w.internal_counter>0 AND w.standby=0 AND w.disabled=0 AND w.begin=m.reference \
         WHERE m.later=0 OR m.tries>0 OR w.id_agent_module IS NOT NULL ORDER BY m.id DESC LIMIT 200000";

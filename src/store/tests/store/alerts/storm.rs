@@ -64,7 +64,16 @@ async fn the_work_for_a_storm_does_not_grow_with_its_size() {
     let statements = world.run_storm(small.clone(), NotificationKind::Fired).await;
     assert_eq!(world.run_storm(large.clone(), NotificationKind::Fired).await, statements);
 
-    // Neither the other open alerts nor the notification log are read to resolve a few alerts.
+    // Neither the other open alerts nor the notification log are read to resolve a few alerts, even if outdated
+    // statistics make the log's unique key seem useless.
+    for statement in [
+        "ALTER TABLE tmessage STATS_AUTO_RECALC=0",
+        "ANALYZE TABLE tmessage",
+        "UPDATE mysql.innodb_index_stats SET stat_value=1 WHERE index_name='once' AND stat_name LIKE 'n_diff%'",
+        "FLUSH TABLE tmessage",
+    ] {
+        world.db.rows(statement).await.unwrap();
+    }
     world.commit_storm(small.clone(), NotificationKind::Recovered, 0).await;
     let before = world.counter("Handler_read%").await;
     assert!(world.store.cascade().await.unwrap().is_empty());
