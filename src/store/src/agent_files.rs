@@ -48,10 +48,12 @@ statements! {
         ORDER BY name";
     CONTENTS = "SELECT CAST(f.name AS BINARY), f.content FROM JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(240) \
         CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v JOIN tagent_file f ON f.name=v.name";
-    UNPUBLISH = "DELETE FROM tagent_file WHERE name IN (SELECT v.name FROM JSON_TABLE(?, '$[*]' \
-        COLUMNS (name VARCHAR(240) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v)";
-    UNPUBLISH_AGENTS = "DELETE FROM tagent_file WHERE agent_name<>'' AND agent_name IN (SELECT v.name \
-        FROM JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v)";
+    UNPUBLISH = "DELETE d FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (name VARCHAR(240) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
+        STRAIGHT_JOIN tagent_file d ON d.name=v.name";
+    UNPUBLISH_AGENTS = "DELETE d FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
+        STRAIGHT_JOIN tagent_file d ON d.agent_name=v.name WHERE d.agent_name<>''";
 }
 
 /// Returns the name and SQL text of each statement that a role executes.

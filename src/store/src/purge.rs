@@ -72,44 +72,54 @@ statements! {
     REPORTS = "DELETE FROM treport_done WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
     RUN_HISTORY = "DELETE FROM trun_ledger WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
     CHANGES = "DELETE FROM tchange WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
-    SCHEDULE = "DELETE FROM trun_schedule WHERE seq IN (SELECT seq FROM (SELECT s.seq FROM trun_schedule s \
+    SCHEDULE = "DELETE d FROM (SELECT s.seq FROM trun_schedule s \
         JOIN trun_schedule n ON n.id_agent_module=s.id_agent_module AND n.seq>s.seq AND n.utimestamp<? \
-        GROUP BY s.seq ORDER BY s.seq LIMIT ?) old)";
+        GROUP BY s.seq ORDER BY s.seq LIMIT ?) old STRAIGHT_JOIN trun_schedule d ON d.seq=old.seq";
     MODULES = "DELETE FROM tagent_module WHERE delete_pending=1 ORDER BY id_agent_module LIMIT ?";
-    STATES = "DELETE FROM tmodule_state WHERE id_agent_module IN (SELECT id FROM (SELECT s.id_agent_module AS id \
-        FROM tmodule_state s LEFT JOIN tagent_module m ON m.id_agent_module=s.id_agent_module \
-        WHERE s.id_agent_module BETWEEN ? AND ? AND m.id_agent_module IS NULL LIMIT ?) gone)";
-    BASES = "DELETE FROM tagent_data_inc WHERE id_agent_module IN (SELECT id FROM (SELECT i.id_agent_module AS id \
-        FROM tagent_data_inc i LEFT JOIN tagent_module m ON m.id_agent_module=i.id_agent_module \
-        WHERE i.id_agent_module BETWEEN ? AND ? AND m.id_agent_module IS NULL LIMIT ?) gone)";
-    CONTACTS = "DELETE FROM tagent_contact WHERE id_agent IN (SELECT id FROM (SELECT DISTINCT c.id_agent AS id \
-        FROM tagent_contact c LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
-    INFOS = "DELETE FROM tagent_info WHERE id_agent IN (SELECT id FROM (SELECT i.id_agent AS id \
-        FROM tagent_info i LEFT JOIN tagent a ON a.id_agent=i.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
-    OVERRIDES = "DELETE FROM tagent_own WHERE id_agent IN (SELECT id FROM (SELECT o.id_agent AS id \
-        FROM tagent_own o LEFT JOIN tagent a ON a.id_agent=o.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
+    STATES = "DELETE d FROM (SELECT s.id_agent_module AS id FROM tmodule_state s \
+        LEFT JOIN tagent_module m ON m.id_agent_module=s.id_agent_module \
+        WHERE s.id_agent_module BETWEEN ? AND ? AND m.id_agent_module IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tmodule_state d ON d.id_agent_module=gone.id";
+    BASES = "DELETE d FROM (SELECT i.id_agent_module AS id FROM tagent_data_inc i \
+        LEFT JOIN tagent_module m ON m.id_agent_module=i.id_agent_module \
+        WHERE i.id_agent_module BETWEEN ? AND ? AND m.id_agent_module IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tagent_data_inc d ON d.id_agent_module=gone.id";
+    CONTACTS = "DELETE d FROM (SELECT DISTINCT c.id_agent AS id FROM tagent_contact c \
+        LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tagent_contact d ON d.id_agent=gone.id";
+    INFOS = "DELETE d FROM (SELECT i.id_agent AS id FROM tagent_info i \
+        LEFT JOIN tagent a ON a.id_agent=i.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tagent_info d ON d.id_agent=gone.id";
+    OVERRIDES = "DELETE d FROM (SELECT o.id_agent AS id FROM tagent_own o \
+        LEFT JOIN tagent a ON a.id_agent=o.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tagent_own d ON d.id_agent=gone.id";
     /// Trigger notifications of open alerts are kept, because they determine which channels get the resolve.
     NOTIFICATIONS = "DELETE FROM tmessage WHERE queued_ms<?*1000 AND state IN ('sent', 'failed', 'held', 'dropped') \
         AND NOT EXISTS (SELECT 1 FROM talert_template_modules w WHERE w.id_agent_module=tmessage.id_agent_module \
         AND w.id_alert_template=tmessage.id_alert_template AND w.begin=tmessage.reference AND w.internal_counter>0) \
         ORDER BY id LIMIT ?";
-    ALERT_DETAILS = "DELETE FROM talert_state WHERE (id_agent_module, id_alert_template) IN (SELECT m, t FROM \
-        (SELECT d.id_agent_module AS m, d.id_alert_template AS t FROM talert_state d LEFT JOIN talert_template_modules w \
-        ON w.id_agent_module=d.id_agent_module AND w.id_alert_template=d.id_alert_template \
-        WHERE w.id_agent_module IS NULL LIMIT ?) gone)";
+    ALERT_DETAILS = "DELETE d FROM (SELECT s.id_agent_module AS m, s.id_alert_template AS t FROM talert_state s \
+        LEFT JOIN talert_template_modules w ON w.id_agent_module=s.id_agent_module AND w.id_alert_template=s.id_alert_template \
+        WHERE w.id_agent_module IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN talert_state d ON d.id_agent_module=gone.m AND d.id_alert_template=gone.t";
     /// Open alerts are kept until the outbox has resolved them.
-    ALERT_STATES = "DELETE FROM talert_template_modules WHERE internal_counter=0 AND id_agent_module IN (SELECT id FROM (SELECT w.id_agent_module AS id \
-        FROM talert_template_modules w LEFT JOIN tagent_module m ON m.id_agent_module=w.id_agent_module \
-        WHERE w.internal_counter=0 AND m.id_agent_module IS NULL LIMIT ?) gone)";
-    PROBLEMS = "DELETE FROM tproblem WHERE id_agent_module IN (SELECT id FROM (SELECT p.id_agent_module AS id \
-        FROM tproblem p LEFT JOIN tagent_module m ON m.id_agent_module=p.id_agent_module \
-        WHERE m.id_agent_module IS NULL LIMIT ?) gone)";
-    NOTES = "DELETE FROM tevent_note WHERE id_note IN (SELECT id FROM (SELECT n.id_note AS id FROM tevent_note n \
-        LEFT JOIN tevent e ON e.id_event=n.id_event WHERE e.id_event IS NULL LIMIT ?) gone)";
+    ALERT_STATES = "DELETE d FROM (SELECT w.id_agent_module AS id, w.id_alert_template AS t FROM talert_template_modules w \
+        LEFT JOIN tagent_module m ON m.id_agent_module=w.id_agent_module \
+        WHERE w.internal_counter=0 AND m.id_agent_module IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN talert_template_modules d ON d.id_agent_module=gone.id AND d.id_alert_template=gone.t \
+        WHERE d.internal_counter=0";
+    PROBLEMS = "DELETE d FROM (SELECT p.id_agent_module AS id FROM tproblem p \
+        LEFT JOIN tagent_module m ON m.id_agent_module=p.id_agent_module \
+        WHERE m.id_agent_module IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tproblem d ON d.id_agent_module=gone.id";
+    NOTES = "DELETE d FROM (SELECT n.id_note AS id FROM tevent_note n \
+        LEFT JOIN tevent e ON e.id_event=n.id_event WHERE e.id_event IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tevent_note d ON d.id_note=gone.id";
     /// Once the chain exists, the `audit` job deletes expired records, after signing a checkpoint.
     AUDIT = "DELETE FROM taudit WHERE utimestamp<? AND NOT EXISTS (SELECT 1 FROM taudit_chain) ORDER BY utimestamp LIMIT ?";
-    COUNTS = "DELETE FROM tagent_count WHERE id_agent IN (SELECT id FROM (SELECT c.id_agent AS id \
-        FROM tagent_count c LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
+    COUNTS = "DELETE d FROM (SELECT c.id_agent AS id FROM tagent_count c \
+        LEFT JOIN tagent a ON a.id_agent=c.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tagent_count d ON d.id_agent=gone.id";
     STALE_COUNTERS = "SELECT id_agent, update_module_count FROM tagent WHERE update_module_count>0 \
         AND update_module_count<? ORDER BY id_agent LIMIT ?";
     COUNT_LOCK = "SELECT fired_count FROM tagent_count WHERE id_agent=? FOR UPDATE";

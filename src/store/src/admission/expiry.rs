@@ -10,9 +10,10 @@ statements! {
     SILENT_PENDING = "DELETE FROM tagent_pending WHERE state=0 AND last_seen<? ORDER BY name LIMIT ?";
     ORPHANED_HELD = "DELETE FROM treport_held WHERE NOT EXISTS (SELECT 1 FROM tagent_pending p \
         WHERE p.name=treport_held.agent_name AND p.state<>2) ORDER BY id LIMIT ?";
-    ORPHANED_LOG_LINES = "DELETE FROM tagent_log WHERE id IN (SELECT id FROM (SELECT l.id \
+    ORPHANED_LOG_LINES = "DELETE t FROM (SELECT l.id \
         FROM (SELECT DISTINCT id_agent FROM tagent_log) d LEFT JOIN tagent a ON a.id_agent=d.id_agent \
-        JOIN tagent_log l ON l.id_agent=d.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
+        JOIN tagent_log l ON l.id_agent=d.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tagent_log t ON t.id=gone.id";
     ORPHANED_INVENTORY = "DELETE FROM tagent_inventory WHERE NOT EXISTS (SELECT 1 FROM tagent a \
         WHERE a.id_agent=tagent_inventory.id_agent) ORDER BY id_agent, name LIMIT ?";
     ORPHANED_ADDRESSES = "DELETE FROM tagent_address_change WHERE NOT EXISTS (SELECT 1 FROM tagent a \

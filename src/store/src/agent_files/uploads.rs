@@ -28,8 +28,9 @@ const ON_DUPLICATE: &str = " ON DUPLICATE KEY UPDATE sha256=VALUES(sha256), size
 
 statements! {
     UPLOAD = "SELECT content, sha256, source, utimestamp FROM tagent_upload WHERE agent_name=?";
-    DELETE_UPLOADS = "DELETE FROM tagent_upload WHERE agent_name IN (SELECT v.name FROM JSON_TABLE(?, '$[*]' \
-        COLUMNS (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v)";
+    DELETE_UPLOADS = "DELETE d FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
+        STRAIGHT_JOIN tagent_upload d ON d.agent_name=v.name";
     /// The agents in a list of shards, with their uploads.
     UPLOADERS = "SELECT CAST(a.name AS BINARY), COALESCE(u.sha256, ''), CAST(COALESCE(u.size, 0) AS UNSIGNED) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (shard SMALLINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.shard=v.shard \

@@ -63,7 +63,7 @@ pub(crate) mod job {
             AND id_agent>? ORDER BY id_agent LIMIT ?";
         NUMBERS = "DELETE FROM tagent_data WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
         TEXTS = "DELETE FROM tagent_data_string WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
-        EVENTS = of_events!("DELETE FROM tevent WHERE id_event IN (SELECT id FROM (SELECT e.id_event AS id", "LIMIT ?) old)");
+        EVENTS = of_events!("DELETE d FROM (SELECT e.id_event AS id", "LIMIT ?) old STRAIGHT_JOIN tevent d ON d.id_event=old.id");
     }
 }
 

@@ -22,14 +22,15 @@ statements! {
     CLOSE_LOST_SESSIONS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tremote_session s ON s.id=v.id SET s.ended=s.last_seen, s.end_reason=?";
     /// A chunk has up to 64 KiB, so a batch deletes at most 64 MiB.
-    OLD_RECORDINGS = "DELETE FROM tremote_recording WHERE (id_session, position) IN (SELECT i, p FROM \
-        (SELECT r.id_session AS i, r.position AS p FROM tremote_session s JOIN tremote_recording r ON r.id_session=s.id \
-        WHERE s.ended>0 AND s.ended<? LIMIT ?) old)";
+    OLD_RECORDINGS = "DELETE d FROM (SELECT r.id_session AS i, r.position AS p FROM tremote_session s \
+        JOIN tremote_recording r ON r.id_session=s.id WHERE s.ended>0 AND s.ended<? LIMIT ?) old \
+        STRAIGHT_JOIN tremote_recording d ON d.id_session=old.i AND d.position=old.p";
     OLD_SESSIONS = "DELETE FROM tremote_session WHERE ended>0 AND ended<? ORDER BY ended LIMIT ?";
     OLD_GATEWAYS = "DELETE FROM tremote_gateway WHERE utimestamp<? LIMIT ?";
     /// An earlier version deletes an agent without its targets.
-    ORPHANED_TARGETS = "DELETE FROM tremote_target WHERE id IN (SELECT id FROM (SELECT t.id FROM tremote_target t \
-        LEFT JOIN tagent a ON a.id_agent=t.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
+    ORPHANED_TARGETS = "DELETE d FROM (SELECT t.id FROM tremote_target t \
+        LEFT JOIN tagent a ON a.id_agent=t.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone \
+        STRAIGHT_JOIN tremote_target d ON d.id=gone.id";
 }
 
 async fn close(c: &mut MySqlConnection, w: &Writer, ids: &[u64], now: i64) -> Result<usize, TxAbort> {
