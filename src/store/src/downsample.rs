@@ -40,8 +40,9 @@ const ROWS_PER_BATCH: usize = 500;
 const MAX_LOCK_TIME: Duration = Duration::from_millis(30);
 
 statements! {
-    NEXT_MODULES = "SELECT id_agent_module, id_type_module FROM tagent_module WHERE id_agent_module>=? AND delete_pending=0 \
-        ORDER BY id_agent_module LIMIT ?";
+    /// Without the hint, MariaDB may read the index on `delete_pending` from its start.
+    NEXT_MODULES = "SELECT id_agent_module, id_type_module FROM tagent_module FORCE INDEX (PRIMARY) \
+        WHERE id_agent_module>=? AND delete_pending=0 ORDER BY id_agent_module LIMIT ?";
     OLD_NUMBERS = "SELECT utimestamp, n, data FROM tagent_data WHERE id_agent_module=? AND utimestamp>=? AND utimestamp<? \
         ORDER BY utimestamp, n LIMIT ? FOR UPDATE";
 }

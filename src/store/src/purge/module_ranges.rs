@@ -8,8 +8,8 @@ use crate::{CommitError, Store};
 const MODULES_PER_RANGE: u32 = 10_000;
 
 statements! {
-    NEXT_RANGE_START = "SELECT id_agent_module FROM tagent_module WHERE delete_pending=0 AND id_agent_module>=? \
-        ORDER BY id_agent_module LIMIT 1 OFFSET ?";
+    NEXT_RANGE_START = "SELECT id_agent_module FROM tagent_module FORCE INDEX (PRIMARY) \
+        WHERE delete_pending=0 AND id_agent_module>=? ORDER BY id_agent_module LIMIT 1 OFFSET ?";
 }
 
 /// The first and the last ID of a range, for `BETWEEN ? AND ?`.
