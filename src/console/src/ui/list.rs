@@ -26,7 +26,7 @@ use column::RowFn;
 use elpis_monitor::format::natural_cmp;
 use maud::{Markup, html};
 
-/// The rows to show, and the exact number of rows that match the filters.
+/// The rows to show, and the number of rows that match the filters. It is exact, except above [`List::counted_up_to`].
 pub(crate) struct ListPage<T> {
     pub(crate) rows: Vec<T>,
     pub(crate) total: u64,
@@ -63,6 +63,7 @@ pub(crate) struct List<'a, T> {
     row_id: Option<RowFn<'a, T, String>>,
     actions: Vec<BulkAction>,
     bulk_fields: Markup,
+    counted_up_to: u64,
 }
 
 impl<'a, T> List<'a, T> {
@@ -76,6 +77,7 @@ impl<'a, T> List<'a, T> {
             row_id: None,
             actions: Vec::new(),
             bulk_fields: html! {},
+            counted_up_to: u64::MAX,
         }
     }
 
@@ -106,6 +108,16 @@ impl<'a, T> List<'a, T> {
     /// Adds inputs that the bulk actions also submit, such as a note.
     pub(crate) fn bulk_fields(self, bulk_fields: Markup) -> List<'a, T> {
         List { bulk_fields, ..self }
+    }
+
+    /// Shows a total above `counted_up_to` as "more than" that number.
+    pub(crate) fn counted_up_to(self, counted_up_to: u64) -> List<'a, T> {
+        List { counted_up_to, ..self }
+    }
+
+    fn format_total(&self, total: u64) -> String {
+        let count = format_count(total.min(self.counted_up_to), self.noun);
+        if total > self.counted_up_to { format!("more than {count}") } else { count }
     }
 
     /// Returns the requested page of the rows that contain every word of the search text. Without a sort column, the
@@ -180,7 +192,7 @@ impl<'a, T> List<'a, T> {
                 } }
                 @if row_id.is_some() { (self.bulk_form(view, query, page)) }
             }
-            (pager(query, page.rows.len(), page.total, self.noun))
+            (labelled_pager(query, page.rows.len(), page.total, &self.format_total(page.total)))
         }
     }
 
@@ -221,7 +233,7 @@ impl<'a, T> List<'a, T> {
                     }
                 }
                 @if page.total > page.rows.len() as u64 {
-                    label.choice { input type="checkbox" name="all" value="yes"; span { "Apply to all " (page.total) " matching " (plural(self.noun)) } }
+                    label.choice { input type="checkbox" name="all" value="yes"; span { "Apply to all " @if page.total <= self.counted_up_to { (page.total) " " } "matching " (plural(self.noun)) } }
                 }
             }
         }
@@ -242,11 +254,15 @@ fn format_count(count: u64, noun: &str) -> String {
 
 /// Renders the position within the list, the CSV link, and links to the previous and the next page.
 pub(crate) fn pager(query: &ListQuery, shown: usize, total: u64, noun: &str) -> Markup {
+    labelled_pager(query, shown, total, &format_count(total, noun))
+}
+
+fn labelled_pager(query: &ListQuery, shown: usize, total: u64, total_label: &str) -> Markup {
     let (first, last) = (u64::from(query.offset()) + 1, u64::from(query.offset()) + shown as u64);
     html! {
         @if total > 0 {
             nav.pager aria-label="Pagination" {
-                span { @if shown > 0 && total > shown as u64 { (first) "–" (last) " of " } (format_count(total, noun)) }
+                span { @if shown > 0 && total > shown as u64 { (first) "–" (last) " of " } (total_label) }
                 a.end href=(query.url_with("format", "csv")) { "Export CSV" }
                 @if query.page() > 0 { a.button href=(query.page_url((query.page() - 1).min(ListQuery::last_page(total)))) rel="prev" { "Previous" } }
                 @if last < total { a.button href=(query.page_url(query.page() + 1)) rel="next" { "Next" } }
@@ -276,6 +292,12 @@ mod tests {
         assert!(pager.contains("101–120 of 120 agents") && !pager.contains("Next"), "{pager}");
         assert!(pager.contains("/agents?format=csv&amp;q=web&amp;sort=-name"), "{pager}");
         assert_eq!(names().paginate(&query("/agents?format=csv&page=2"), rows()).rows.len(), 121);
+    }
+
+    #[test]
+    fn shows_an_incomplete_count_as_a_lower_bound() {
+        let list = names().counted_up_to(100);
+        assert_eq!([100, 101].map(|total| list.format_total(total)), ["100 agents", "more than 100 agents"]);
     }
 
     #[test]

@@ -157,16 +157,23 @@ const CONDITIONS: &str = concat!(
 const OF_AGENTS: &str =
     " AND e.id_agent IN (SELECT v.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v)";
 const NEWEST_FIRST: &str = " ORDER BY e.id_event DESC LIMIT ? OFFSET ?";
+/// The start of a limited count, which ends with [`UP_TO`].
+const COUNT_SOME_EVENTS: &str = "SELECT COUNT(*) FROM (SELECT 1 FROM tevent e ";
+const UP_TO: &str = " LIMIT ?) few";
 
 /// Returns the SQL texts that this file builds at run time.
 #[cfg(feature = "testdb")]
 pub(crate) fn sql_texts() -> Vec<String> {
-    [(EVENTS, NEWEST_FIRST), (SCOPED_EVENTS, NEWEST_FIRST), (EVENT_KEYS, " LIMIT ?"), (COUNT_EVENTS, "")]
-        .into_iter()
-        .flat_map(|(select, tail)| {
-            ["", OF_AGENTS].map(|agents| format!("{select}{CONDITIONS}{agents}{tail}"))
-        })
-        .collect()
+    [
+        (EVENTS, NEWEST_FIRST),
+        (SCOPED_EVENTS, NEWEST_FIRST),
+        (EVENT_KEYS, " LIMIT ?"),
+        (COUNT_EVENTS, ""),
+        (COUNT_SOME_EVENTS, UP_TO),
+    ]
+    .into_iter()
+    .flat_map(|(select, tail)| ["", OF_AGENTS].map(|agents| format!("{select}{CONDITIONS}{agents}{tail}")))
+    .collect()
 }
 
 /// Maps a user-facing name to its stored values. An empty name matches anything.
@@ -221,8 +228,17 @@ async fn read_events(
     rows.iter().map(event).collect()
 }
 
-async fn count_events(c: &mut MySqlConnection, scope: &Scope, f: &EventFilter) -> Result<u64, StoreError> {
-    let row = matching(COUNT_EVENTS, scope, f, "")?.fetch_one(&mut *c).await?;
+async fn count_events(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    f: &EventFilter,
+    max: Option<u64>,
+) -> Result<u64, StoreError> {
+    let query = match max {
+        Some(max) => matching(COUNT_SOME_EVENTS, scope, f, UP_TO)?.bind(max),
+        None => matching(COUNT_EVENTS, scope, f, "")?,
+    };
+    let row = query.fetch_one(&mut *c).await?;
     Ok(Reader::new(&row).take::<i64>()?.unsigned_abs())
 }
 
@@ -366,12 +382,28 @@ impl Store {
     /// Returns the number of matching events in both databases, regardless of the limit and the offset. `None` = counting
     /// takes too long, or the history database is unreachable.
     pub async fn event_count(&self, f: &EventFilter) -> Result<Option<u64>, StoreError> {
-        let count = Box::pin(self.count_in_both_databases(f));
+        self.event_count_up_to(f, None).await
+    }
+
+    /// Like [`Store::event_count`], but stops counting at `max`.
+    pub async fn event_count_up_to(
+        &self,
+        f: &EventFilter,
+        max: Option<u64>,
+    ) -> Result<Option<u64>, StoreError> {
+        let count = Box::pin(self.count_in_both_databases(f, max));
         timeout(COUNT_TIMEOUT, Store::cancel_queries_on_drop(count)).await.unwrap_or(Ok(None))
     }
 
-    async fn count_in_both_databases(&self, f: &EventFilter) -> Result<Option<u64>, StoreError> {
-        let in_main = read!(self, "counting events", |c| count_events(c, self.scope(), f).await)?;
+    async fn count_in_both_databases(
+        &self,
+        f: &EventFilter,
+        max: Option<u64>,
+    ) -> Result<Option<u64>, StoreError> {
+        let in_main = read!(self, "counting events", |c| count_events(c, self.scope(), f, max).await)?;
+        if max == Some(in_main) {
+            return Ok(max);
+        }
         let boundary = self.event_boundary().await?;
         if boundary.archived_before <= f.from.unwrap_or(0).max(0) {
             return Ok(Some(in_main));
@@ -393,7 +425,8 @@ impl Store {
         let keys = serde_json::json!(keys).to_string();
         Ok(query_history!(self, &boundary, |c| {
             let in_both: i64 = sqlx::query_scalar(COUNT_BY_KEY).bind(keys).fetch_one(&mut *c).await?;
-            Ok((in_main + count_events(c, self.scope(), old).await?).saturating_sub(in_both.unsigned_abs()))
+            let archived = count_events(c, self.scope(), old, max).await?;
+            Ok((in_main + archived).saturating_sub(in_both.unsigned_abs()).min(max.unwrap_or(u64::MAX)))
         }))
     }
 }

@@ -64,6 +64,7 @@ impl ScopedStore {
         count_agents() -> Result<u64>;
         count_modules(agent: Option<AgentId>) -> Result<u64>;
         event_count(filter: &EventFilter) -> Result<Option<u64>>;
+        event_count_up_to(filter: &EventFilter, max: Option<u64>) -> Result<Option<u64>>;
         event_list(filter: &EventFilter) -> Result<EventList>;
         events(filter: &EventFilter) -> Result<Vec<EventRow>>;
         find_agents(name: &str) -> Result<Vec<(AgentId, String)>>;

@@ -24,8 +24,8 @@ use serde::Deserialize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The number of matching events above which the page is refreshed less often, because counting them is slow.
-const MANY_EVENTS: u64 = 100_000;
+/// The number of events up to which the page counts, because counting reads every one.
+const MAX_COUNTED: u64 = 10_000;
 /// The query time above which the page is refreshed less often. Finding the few events of a scope among many is slow.
 const SLOW_QUERY: Duration = Duration::from_secs(1);
 
@@ -118,19 +118,26 @@ pub(crate) async fn list(
         return Ok((StatusCode::BAD_REQUEST, page).into_response());
     }
     let started = Instant::now();
-    let (EventList { rows, queried_history, history_unavailable }, count) =
-        tokio::try_join!(Box::pin(store.event_list(&filter)), Box::pin(store.event_count(&filter)))?;
+    let EventList { rows, queried_history, history_unavailable } =
+        Box::pin(store.event_list(&filter)).await?;
+    let is_full = rows.len() >= query.limit().min(MAX_ROWS) as usize;
+    let is_past_end = rows.is_empty() && query.offset() > 0;
+    let last = u64::from(query.offset()) + rows.len() as u64;
+    let counted_up_to = MAX_COUNTED.max(last);
+    let count = if is_full || is_past_end {
+        // An export that is too large is refused with the exact number.
+        let max = (!query.wants_csv()).then_some(counted_up_to + 1);
+        Box::pin(store.event_count_up_to(&filter, max)).await?
+    } else {
+        Some(last)
+    };
     // Without a count, the total is a lower bound that keeps the link to the next page.
-    let at_least = u64::from(query.offset())
-        + rows.len() as u64
-        + u64::from(rows.len() >= query.limit().min(MAX_ROWS) as usize);
+    let total = count.unwrap_or(last + u64::from(is_full));
     let newest =
         if query.offset() == 0 { rows.first().map_or(0, |row| row.id) } else { newest_id(&store).await? };
     let newest = before.map_or(newest, |before| newest.min(before.saturating_sub(1)));
-    let list = event_list(&view, &query, &form, newest);
-    // The count is a separate query, and may include events that arrived after a complete export was read.
-    let is_complete_export = query.wants_csv() && rows.len() < MAX_ROWS as usize;
-    let page = ListPage { rows, total: count.filter(|_| !is_complete_export).unwrap_or(at_least) };
+    let list = event_list(&view, &query, &form, newest).counted_up_to(counted_up_to);
+    let page = ListPage { rows, total };
     if query.wants_csv() {
         if history_unavailable {
             let text = "The history database is unreachable, so the export would be incomplete. Try again later, or select a \
@@ -151,8 +158,7 @@ pub(crate) async fn list(
     };
     // A refresh would shift the rows of later pages.
     let is_fixed = before.is_some() || query.offset() > 0 || filter.to.is_some_and(|to| to < view.now);
-    let is_slow =
-        queried_history || count.is_none_or(|count| count > MANY_EVENTS) || started.elapsed() > SLOW_QUERY;
+    let is_slow = queried_history || count.is_none() || started.elapsed() > SLOW_QUERY;
     let live = LiveUpdate::Refresh(match (is_fixed, is_slow) {
         (true, _) => 0,
         (false, true) => 60,

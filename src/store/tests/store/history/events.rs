@@ -82,6 +82,9 @@ async fn read_all_events(db: &TestDb) -> Vec<String> {
     let in_range = EventFilter { from: Some(NOW - 35 * DAY), to: Some(NOW - 20 * DAY), ..filter.clone() };
     for mut filter in [filter, of_agent, searched, of_kind, in_range] {
         let total = store.event_count(&filter).await.unwrap().unwrap();
+        for max in [1, total.saturating_sub(1), total, total + 1] {
+            assert_eq!(store.event_count_up_to(&filter, Some(max)).await.unwrap(), Some(total.min(max)));
+        }
         let offset = u32::try_from(total).unwrap().saturating_sub(5);
         let last_page = store.event_list(&EventFilter { offset, ..filter.clone() }).await.unwrap().rows;
         assert_eq!(last_page.len() as u64, total.min(5), "{filter:?}");
