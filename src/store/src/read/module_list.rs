@@ -3,7 +3,7 @@
 //! SQL has no natural sort order that an index could serve. So the [names of all modules](super::module_names) are
 //! filtered, counted and sorted here. Only one page is then read in full.
 
-use super::module_names::ModuleNames;
+use super::module_names::{ModuleNames, SortedAgents};
 use super::*;
 use crate::ServerKind;
 use elpis_monitor::alert::matches_wildcard;
@@ -102,12 +102,11 @@ struct Entry<'a> {
 /// Everything that the filter and the order depend on.
 #[derive(Default)]
 struct Catalog {
-    /// The ID, name and alias of each agent, sorted by alias.
-    agents: Vec<(AgentId, String, String)>,
+    agents: SortedAgents,
     agent_words: WordMatches,
     names: ModuleNames,
     /// The statuses other than normal.
-    statuses: HashMap<u32, Status>,
+    statuses: foldhash::HashMap<u32, Status>,
     deleted: HashSet<u32>,
     /// The modules of the requested kind, if there is one.
     of_kind: Option<HashSet<u32>>,
@@ -116,22 +115,36 @@ struct Catalog {
 /// Unpacks the IDs and names of modules from the format of `PACKED_NAMES`.
 pub(crate) fn unpack_names(mut packed: &str) -> impl Iterator<Item = (u32, &str)> {
     std::iter::from_fn(move || {
-        let (id, rest) = packed.split_once(' ')?;
-        let (length, rest) = rest.split_once(' ')?;
-        let (name, rest) = rest.split_at_checked(length.parse().ok()?)?;
+        let (id, rest) = split_number(packed)?;
+        let (length, rest) = split_number(rest)?;
+        let (name, rest) = rest.split_at_checked(length as usize)?;
         packed = rest;
-        Some((id.parse().ok()?, name))
+        Some((id, name))
     })
 }
 
-fn unpack_ids(packed: &str) -> impl Iterator<Item = u32> {
+/// Splits off a number and the space after it. It reads each byte once, because it runs twice for every module.
+fn split_number(text: &str) -> Option<(u32, &str)> {
+    let mut number = 0_u32;
+    for (at, byte) in text.bytes().enumerate() {
+        if byte == b' ' {
+            return Some((number, &text[at + 1..]));
+        }
+        number = number.checked_mul(10)?.checked_add(char::from(byte).to_digit(10)?)?;
+    }
+    None
+}
+
+pub(super) fn unpack_ids(packed: &str) -> impl Iterator<Item = u32> {
     packed.split(',').filter_map(|id| id.parse().ok())
 }
 
 impl Catalog {
-    fn new(mut agents: Vec<(AgentId, String, String)>) -> Catalog {
-        agents.sort_unstable_by(|a, b| natural_cmp(&a.2, &b.2).then(a.0.cmp(&b.0)));
-        Catalog { agents, ..Catalog::default() }
+    /// Returns the agents that contain every word.
+    fn agents_with_words(&self, search: &ModuleSearch) -> Vec<(AgentId, String, String)> {
+        let word_count =
+            |agent: &AgentId| self.agent_words.get(agent).map_or(0, |bits| bits.count_ones() as usize);
+        self.agents.iter().filter(|(agent, ..)| word_count(agent) == search.words.len()).cloned().collect()
     }
 
     fn for_each_match<'a>(&'a self, search: &ModuleSearch, mut visit: impl FnMut(Entry<'a>)) {
@@ -155,6 +168,10 @@ impl Catalog {
                 }
                 words.iter().all(|word| lowercase.contains(word))
             };
+            // One search through all its names rules out most agents.
+            if !words.is_empty() && !has_words(self.names.packed(*agent)) {
+                continue;
+            }
             for (ModuleId(id), name) in self.names.of_agent(*agent) {
                 if !words.is_empty() && !has_words(name) {
                     continue;
@@ -211,13 +228,9 @@ impl Catalog {
     }
 }
 
-/// Adds the parts of the catalog that concern modules, except for their names.
-async fn read_attributes(
-    c: &mut MySqlConnection,
-    mut catalog: Catalog,
-    kind: Option<ServerKind>,
-) -> Result<Catalog, StoreError> {
-    catalog.deleted = deleted_ids(c).await?;
+/// Reads the parts of the catalog that concern modules, except for their names.
+async fn read_attributes(c: &mut MySqlConnection, kind: Option<ServerKind>) -> Result<Catalog, StoreError> {
+    let mut catalog = Catalog { deleted: deleted_ids(c).await?, ..Catalog::default() };
     for (number, ids) in sqlx::query_as::<_, (u8, String)>(PACKED_STATUSES).fetch_all(&mut *c).await? {
         let status = Status::from_number(number).unwrap_or_default();
         catalog.statuses.extend(unpack_ids(&ids).map(|id| (id, status)));
@@ -244,28 +257,26 @@ pub(crate) async fn deleted_ids(c: &mut MySqlConnection) -> Result<HashSet<u32>,
 impl Store {
     /// Returns the IDs on one page of the module list, and the number of all modules that match.
     pub async fn search_modules(&self, search: &ModuleSearch) -> Result<(Vec<ModuleId>, u64), StoreError> {
-        let found = Box::pin(self.search_names(search)).await?;
-        Ok((found.modules, found.module_count))
+        Ok(Box::pin(self.module_catalog(search)).await?.page(search))
     }
 
     /// Like [`Store::search_modules`], but also returns the agents that contain all the words.
     pub async fn search_names(&self, search: &ModuleSearch) -> Result<NameMatches, StoreError> {
+        let catalog = Box::pin(self.module_catalog(search)).await?;
+        let (modules, module_count) = catalog.page(search);
+        Ok(NameMatches { agents: catalog.agents_with_words(search), modules, module_count })
+    }
+
+    async fn module_catalog(&self, search: &ModuleSearch) -> Result<Catalog, StoreError> {
         let attributes = async {
-            let catalog = Catalog::new(self.agent_names().await?);
-            read!(self, "reading module statuses", |c| read_attributes(c, catalog, search.pattern.kind).await)
+            read!(self, "reading module statuses", |c| read_attributes(c, search.pattern.kind).await)
         };
-        let (names, agent_words, catalog) = tokio::try_join!(
-            Box::pin(self.module_names_of_any_scope()),
+        let ((names, agents), agent_words, catalog) = tokio::try_join!(
+            Box::pin(self.module_and_agent_names()),
             Box::pin(self.match_agents(&search.words)),
             Box::pin(attributes)
         )?;
-        let catalog = Catalog { names, agent_words, ..catalog };
-        let (modules, module_count) = catalog.page(search);
-        let Catalog { mut agents, agent_words, .. } = catalog;
-        let word_count =
-            |agent: &AgentId| agent_words.get(agent).map_or(0, |bits| bits.count_ones() as usize);
-        agents.retain(|(agent, ..)| word_count(agent) == search.words.len());
-        Ok(NameMatches { agents, modules, module_count })
+        Ok(Catalog { names, agents, agent_words, ..catalog })
     }
 
     /// Implements [`Store::modules`] without an agent. In SQL, every page would sort the rows of all modules.
@@ -336,12 +347,13 @@ mod tests {
                 (1, "1 5 eth102 4 eth2".into()),
                 (2, "3 5 eth104 4 eth25 4 gone".into()),
             ]),
-            statuses: [(1, Status::Critical)].into(),
+            statuses: [(1, Status::Critical)].into_iter().collect(),
             deleted: [5].into(),
-            ..Catalog::new(vec![
-                (AgentId(1), "a".into(), "web-10".into()),
-                (AgentId(2), "b".into(), "web-2".into()),
-            ])
+            agents: SortedAgents::from_rows(vec![
+                (1, "a".into(), "web-10".into()),
+                (2, "b".into(), "web-2".into()),
+            ]),
+            ..Catalog::default()
         };
         let ids = |order| {
             let page =
@@ -351,6 +363,13 @@ mod tests {
         assert_eq!(ids(ModuleOrder::Severity), [1, 4, 3, 2]);
         assert_eq!(ids(ModuleOrder::Agent), [4, 3, 2, 1]);
         assert_eq!(ids(ModuleOrder::Name), [4, 2, 3, 1]);
+
+        // All words must be in one name, and the packed IDs and lengths are not part of it.
+        let count = |words: &str| {
+            let words = words.split(' ').map(str::to_owned).collect();
+            catalog.page(&ModuleSearch { words, ..ModuleSearch::default() }).1
+        };
+        assert_eq!(["eth", "eth 10", "eth10 eth2", "4", "disk"].map(count), [4, 2, 0, 0, 0]);
     }
 
     #[test]
@@ -359,7 +378,8 @@ mod tests {
         let packed = (0..5_000).map(|n| 1_000 + n * 7_919 % 5_000).map(|id| format!("{id} 5 m{id}"));
         let catalog = Catalog {
             names: ModuleNames::from_rows(vec![(1, packed.collect::<Vec<_>>().concat())]),
-            ..Catalog::new(vec![(AgentId(1), "a".into(), "a".into())])
+            agents: SortedAgents::from_rows(vec![(1, "a".into(), "a".into())]),
+            ..Catalog::default()
         };
         for (is_descending, offset, expected) in [
             (false, 0, &[1_000, 1_001][..]),

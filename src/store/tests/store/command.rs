@@ -413,8 +413,11 @@ async fn cached_module_names_follow_every_change() {
     // A scope sees nothing of other groups' agents, although they are in the cache.
     db.execute(&format!("UPDATE tagent SET id_group=2 WHERE id_agent={}", ping.agent)).await.unwrap();
     let scope = elpis_store::Scope::Groups(std::sync::Arc::new([2].into()));
-    let names = ScopedStore::new(store.clone(), scope.clone(), scope).module_names().await.unwrap();
+    let scoped = ScopedStore::new(store.clone(), scope.clone(), scope);
+    let names = scoped.module_names().await.unwrap();
     assert_eq!((names.of_agent(ping.agent).count(), names.of_agent(other.agent).count()), (1, 0));
+    let everything = ModuleSearch { limit: 10, ..ModuleSearch::default() };
+    assert_eq!(scoped.search_modules(&everything).await.unwrap(), (vec![ping.id], 1));
 
     store.execute(&w, &audit_context("agent delete", 2), &DeleteAgent(other.agent), NOW).await.unwrap();
     assert_eq!(count(&store, "ping").await, 0);
