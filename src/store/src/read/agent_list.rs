@@ -17,20 +17,40 @@ macro_rules! summary_select {
     };
 }
 
+/// Selects each agent with the position of every pattern that `$text` matches. `$tables` include `tagent a`.
+macro_rules! matching_words {
+    ($tables:literal, $text:literal) => {
+        concat!(
+            "SELECT a.id_agent, CAST(w.n AS SIGNED) FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, \
+             pattern VARCHAR(500) CHARACTER SET utf8mb4 PATH '$')) w STRAIGHT_JOIN ",
+            $tables,
+            " WHERE ",
+            $text,
+            " LIKE w.pattern COLLATE utf8mb4_general_ci AND ",
+            in_scope!("a.id_group")
+        )
+    };
+}
+/// The number of `matching_words!` in `MATCHING_WORDS`.
+const SEARCHED_TABLES: usize = 4;
+
 statements! {
     SUMMARIES = concat!(summary_select!(), "WHERE ", in_scope!("a.id_group"));
     SUMMARIES_BY_ID = concat!(summary_select!(),
         "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=a.id_agent WHERE ", in_scope!("a.id_group"));
-    PARENTS = concat!("SELECT c.id_agent, c.id_parent FROM tagent c WHERE c.id_parent>0 AND ", in_scope!("c.id_group"),
-        " AND ", agent_in_scope!("c.id_parent"));
+    FAMILY_PARENTS = concat!("WITH RECURSIVE up (id, depth) AS (SELECT id_agent, 0 FROM tagent WHERE id_agent=? \
+        UNION ALL SELECT a.id_parent, up.depth+1 FROM up JOIN tagent a ON a.id_agent=up.id WHERE a.id_parent>0 AND up.depth<?) \
+        SELECT c.id_agent, c.id_parent FROM tagent c WHERE c.id_parent>0 \
+        AND (c.id_parent IN (SELECT id FROM up) OR EXISTS (SELECT 1 FROM tagent WHERE id_parent=?)) AND ",
+        in_scope!("c.id_group"), " AND ", agent_in_scope!("c.id_parent"));
     COUNT_AGENTS = concat!("SELECT COUNT(*) FROM tagent WHERE ", in_scope!("id_group"));
-    /// Selects each agent with the position of every pattern that it matches. The system "Other" has ID 10.
-    MATCHING_WORDS = concat!("SELECT a.id_agent, CAST(w.n AS SIGNED) FROM tagent a LEFT JOIN tconfig_os s ON s.id_os=a.id_os AND s.id_os<>10 \
-        LEFT JOIN tagent_info i ON i.id_agent=a.id_agent LEFT JOIN tagent_own o ON o.id_agent=a.id_agent \
-        STRAIGHT_JOIN JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, pattern VARCHAR(500) CHARACTER SET utf8mb4 PATH '$')) w \
-        WHERE CONCAT_WS(' ', a.name COLLATE utf8mb4_general_ci, a.alias, a.address, a.comments, a.custom_id, s.name, a.os_version, \
-        JSON_EXTRACT(i.info, '$.addresses'), JSON_EXTRACT(o.own, '$.addresses')) LIKE w.pattern COLLATE utf8mb4_general_ci AND ",
-        in_scope!("a.id_group"));
+    /// Scans each table separately, which is faster than joining them for every agent. The system "Other" has ID 10.
+    MATCHING_WORDS = concat!(
+        matching_words!("tagent a",
+            "CONCAT_WS(' ', a.name COLLATE utf8mb4_general_ci, a.alias, a.address, a.comments, a.custom_id, a.os_version)"),
+        " UNION ALL ", matching_words!("tconfig_os s STRAIGHT_JOIN tagent a ON a.id_os=s.id_os", "s.id_os<>10 AND s.name"),
+        " UNION ALL ", matching_words!("tagent_info i STRAIGHT_JOIN tagent a ON a.id_agent=i.id_agent", "JSON_EXTRACT(i.info, '$.addresses')"),
+        " UNION ALL ", matching_words!("tagent_own o STRAIGHT_JOIN tagent a ON a.id_agent=o.id_agent", "JSON_EXTRACT(o.own, '$.addresses')"));
 }
 
 /// An agent in a list.
@@ -99,10 +119,18 @@ impl Store {
         Ok(agents)
     }
 
-    /// Returns the parent of each agent that has one, if both are in the scope.
-    pub async fn agent_parents(&self) -> Result<BTreeMap<AgentId, AgentId>, StoreError> {
+    /// Returns the parents of at least the descendants of `agent` and the children of its nearest `ancestors`, where both
+    /// child and parent are in the scope. If `agent` has children, it returns the parents of all agents.
+    pub async fn family_parents(
+        &self,
+        agent: AgentId,
+        ancestors: usize,
+    ) -> Result<BTreeMap<AgentId, AgentId>, StoreError> {
         read!(self, "reading the parents of agents", |c| {
-            let rows: Vec<(u32, u32)> = sqlx::query_as(PARENTS)
+            let rows: Vec<(u32, u32)> = sqlx::query_as(FAMILY_PARENTS)
+                .bind(agent.0)
+                .bind(ancestors as u64)
+                .bind(agent.0)
                 .bind_scope(self.scope())
                 .bind_scope(self.scope())
                 .fetch_all(&mut *c)
@@ -137,11 +165,11 @@ impl Store {
         let patterns =
             serde_json::Value::from_iter(words.iter().map(|word| contains_pattern(word))).to_string();
         let rows: Vec<(u32, i64)> = read!(self, "searching for agents", |c| {
-            Ok(sqlx::query_as(MATCHING_WORDS)
-                .bind(patterns)
-                .bind_scope(self.scope())
-                .fetch_all(&mut *c)
-                .await?)
+            let mut query = sqlx::query_as::<_, (u32, i64)>(MATCHING_WORDS);
+            for _ in 0..SEARCHED_TABLES {
+                query = query.bind(&patterns).bind_scope(self.scope());
+            }
+            Ok(query.fetch_all(&mut *c).await?)
         })?;
         for (agent, position) in rows {
             *matches.entry(AgentId(agent)).or_default() |= 1 << (position - 1);

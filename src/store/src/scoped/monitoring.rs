@@ -56,7 +56,7 @@ impl ScopedStore {
         Store, |store| store;
         agent(key: &str, now: i64) -> Result<Option<AgentRow>>;
         agent_names() -> Result<Vec<(AgentId, String, String)>>;
-        agent_parents() -> Result<BTreeMap<AgentId, AgentId>>;
+        family_parents(agent: AgentId, ancestors: usize) -> Result<BTreeMap<AgentId, AgentId>>;
         agent_summaries(only: Option<&[AgentId]>, now: i64) -> Result<Vec<AgentSummary>>;
         agents(filter: &AgentFilter, now: i64) -> Result<Vec<AgentRow>>;
         all_agent_overrides() -> Result<HashMap<AgentId, AgentOverrides>>;

@@ -24,7 +24,7 @@ fn members(agent: AgentId, parents: &BTreeMap<AgentId, AgentId>) -> Vec<AgentId>
     }
     members.reverse();
     let mut next = members.len() - 1;
-    while let Some(&parent) = members.get(next) {
+    while let Some(&parent) = members.get(next).filter(|_| members.len() < MAX_AGENTS) {
         for (child, _) in parents.iter().filter(|(_, of)| **of == parent) {
             if members.len() < MAX_AGENTS && !members.contains(child) {
                 members.push(*child);
@@ -46,7 +46,7 @@ pub(super) struct Family {
 
 impl Family {
     pub(super) async fn load(store: &ScopedStore, agent: AgentId, now: i64) -> Result<Family, ApiError> {
-        let parents = store.agent_parents().await?;
+        let parents = store.family_parents(agent, MAX_ANCESTORS).await?;
         let ids = members(agent, &parents);
         let mut members = store.agent_summaries(Some(&ids), now).await?;
         members.sort_by(|a, b| natural_cmp(&a.agent.alias, &b.agent.alias));
