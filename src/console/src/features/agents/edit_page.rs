@@ -104,7 +104,7 @@ async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Resul
         (Selector::Ids(ids), _) => ids,
         (Selector::Filters(query), _) => {
             let all = AgentList::load(store, &query, now).await?;
-            all.matching()?.iter().map(|row| row.agent.id.0).collect()
+            all.sorted(all.matching()?, usize::MAX).iter().map(|row| row.agent.id.0).collect()
         }
         (Selector::Patterns, "") => {
             return Err(ApiError::bad_request("Select some agents first, or specify a name."));

@@ -57,6 +57,16 @@ fn problem_count(row: &AgentSummary) -> i64 {
     row.counts.critical + row.counts.warning + row.counts.unknown
 }
 
+/// Returns the `count` smallest items in ascending order, without sorting the others.
+fn smallest<T>(mut items: Vec<T>, count: usize, compare: impl Fn(&T, &T) -> Ordering) -> Vec<T> {
+    if count < items.len() {
+        items.select_nth_unstable_by(count, &compare);
+        items.truncate(count);
+    }
+    items.sort_unstable_by(compare);
+    items
+}
+
 /// All agents and groups, and the query that filters them.
 pub(crate) struct AgentList<'a> {
     agents: Vec<AgentSummary>,
@@ -77,7 +87,7 @@ impl<'a> AgentList<'a> {
         Ok(AgentList { agents, groups: GroupTree::new(groups), query, word_count: words.len(), found })
     }
 
-    /// Returns the agents that match the query's filters, in its order.
+    /// Returns the agents that match the query's filters, in no particular order.
     pub(crate) fn matching(&self) -> Result<Vec<&AgentSummary>, ApiError> {
         let query = self.query;
         let (group, parent) = (id_filter(query, "group")?, id_filter(query, "parent")?);
@@ -88,14 +98,17 @@ impl<'a> AgentList<'a> {
                 && parent.is_none_or(|parent| row.agent.parent.0 == parent)
                 && has_state(row, state)
         };
-        let mut rows: Vec<&AgentSummary> = self.agents.iter().filter(is_match).collect();
-        let (key, is_descending) = (query.sort_key(), query.is_descending());
-        rows.sort_unstable_by(|a, b| {
+        Ok(self.agents.iter().filter(is_match).collect())
+    }
+
+    /// Returns the first `count` of `rows` in the query's order.
+    pub(crate) fn sorted<'r>(&self, rows: Vec<&'r AgentSummary>, count: usize) -> Vec<&'r AgentSummary> {
+        let (key, is_descending) = (self.query.sort_key(), self.query.is_descending());
+        smallest(rows, count, |a, b| {
             let order = self.compare(key, a, b);
             let order = if is_descending { order.reverse() } else { order };
             order.then_with(|| natural_cmp(&a.agent.alias, &b.agent.alias)).then(a.agent.id.cmp(&b.agent.id))
-        });
-        Ok(rows)
+        })
     }
 
     fn compare(&self, key: &str, a: &AgentSummary, b: &AgentSummary) -> Ordering {
@@ -112,12 +125,18 @@ impl<'a> AgentList<'a> {
 
     /// Renders the groups, each with the worst state and the number of the agents in it and its subgroups.
     fn group_nav(&self, view: &View, query: &ListQuery, selected: Option<GroupId>) -> Markup {
-        let mut totals: HashMap<GroupId, (AgentState, usize)> = HashMap::new();
+        type Totals = HashMap<GroupId, (AgentState, usize)>;
+        let add = |totals: &mut Totals, group: GroupId, state: AgentState, count: usize| {
+            let total = totals.entry(group).or_insert((state, 0));
+            *total = (total.0.min(state), total.1 + count);
+        };
+        let (mut direct, mut totals) = (Totals::new(), Totals::new());
         for row in &self.agents {
-            let state = AgentState::of(row);
-            for group in self.groups.path_to_root(row.agent.group) {
-                let total = totals.entry(group).or_insert((state, 0));
-                *total = (total.0.min(state), total.1 + 1);
+            add(&mut direct, row.agent.group, AgentState::of(row), 1);
+        }
+        for (id, (state, count)) in direct {
+            for group in self.groups.path_to_root(id) {
+                add(&mut totals, group, state, count);
             }
         }
         html! {
@@ -173,8 +192,9 @@ pub(crate) async fn list(
     let store = view.caller.store(&app)?;
     let all = AgentList::load(&store, &query, view.now).await?;
     let matching = all.matching()?;
-    let rows = matching.iter().skip(query.offset() as usize).take(query.limit() as usize);
-    let page = ListPage { rows: rows.map(|row| (*row).clone()).collect(), total: matching.len() as u64 };
+    let (total, offset) = (matching.len() as u64, query.offset() as usize);
+    let rows = all.sorted(matching, offset + query.limit() as usize);
+    let page = ListPage { rows: rows.into_iter().skip(offset).cloned().collect(), total };
     let rejected = rejected_agents(&view, &app).await?;
     let pending = store.count_undecided_agents().await?;
     let group = id_filter(&query, "group")?.map(GroupId);
@@ -254,4 +274,17 @@ async fn rejected_agents(view: &View, app: &App) -> Result<Vec<(String, String)>
     let with_agent_name =
         |(address, text): (&str, &str)| (known.get(address).cloned().unwrap_or_default(), text.to_owned());
     Ok(rejected.into_iter().map(with_agent_name).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn smallest_items_are_a_prefix_of_the_sorted_list() {
+        let items: Vec<usize> = (0..100).map(|n| n * 37 % 100).collect();
+        for count in [0, 1, 50, 99, 100, usize::MAX] {
+            assert_eq!(smallest(items.clone(), count, usize::cmp), Vec::from_iter(0..count.min(100)));
+        }
+    }
 }

@@ -48,10 +48,11 @@ pub(crate) async fn show(
             (news)
         };
         let (groups, monitors_anything) = (store.groups().await?, store.monitors_anything().await?);
-        Ok((notices, checklist, groups, monitors_anything, store.status_overview(view.now).await?))
+        Ok((notices, checklist, groups, monitors_anything))
     });
-    let (found, (notices, checklist, groups, monitors_anything, overview)) =
-        tokio::try_join!(problems, surroundings)?;
+    let overview = Box::pin(async { Ok::<_, ErrorPage>(store.status_overview(view.now).await?) });
+    let (found, (notices, checklist, groups, monitors_anything), overview) =
+        tokio::try_join!(problems, surroundings, overview)?;
     let total = found.total() as u64;
     let ProblemPage { problems: rows, counts, unfiltered, invalid_rules } = found;
     let agents = rows.iter().map(|one| (one.agent, one.group_id)).collect();
