@@ -50,6 +50,15 @@ impl World {
         assert_eq!(self.attempt_delivery(1, DeliveryState::Sent(NOW_MS)).await.len(), size);
         self.counter("Com_stmt_execute").await - before
     }
+
+    /// Resolves these alerts. Returns the number of rows that the next poll reads.
+    async fn count_reads_to_resolve(&mut self, ids: std::ops::Range<u32>) -> u64 {
+        self.commit_storm(ids.clone(), NotificationKind::Recovered, 0).await;
+        let before = self.counter("Handler_read%").await;
+        assert!(self.store.cascade().await.unwrap().is_empty());
+        assert_eq!(self.store.due_notifications(&self.worker, NOW_MS, &[]).await.unwrap().len(), ids.len());
+        self.counter("Handler_read%").await - before
+    }
 }
 
 #[tokio::test]
@@ -60,29 +69,29 @@ async fn the_work_for_a_storm_does_not_grow_with_its_size() {
     migrate(&db.endpoint()).await.unwrap();
     let mut world = World::on(db).await;
     world.add_rule().await;
-    let (small, large) = (1..17, 100..612);
+    let (oldest, small, large) = (20..36, 1..17, 100..612);
+    world.run_storm(oldest.clone(), NotificationKind::Fired).await;
     let statements = world.run_storm(small.clone(), NotificationKind::Fired).await;
     assert_eq!(world.run_storm(large.clone(), NotificationKind::Fired).await, statements);
 
-    // Neither the other open alerts nor the notification log are read to resolve a few alerts, even if outdated
-    // statistics make the log's unique key seem useless.
+    // Neither the other open alerts nor the notification log are read to resolve a few alerts.
+    let reads = world.count_reads_to_resolve(small.clone()).await;
+    assert!(reads < large.len() as u64, "{reads} rows were read");
+
+    let statements = world.run_storm(small, NotificationKind::Recovered).await;
+    assert_eq!(world.run_storm(large.clone(), NotificationKind::Recovered).await, statements);
+
+    // The same holds if outdated statistics make the log's unique key seem useless.
     for statement in [
-        "ALTER TABLE tmessage STATS_AUTO_RECALC=0",
-        "ANALYZE TABLE tmessage",
-        "UPDATE mysql.innodb_index_stats SET stat_value=1 WHERE index_name='once' AND stat_name LIKE 'n_diff%'",
+        "ANALYZE TABLE tmessage PERSISTENT FOR ALL",
+        "UPDATE mysql.index_stats SET avg_frequency=500 WHERE table_name='tmessage' AND index_name='once'",
         "FLUSH TABLE tmessage",
     ] {
         world.db.rows(statement).await.unwrap();
     }
-    world.commit_storm(small.clone(), NotificationKind::Recovered, 0).await;
-    let before = world.counter("Handler_read%").await;
-    assert!(world.store.cascade().await.unwrap().is_empty());
-    assert_eq!(world.store.due_notifications(&world.worker, NOW_MS, &[]).await.unwrap().len(), small.len());
-    let reads = world.counter("Handler_read%").await - before;
+    let reads = world.count_reads_to_resolve(oldest.clone()).await;
     assert!(reads < large.len() as u64, "{reads} rows were read");
-
-    let statements = world.run_storm(small, NotificationKind::Recovered).await;
-    assert_eq!(world.run_storm(large, NotificationKind::Recovered).await, statements);
+    world.run_storm(oldest, NotificationKind::Recovered).await;
     let open_events = "SELECT COUNT(*) FROM tevent WHERE event_type='going_unknown' AND status=0";
     assert_eq!(world.db.rows(open_events).await.unwrap(), ["0"]);
 
