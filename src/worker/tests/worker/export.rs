@@ -1,6 +1,7 @@
 //! Tests of the `export` job with a real data server, Prometheus, InfluxDB and Tentacle server.
 
 use crate::fake::{ME, OTHER, query_number, wait_until};
+use crate::free_port::free_address;
 use crate::{World, start_worker};
 use elpis_monitor::Shard;
 use elpis_node_api::Job;
@@ -14,7 +15,7 @@ use elpis_tentacle::files::{FileSettings, Filters};
 use elpis_tentacle::protocol::Limits;
 use elpis_tentacle::spool::Intake;
 use elpis_tentacle::standalone::{Mode, StandaloneConfig, StandaloneServer};
-use elpis_test_devices::{TimeSeriesServer, free_port};
+use elpis_test_devices::TimeSeriesServer;
 use elpis_worker::jobs;
 use serde_json::{Value, json};
 use std::ops::Range;
@@ -130,7 +131,7 @@ async fn every_sample_arrives_after_an_outage_and_a_takeover() {
     )
     .await;
     world.assign_job(ME, 3);
-    let [prometheus_port, influx_port, tentacle_port, unused_port] = [(); 4].map(|()| free_port());
+    let [prometheus_port, influx_port, tentacle_port, unused_port] = [(); 4].map(|()| free_address().port());
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     for (name, values) in [("Shop", [].into()), ("Tills", [("parent".to_owned(), "Shop".to_owned())].into())]
     {

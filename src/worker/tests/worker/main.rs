@@ -4,6 +4,8 @@
 #[allow(dead_code)] // the data server's tests use more of this module
 #[path = "../../../data-server/tests/data_server/fake_node.rs"]
 mod fake;
+#[path = "../../../console/tests/console/support/free_port.rs"]
+mod free_port;
 #[allow(dead_code)] // the system tests use more of this module
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
 mod recorder;
@@ -176,12 +178,13 @@ async fn records_node_changes_as_events() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_job_records_error_and_is_retried() {
-    let runs = Arc::new(AtomicU32::new(0));
-    let counted = runs.clone();
+    // Each result repeats until the test has seen it.
+    let phase = Arc::new(AtomicU32::new(0));
+    let shared = phase.clone();
     let job = fn_job("flaky", move |_| {
-        let run = counted.fetch_add(1, Relaxed);
+        let phase = shared.load(Relaxed);
         Box::pin(async move {
-            match run {
+            match phase {
                 0 => Err("the disk is full".into()),
                 1 => panic!("a fault"),
                 _ => Ok("all is well".to_owned()),
@@ -189,18 +192,16 @@ async fn failed_job_records_error_and_is_retried() {
         })
     });
     let world = start_worker(vec![job]).await;
-    let mut seen = Vec::new();
-    wait_until("the job has succeeded", async || {
-        let row = world.row("flaky").await;
-        if !row.result.is_empty() && seen.last() != Some(&(row.state, row.result.clone())) {
-            seen.push((row.state, row.result));
-        }
-        seen.len() == 3
-    })
-    .await;
-    assert_eq!(seen[0], (JobState::Failed, "the disk is full".to_owned()));
-    assert!(seen[1].0 == JobState::Failed && seen[1].1.contains("panic"), "{seen:?}");
-    assert_eq!(seen[2], (JobState::Done, "all is well".to_owned()));
+    for (state, result) in
+        [(JobState::Failed, "the disk is full"), (JobState::Failed, "panic"), (JobState::Done, "all is well")]
+    {
+        wait_until(result, async || {
+            let row = world.row("flaky").await;
+            row.state == state && row.result.contains(result)
+        })
+        .await;
+        phase.fetch_add(1, Relaxed);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
