@@ -124,17 +124,22 @@ pub fn split_statements(script: &str) -> (Vec<&str>, &str) {
     (statements, if has_content { &script[start..] } else { "" })
 }
 
-/// Replaces the content of each string with a question mark. Names in backticks remain.
+/// Replaces the content of each string with a question mark, and likewise everything from an unterminated string or
+/// comment on. Names in backticks remain.
 pub fn mask_strings(text: &str) -> String {
-    let (mut masked, mut copied) = (String::new(), 0);
+    let (mut masked, mut copied, mut previous_end) = (String::new(), 0, 0);
     for (token, end) in tokenize(text) {
-        if let Token::Quoted(content) = token
-            && !text[..end].ends_with('`')
-        {
-            masked.push_str(&text[copied..end - 1 - content.len()]);
+        let hidden = match token {
+            Token::Quoted(content) if !text[..end].ends_with('`') => Some(end - 1 - content.len()..end - 1),
+            Token::Unterminated => Some(previous_end..end),
+            _ => None,
+        };
+        if let Some(hidden) = hidden {
+            masked.push_str(&text[copied..hidden.start]);
             masked.push('?');
-            copied = end - 1;
+            copied = hidden.end;
         }
+        previous_end = end;
     }
     masked.push_str(&text[copied..]);
     masked
@@ -294,6 +299,7 @@ mod tests {
     #[test]
     fn masks_strings_but_not_names() {
         assert_eq!(mask_strings("é `a` 'b\\'é', \"\" c"), "é `a` '?', \"?\" c");
+        assert_eq!(mask_strings("USER 'a' BY 'secret\\'"), "USER '?' BY?");
     }
 
     #[test]
