@@ -192,16 +192,16 @@ async fn failed_job_records_error_and_is_retried() {
         })
     });
     let world = start_worker(vec![job]).await;
-    for (state, result) in
-        [(JobState::Failed, "the disk is full"), (JobState::Failed, "panic"), (JobState::Done, "all is well")]
-    {
-        wait_until(result, async || {
-            let row = world.row("flaky").await;
-            row.state == state && row.result.contains(result)
-        })
+    let has_result = async |state, is_expected: fn(&str) -> bool| {
+        let row = world.row("flaky").await;
+        row.state == state && is_expected(&row.result)
+    };
+    wait_until("the error", async || has_result(JobState::Failed, |text| text == "the disk is full").await)
         .await;
-        phase.fetch_add(1, Relaxed);
-    }
+    phase.store(1, Relaxed);
+    wait_until("the panic", async || has_result(JobState::Failed, |text| text.contains("panic")).await).await;
+    phase.store(2, Relaxed);
+    wait_until("the success", async || has_result(JobState::Done, |text| text == "all is well").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
