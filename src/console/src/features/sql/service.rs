@@ -27,7 +27,7 @@ fn audited_text(statement: &str) -> String {
 pub(super) async fn query(caller: &Caller, app: &App, statement: &str) -> Result<SqlQueryResponse, ApiError> {
     let classified = classify(statement).and_then(|classified| match classified {
         Statement::Query(query) => Ok(query),
-        _ => Err("each statement has a session of its own, so this one would have no effect".to_owned()),
+        _ => Err("each statement runs in a separate session, so this one would have no effect".to_owned()),
     });
     let query = match classified {
         Ok(query) => query,
