@@ -20,8 +20,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct CachedModule {
     pub(crate) id: ModuleId,
-    agent: AgentId,
-    position: u16,
+    pub(crate) agent: AgentId,
+    pub(crate) position: u16,
     /// The settings, shared with modules of other agents. Their id, agent and position are therefore 0: see
     /// [`CachedModule::to_module`].
     pub(crate) settings: Arc<Module>,
@@ -33,7 +33,7 @@ pub(crate) struct CachedModule {
 }
 
 impl CachedModule {
-    fn new(mut module: Module, state: ModuleState, interner: &mut Interner) -> CachedModule {
+    pub(crate) fn new(mut module: Module, state: ModuleState, interner: &mut Interner) -> CachedModule {
         if module.is_check() {
             clear_display_texts(&mut module);
         }

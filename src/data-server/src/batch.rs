@@ -67,6 +67,12 @@ impl BatchBuilder {
             && self.admission.is_empty()
     }
 
+    /// Reserves space for as many samples as the previous batch has, which avoids growing in steps.
+    pub fn reserve_like(&mut self, previous: &BatchBuilder) {
+        self.rows.reserve(previous.rows.len());
+        self.ordinals.reserve(previous.ordinals.len());
+    }
+
     /// Returns the number of values added, which limits the size of a batch.
     pub fn value_count(&self) -> usize {
         self.value_count

@@ -16,6 +16,7 @@ mod health;
 mod interner;
 mod lag;
 mod loader;
+mod module_copies;
 mod session;
 pub mod shards;
 mod thread;

@@ -365,7 +365,7 @@ pub(super) struct ReportValue {
     pub(super) uses_report_time: bool,
 }
 
-/// Returns a module's values in document order, and remarks about invalid timestamps. A list entry with an
+/// Passes a module's values to `accept` in document order, and returns remarks about invalid timestamps. A list entry with an
 /// invalid timestamp is skipped, whereas a single value falls back to the report's timestamp.
 /// Only the values whose index in the module is selected are parsed.
 pub(super) fn parse_selected_values(
@@ -374,10 +374,11 @@ pub(super) fn parse_selected_values(
     zone: &TimeZone,
     received: i64,
     is_selected: impl Fn(usize) -> bool,
-) -> (Vec<ReportValue>, Vec<String>) {
+    mut accept: impl FnMut(ReportValue),
+) -> Vec<String> {
     let given_status = module.tag("status").and_then(parse_status_tag);
     let clock = TimestampParser { zone, offset_h: header.offset_h, received };
-    let (mut values, mut remarks) = (Vec::with_capacity(1), Vec::new());
+    let mut remarks = Vec::new();
     for (_, (value, timestamp)) in module.items().enumerate().filter(|(index, _)| is_selected(*index)) {
         let own_time = timestamp.map(|own_time| clock.parse(own_time));
         let time = match own_time {
@@ -393,9 +394,9 @@ pub(super) fn parse_selected_values(
             None => None,
         };
         let reading = Reading { time: time.unwrap_or(header.time), raw: value.to_owned(), given_status };
-        values.push(ReportValue { reading, uses_report_time: time.is_none() });
+        accept(ReportValue { reading, uses_report_time: time.is_none() });
     }
-    (values, remarks)
+    remarks
 }
 
 #[cfg(test)]
@@ -447,7 +448,13 @@ mod tests {
         assert_eq!((module.warning.min, module.warning.max, module.interval_s), (80.0, 90.5, 120));
         assert_eq!((module.flip_flop.limit, module.extended_info.as_str()), (1, "rack: B7"));
         assert_eq!(remarks, Vec::<String>::new());
-        let (values, remarks) = parse_selected_values(modules[0], &header, &TimeZone::UTC, 77, |_| true);
+        let parse_values = |module| {
+            let mut values = Vec::new();
+            let remarks =
+                parse_selected_values(module, &header, &TimeZone::UTC, 77, |_| true, |one| values.push(one));
+            (values, remarks)
+        };
+        let (values, remarks) = parse_values(modules[0]);
         let times: Vec<(i64, &str, bool)> =
             values.iter().map(|v| (v.reading.time, v.reading.raw.as_str(), v.uses_report_time)).collect();
         assert_eq!(times, [(1_699_999_999, "1", false), (1_700_000_000, "2", true)]);
@@ -456,7 +463,7 @@ mod tests {
         assert!(parse_module(modules[1], 60).unwrap_err().contains("odd"));
         let (_, remarks) = parse_module(modules[2], 60).unwrap();
         assert!(remarks[0].contains("min_critical") && remarks[0].contains("a lot"), "{remarks:?}");
-        let (values, remarks) = parse_selected_values(modules[2], &header, &TimeZone::UTC, 77, |_| true);
+        let (values, remarks) = parse_values(modules[2]);
         assert_eq!(
             (values[0].reading.time, values[0].uses_report_time, remarks.len()),
             (1_700_000_000, true, 1)

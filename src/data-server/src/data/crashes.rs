@@ -15,7 +15,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 type ReportKey = [u8; 32];
@@ -145,31 +145,14 @@ impl CrashTracker {
         lock(&self.records).by_report.get(report).map_or(0, BTreeSet::len)
     }
 
-    /// Runs synchronous work on one report. After a panic the marker stays, for [`CrashTracker::recover`] to find.
-    pub(super) fn track<T>(&self, report: &ReportKey, work: impl FnOnce() -> T) -> T {
-        let _guards = match self.count(report) {
-            0 => (Some(self.processing.read().unwrap_or_else(PoisonError::into_inner)), None),
-            _ => (None, Some(self.processing.write().unwrap_or_else(PoisonError::into_inner))),
-        };
-        let slot = {
-            let mut slots = lock(&self.slots);
-            let slot = slots.iter().position(Option::is_none).unwrap_or_else(|| {
-                slots.push(None);
-                slots.len() - 1
-            });
-            slots[slot] = Some(Instant::now());
-            slot
-        };
-        self.mark(slot, report);
-        let result = work();
-        self.mark(slot, &FREE_SLOT);
-        lock(&self.slots)[slot] = None;
-        result
+    /// Returns a marker for synchronous work on consecutive reports. A thread may have only one at a time.
+    pub(super) fn marker(&self) -> Marker<'_> {
+        Marker { tracker: self, slot: None, shared_lock: None }
     }
 
     /// Writes a key to a slot of the marker file. No fsync is needed, because the page cache outlives the
     /// process.
-    fn mark(&self, slot: usize, key: &ReportKey) {
+    fn write_slot(&self, slot: usize, key: &ReportKey) {
         if let Err(error) = self.marker.write_all_at(key, (slot * key.len()) as u64)
             && !self.marker_failed.swap(true, Ordering::Relaxed)
         {
@@ -219,6 +202,61 @@ impl CrashTracker {
     }
 }
 
+/// Marks one report after another as in progress. Each key overwrites the previous one, which halves the writes to the
+/// marker file. After a panic the key remains, for [`CrashTracker::recover`] to find.
+pub(super) struct Marker<'a> {
+    tracker: &'a CrashTracker,
+    slot: Option<usize>,
+    /// Held for as long as the key of a report without crashes is in the file.
+    shared_lock: Option<RwLockReadGuard<'a, ()>>,
+}
+
+impl Marker<'_> {
+    /// Runs work on one report. Unless it has crashed before, it remains marked until the next one starts.
+    pub(super) fn track<T>(&mut self, report: &ReportKey, work: impl FnOnce() -> T) -> T {
+        let processing = &self.tracker.processing;
+        if self.tracker.count(report) == 0 {
+            self.shared_lock.get_or_insert_with(|| processing.read().unwrap_or_else(PoisonError::into_inner));
+            self.mark(report);
+            return work();
+        }
+        self.clear();
+        let _exclusive = processing.write().unwrap_or_else(PoisonError::into_inner);
+        self.mark(report);
+        let result = work();
+        self.clear();
+        result
+    }
+
+    fn mark(&mut self, report: &ReportKey) {
+        let mut slots = lock(&self.tracker.slots);
+        let slot = self.slot.or_else(|| slots.iter().position(Option::is_none)).unwrap_or_else(|| {
+            slots.push(None);
+            slots.len() - 1
+        });
+        (slots[slot], self.slot) = (Some(Instant::now()), Some(slot));
+        drop(slots);
+        self.tracker.write_slot(slot, report);
+    }
+
+    /// Removes the last report's mark. Call it before waiting for the disk.
+    pub(super) fn clear(&mut self) {
+        if let Some(slot) = self.slot.take() {
+            self.tracker.write_slot(slot, &FREE_SLOT);
+            lock(&self.tracker.slots)[slot] = None;
+        }
+        self.shared_lock = None;
+    }
+}
+
+impl Drop for Marker<'_> {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.clear();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,8 +272,12 @@ mod tests {
     }
 
     fn crash(crashes: &CrashTracker) {
-        crashes.track(&INNOCENT, || ());
-        catch_unwind(AssertUnwindSafe(|| crashes.track(&POISON, || panic!("poison")))).unwrap_err();
+        let work = || {
+            let mut marker = crashes.marker();
+            marker.track(&INNOCENT, || ());
+            marker.track(&POISON, || panic!("poison"));
+        };
+        catch_unwind(AssertUnwindSafe(work)).unwrap_err();
     }
 
     #[test]
@@ -268,8 +310,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         crash(&start(dir.path()));
         let crashes = start(dir.path());
-        assert!(crashes.track(&INNOCENT, || crashes.processing.try_read().is_ok()));
-        assert!(crashes.track(&POISON, || crashes.processing.try_read().is_err()));
+        let marked = || fs::read(dir.path().join(MARKER_FILE)).unwrap();
+        let mut marker = crashes.marker();
+        assert!(marker.track(&INNOCENT, || crashes.processing.try_read().is_ok()));
+        assert!(crashes.processing.try_write().is_err(), "another report is still marked");
+        assert!(marker.track(&POISON, || crashes.processing.try_read().is_err() && marked() == POISON));
+        assert_eq!(marked(), FREE_SLOT);
+        marker.track(&INNOCENT, || ());
+        drop(marker);
+        assert_eq!((marked(), crashes.longest_in_progress()), (FREE_SLOT.to_vec(), Duration::ZERO));
     }
 
     #[tokio::test]

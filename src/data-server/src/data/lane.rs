@@ -20,6 +20,7 @@ use super::writer::{self, WriteJob, WriteOutcome};
 use crate::agent_cache::AgentCache;
 use crate::context::{InitialAlerting, ServerContext, SessionEnd};
 use crate::loader::{LoadResult, Loader};
+use crate::module_copies::ModuleCopies;
 use crate::shards::ShardTracker;
 use crate::unknown_detection::{Coverage, UnknownDetector};
 use elpis_monitor::{Agent, AgentId, Context, GlobalSettings, Module};
@@ -101,6 +102,7 @@ pub(super) struct Lane {
     revision: u64,
     pub(super) shards: ShardTracker,
     pub(super) cache: AgentCache,
+    pub(super) module_copies: ModuleCopies,
     pub(super) agent_ids: HashMap<String, AgentId>,
     /// Agents whose parent was not found, with the time of the last lookup (cluster time, Unix seconds).
     pub(super) parent_lookups: HashMap<AgentId, i64>,
@@ -191,6 +193,7 @@ impl Lane {
             revision: 0,
             shards: ShardTracker::default(),
             cache: AgentCache::default(),
+            module_copies: ModuleCopies::default(),
             agent_ids: HashMap::new(),
             parent_lookups: HashMap::new(),
             changed_while_loading: BTreeMap::new(),
@@ -400,6 +403,7 @@ impl Lane {
         }
         let Ok(permit) = self.write_queue.try_reserve() else { return };
         let OpenBatch { mut builder, completions, receipts, .. } = std::mem::take(&mut self.open_batch);
+        self.open_batch.builder.reserve_like(&builder);
         let now_s = self.server.link.cluster_now_ms().div_euclid(1000);
         let exports = self.exporter.pack(builder.samples.take().unwrap_or_default(), &mut self.cache, now_s);
         self.exporter.prepare(&mut self.open_batch.builder.samples);

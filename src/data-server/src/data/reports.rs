@@ -4,7 +4,7 @@
 use super::admission::Decision;
 use super::built_in;
 use super::convert::{DEFAULT_INTERVAL_S, ReportHeader, parse_header, report_interval};
-use super::crashes::{MAX_CRASHES, QUARANTINE_REASON};
+use super::crashes::{MAX_CRASHES, Marker, QUARANTINE_REASON};
 use super::deferred::DeferredQueue;
 use super::incoming::{IncomingReport, Origin, Rejection, ReportKeys};
 use super::lane::{Lane, LaneError};
@@ -135,19 +135,31 @@ impl Lane {
     /// Adds reports to the open batch until one has to wait. A suspected poison report gets a batch of its
     /// own.
     pub(super) async fn process_reports(&mut self) -> Result<(), LaneError> {
-        let (mut values, start) = (0, Instant::now());
+        let deadline = Instant::now() + TIME_SLICE;
+        while self.process_until_yield(deadline)? {
+            tokio::task::yield_now().await;
+            if Instant::now() >= deadline {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if it stopped only to let other tasks run.
+    fn process_until_yield(&mut self, deadline: Instant) -> Result<bool, LaneError> {
+        let crashes = self.intake.crashes.clone();
+        let (mut marker, mut values) = (crashes.marker(), 0);
         while !self.is_lookup_pending && self.open_batch.has_room() {
             let now = Instant::now();
-            if now - start >= TIME_SLICE {
-                tokio::task::yield_now().await;
-                break;
+            if now >= deadline {
+                return Ok(true);
             }
             self.reports.started = Some(now);
             if self.is_isolating() && !self.open_batch.is_empty() {
                 self.open_batch.is_urgent = true;
                 break;
             }
-            if self.process_late_report() {
+            if self.process_late_report(&mut marker) {
                 continue;
             }
             self.resume_after_creates();
@@ -173,14 +185,13 @@ impl Lane {
             let Some(parsed) = self.reports.waiting.pop_front() else { break };
             self.reports.dedup_checked -= 1;
             values += parsed.value_count();
-            self.intake.crashes.clone().track(&key, || self.process_next(parsed, poison))?;
+            marker.track(&key, || self.process_next(parsed, poison))?;
             self.open_batch.is_isolated = is_suspect && !self.open_batch.is_empty();
             if values >= VALUES_PER_YIELD {
-                values = 0;
-                tokio::task::yield_now().await;
+                return Ok(true);
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Returns a report's poison state, based on database rejections and earlier crashes.
@@ -488,7 +499,7 @@ impl Lane {
     }
 
     /// Evaluates the first late report if its series are loaded. Returns `false` if no late report is ready.
-    fn process_late_report(&mut self) -> bool {
+    fn process_late_report(&mut self, marker: &mut Marker<'_>) -> bool {
         if self.reports.is_first_pinned() {
             return false;
         }
@@ -502,7 +513,7 @@ impl Lane {
             return true;
         }
         let (key, received) = (parsed.key, parsed.received_ms.div_euclid(1000));
-        self.intake.crashes.clone().track(&key.unique, || self.evaluate(parsed, resolved, time));
+        marker.track(&key.unique, || self.evaluate(parsed, resolved, time));
         self.mark_processed(&key, received);
         self.open_batch.is_isolated = is_suspect;
         true
@@ -645,12 +656,12 @@ impl Lane {
                 continue;
             }
             let Some(cached) = agent.modules.get(index) else { continue };
-            let module = cached.to_module();
+            let module = self.module_copies.get(cached);
             let mut outcome = match observations.as_ref().and_then(|all| all.get(&module.id)) {
                 Some((observed, note)) => {
-                    observed.apply(note, (&agent.agent, &module, &cached.state), reading.time, &ctx)
+                    observed.apply(note, (&agent.agent, module, &cached.state), reading.time, &ctx)
                 }
-                None => process(&agent.agent, &module, &cached.state, &reading, &ctx),
+                None => process(&agent.agent, module, &cached.state, &reading, &ctx),
             };
             if agent.is_covered_by_recovery_event(&cached.state, &outcome, now) {
                 outcome.events.clear();
@@ -693,7 +704,7 @@ impl Lane {
                 cached.report_state.lag_s = crate::lag::clamp_lag(now - received);
             }
             late_samples::track_sample(&agent.agent, cached, &outcome, now);
-            self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
+            self.alerts.apply_outcome(agent, (index, module), outcome, (&ctx, now_ms), batch);
         }
         if rejected > 0 {
             self.server.link.progress().add_rejected(rejected);

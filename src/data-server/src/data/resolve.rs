@@ -211,11 +211,8 @@ impl Lane {
                 remarks.push(remark(name, "twice", text.to_owned()));
             }
             let is_in_part = |index| parts.is_none_or(|parts| parts.includes(first_value + index));
-            let (module_values, time_errors) =
-                parse_selected_values(module, header, zone, received, is_in_part);
-            remarks.extend(time_errors.into_iter().map(|text| remark(name, "time", text)));
             let newest = existing.state.timestamp;
-            values.extend(module_values.into_iter().map(|value| {
+            let time_errors = parse_selected_values(module, header, zone, received, is_in_part, |value| {
                 let mut reading = value.reading;
                 if let ReportTiming::Current { shift_s } = timing {
                     reading.time += shift_s;
@@ -224,8 +221,9 @@ impl Lane {
                     reading.time =
                         if value.uses_report_time { reading.time.max(newest) } else { reading.time };
                 }
-                (existing.id, reading)
-            }));
+                values.push((existing.id, reading));
+            });
+            remarks.extend(time_errors.into_iter().map(|text| remark(name, "time", text)));
             parents.extend(parent_module(&names, module).map(|parent| (existing.id, parent)));
             let settings = settings_hash(module, interval_s);
             if is_first && settings != existing.report_state.settings_hash {

@@ -2,7 +2,7 @@
 //! blocking thread.
 
 use super::admission::Sender;
-use super::crashes::{CrashTracker, MAX_CRASHES, QUARANTINE_REASON};
+use super::crashes::{CrashTracker, MAX_CRASHES, Marker, QUARANTINE_REASON};
 use super::incoming::{IncomingReport, Rejection, read_file};
 use crate::lag::SpoolPosition;
 use elpis_agentxml::extract_agent_name;
@@ -156,6 +156,8 @@ impl Scanner {
         let rotation = self.queues.range(self.next_shard..).chain(self.queues.range(..self.next_shard));
         let pending = rotation.filter(|(shard, queue)| !queue.waiting.is_empty() && !paused.contains(shard));
         let shards: Vec<u16> = pending.map(|(shard, _)| *shard).collect();
+        let crashes = self.crashes.clone();
+        let mut marker = crashes.marker();
         loop {
             let before = found.len();
             for &shard in &shards {
@@ -174,6 +176,10 @@ impl Scanner {
                     self.is_list_due |= queue.needs_relist;
                     let Some((id, entry)) = next else { break };
                     self.listed -= 1;
+                    // The journal was just polled, so it is in the page cache. A file may have to come from the disk.
+                    if entry.has_file() {
+                        marker.clear();
+                    }
                     let parsed = match self.spool.read(&entry) {
                         // The entry was removed concurrently.
                         Err(error) if error.is_not_found() => {
@@ -197,7 +203,7 @@ impl Scanner {
                         stored => {
                             (queue.read_errors, queue.last_read) = (0, queue.last_read.max(Some(id)));
                             queue.in_flight.insert(id, None);
-                            self.parse(entry, stored)
+                            self.parse(entry, stored, &mut marker)
                         }
                     };
                     bytes += parsed.bytes;
@@ -249,7 +255,12 @@ impl Scanner {
         self.next_skipped_retry = Instant::now() + SKIPPED_RETRY_INTERVAL;
     }
 
-    fn parse(&self, entry: Entry, stored: Result<Stored, SpoolError>) -> IncomingReport {
+    fn parse(
+        &self,
+        entry: Entry,
+        stored: Result<Stored, SpoolError>,
+        marker: &mut Marker<'_>,
+    ) -> IncomingReport {
         let Stored { header, content: file } = match stored {
             Ok(stored) => stored,
             Err(error) => return IncomingReport::damaged(entry, error.to_string()),
@@ -263,7 +274,7 @@ impl Scanner {
             };
             return IncomingReport::from_spool(entry, &header, (Sender::Anonymous, Err(rejection)), file);
         }
-        self.crashes.track(&key, || IncomingReport::from_spool(entry, &header, read_file(&file), file))
+        marker.track(&key, || IncomingReport::from_spool(entry, &header, read_file(&file), file))
     }
 
     /// Polls the journal, then the changed directories. With this order, a large file that arrived before a
