@@ -51,7 +51,7 @@ impl Store {
     }
 
     /// Executes the history database's part of the manual purges. A failure of the history database is reported in
-    /// `purged`.
+    /// `purged` and saved in `progress`.
     pub(super) async fn purge_archived(
         &self,
         w: &Writer,
@@ -59,7 +59,7 @@ impl Store {
         progress: &mut PurgeProgress,
         purged: &mut PurgeOutcome,
     ) -> Result<(), CommitError> {
-        let before = *progress;
+        let before = progress.clone();
         let mut waiting = self.purge_requests().await?;
         // The main database goes first, because its rows could otherwise be archived after the purge.
         waiting.retain(|(number, selection)| {
@@ -78,16 +78,20 @@ impl Store {
         } else {
             self.purge_history_database(history, waiting, progress, purged).await
         };
-        if *progress != before {
-            self.save_purge_progress(w, progress).await?;
-        }
-        match result {
+        let result = match result {
             Err(CommitError::NotCommitted(StoreError::History(why))) => {
                 purged.history_problem = Some(why);
                 Ok(())
             }
             result => result,
+        };
+        if result.is_ok() {
+            progress.history_problem.clone_from(&purged.history_problem);
         }
+        if *progress != before {
+            self.save_purge_progress(w, progress).await?;
+        }
+        result
     }
 
     async fn purge_history_database(

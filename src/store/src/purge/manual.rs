@@ -200,13 +200,15 @@ struct PurgeQueue {
 }
 
 /// The job's saved progress.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct PurgeProgress {
     /// The sequence number of the last request that is complete in the main database.
     pub(super) done: u64,
     /// The same for the history database.
     pub(super) archived_done: u64,
+    /// Why the remaining requests are postponed in the history database.
+    pub(super) history_problem: Option<String>,
     /// The highest module ID that has existed in this cluster, as far as the job has seen.
     pub(super) highest_module: u32,
 }
@@ -260,6 +262,11 @@ impl Store {
             },
             false => PurgeCount { leaves_archived: archived != Some(0), ..main },
         })
+    }
+
+    /// Returns why the `purge` job has postponed deletions from the history database, if it has.
+    pub async fn purge_postponement(&self) -> Result<Option<String>, StoreError> {
+        Ok(parse::<PurgeProgress>(Some(self.job_state_text(JOB).await?))?.history_problem)
     }
 
     /// Returns the queued requests with their sequence numbers, including some that are complete.

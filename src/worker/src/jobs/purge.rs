@@ -5,14 +5,13 @@ use elpis_store::PurgeOutcome;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// Precedes the reason in the result of a run that could not purge archived data. Self-monitoring looks for it.
-pub(super) const POSTPONED: &str = "deletions from the history database are postponed";
+pub(super) const NAME: &str = "purge";
 
 pub(super) struct Purge;
 
 impl Job for Purge {
     fn name(&self) -> &'static str {
-        "purge"
+        NAME
     }
 
     fn description(&self) -> &'static str {
@@ -43,7 +42,7 @@ fn summarize(purged: &PurgeOutcome) -> String {
         text.push_str(&format!("; {} rows deleted from the history database", purged.archived_rows));
     }
     if let Some(why) = &purged.history_problem {
-        text.push_str(&format!("; {POSTPONED}: {why}"));
+        text.push_str(&format!("; deletions from the history database are postponed: {why}"));
     }
     if purged.has_more {
         text.push_str("; the next run will continue");

@@ -217,6 +217,7 @@ async fn read_operations(store: &Store, now: i64) -> Operations {
         jobs: unreadable(store.jobs().await),
         backup: unreadable(read_backup_age(store).await),
         is_archiving_enabled: unreadable(store.history_settings().await.map(|history| history.enabled)),
+        purge_postponement: unreadable(store.purge_postponement().await),
         undelivered: unreadable(store.undelivered_counts(now).await),
         limit_hits: unreadable(store.limit_hits(now).await),
         pending_agents: unreadable(store.count_undecided_agents().await),

@@ -57,6 +57,7 @@ async fn only_requested_purges_reach_the_history_database() {
     let before = world.count(&world.archive, "TRUE").await;
     assert!(world.store.count_purge(&selection).await.unwrap().notice().is_some());
     let purged = world.store.purge(&job, NOW).await.unwrap();
+    assert_eq!(world.store.purge_postponement().await.unwrap(), purged.history_problem);
     assert!(purged.history_problem.unwrap().contains("belongs to another cluster"));
     assert_eq!(world.count(&world.archive, "TRUE").await, before);
     assert_eq!(modules_with_rows(&world.main, "tagent_data").await, "3 6 9 12 15 18 21 24 30");
@@ -67,6 +68,7 @@ async fn only_requested_purges_reach_the_history_database() {
     world.store.run_command(&console, &RequestPurge { selection, ..request }, NOW).await.unwrap();
     claim_history(&world.settings, "", true).await.unwrap();
     let purged = world.store.purge(&job, NOW).await.unwrap();
+    assert_eq!(world.store.purge_postponement().await.unwrap(), None);
     let deleted_samples = (before - world.count(&world.archive, "TRUE").await).unsigned_abs();
     assert_eq!(
         (purged.history_problem, purged.has_more, purged.archived_rows),

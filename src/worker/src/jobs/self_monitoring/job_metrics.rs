@@ -5,7 +5,7 @@ use super::status::ClusterStatus;
 use crate::Schedule;
 use crate::jobs::{heartbeat, purge};
 use elpis_monitor::Status;
-use elpis_monitor::self_monitoring::Observation;
+use elpis_monitor::self_monitoring::{Definition, Observation};
 use elpis_store::{INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
 use std::collections::BTreeMap;
 
@@ -34,6 +34,8 @@ pub(super) struct Operations {
     pub(super) backup: Result<Option<BackupAge>, String>,
     /// Whether a history database is in use.
     pub(super) is_archiving_enabled: Result<bool, String>,
+    /// Why deletions from the history database are postponed, if they are.
+    pub(super) purge_postponement: Result<Option<String>, String>,
     pub(super) undelivered: Result<Vec<UndeliveredCount>, String>,
     pub(super) limit_hits: Result<Vec<LimitHit>, String>,
     /// The number of agents that wait for approval.
@@ -88,8 +90,8 @@ pub(super) fn measure(
         if is_archiving {
             let in_maintenance = status.nodes.iter().any(|node| node.drained || status.is_updating(node));
             report.add_check(definition, history_error(status).or(error), JOB_GRACE_S, in_maintenance);
-        } else if error.as_ref().is_some_and(|error| error.contains(purge::POSTPONED)) {
-            report.add_check(definition, error, POSTPONED_GRACE_S, false);
+        } else if *name == purge::NAME && error.is_none() {
+            purge_postponement(report, definition, &operations.purge_postponement);
         } else {
             let is_retried_soon = schedule.retry_delay_s < JOB_GRACE_S;
             report.add_check(definition, error, if is_retried_soon { JOB_GRACE_S } else { 0 }, false);
@@ -101,6 +103,27 @@ pub(super) fn measure(
     limits(report, &operations.limit_hits);
     pending_agents(report, &operations.pending_agents);
     errors
+}
+
+/// Adds the module of a purge job that is not failing.
+fn purge_postponement(
+    report: &mut Report<'_>,
+    definition: Definition,
+    reason: &Result<Option<String>, String>,
+) {
+    match reason {
+        Ok(reason) => {
+            let error = reason
+                .as_ref()
+                .map(|why| format!("Deletions from the history database are postponed: {why}"));
+            report.add_check(definition, error, POSTPONED_GRACE_S, false);
+        }
+        Err(why) => {
+            // A failed read must not restart the grace period.
+            report.keep_timer(&definition.name);
+            report.add_unreadable(definition, why, false);
+        }
+    }
 }
 
 fn pending_agents(report: &mut Report<'_>, count: &Result<u64, String>) {
@@ -179,7 +202,6 @@ fn job_error(
         return Some(format!("The job is overdue, and the worker on {} has not started it", row.node));
     }
     match row.state {
-        JobState::Done if row.result.contains(purge::POSTPONED) => Some(row.result.clone()),
         JobState::New | JobState::Done => None,
         JobState::Running if schedule.interval_s == 0 && report.now - row.started >= STABLE_RUN_S => None,
         JobState::Running => previous.cloned(),

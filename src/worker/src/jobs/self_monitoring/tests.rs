@@ -71,6 +71,7 @@ impl Cluster {
                 jobs: Ok(SCHEDULES.map(job).into()),
                 backup: Ok(None),
                 is_archiving_enabled: Ok(false),
+                purge_postponement: Ok(None),
                 undelivered: Ok(Vec::new()),
                 invalid_rules: Ok(Vec::new()),
                 limit_hits: Ok(Vec::new()),
@@ -425,16 +426,23 @@ fn a_job_that_keeps_failing_is_critical_until_a_run_succeeds() {
 #[test]
 fn a_purge_of_archived_data_that_stays_postponed_is_critical() {
     let mut cluster = Cluster::new(3);
-    let result = format!("0 rows deleted; {}: archiving is off", crate::jobs::purge::POSTPONED);
-    cluster.job("purge", JobState::Done, &result);
+    cluster.operations.purge_postponement = Ok(Some("archiving is off".to_owned()));
     assert_eq!(cluster.run_for(3600), NONE);
     cluster.job("purge", JobState::Running, "");
     assert_eq!(cluster.run_for(60), NONE);
-    cluster.job("purge", JobState::Done, &result);
-    assert_eq!(cluster.run_for(3600), ["critical Job purge"]);
-    assert_eq!(cluster.state("Job purge").last_error, result);
     cluster.job("purge", JobState::Done, "0 rows deleted");
+    assert_eq!(cluster.run_for(3600), ["critical Job purge"]);
+    assert_eq!(
+        cluster.state("Job purge").last_error,
+        "Deletions from the history database are postponed: archiving is off"
+    );
+    cluster.operations.purge_postponement = Ok(None);
     assert_eq!(cluster.run_for(5), NONE);
+
+    // A postponement does not extend the grace period of a failure.
+    cluster.operations.purge_postponement = Ok(Some("archiving is off".to_owned()));
+    cluster.job("purge", JobState::Failed, "the disk is full");
+    assert_eq!(cluster.run_for(100), ["critical Job purge"]);
 }
 
 #[test]
