@@ -38,7 +38,9 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/account/factors/{id}/remove", &REMOVE_FACTOR, post(factors::remove)),
         page!("/account/sessions/end", &END_SESSION, post(sessions::submit)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 30, "/account", "Account").with_loader(summary)],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 30, "/account", "Account")
+        .with_keywords(&["2FA", "MFA", "two-factor"])
+        .with_loader(summary)],
     manual: "getting-started/console#time-zone",
     ..Feature::EMPTY
 };

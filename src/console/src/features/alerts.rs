@@ -52,6 +52,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/channel", &SET_CHANNEL, post(channel::submit), actions: [("delete", &DELETE_CHANNEL), ("test", &TEST)]),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 10, "/settings/alerts", "Rules and channels")
+        .with_keywords(&["alert rules", "SMTP", "email", "webhook", "escalation"])
         .with_loader(summary)],
     manual: "how-to/alerts#rules",
     ..Feature::EMPTY

@@ -31,7 +31,9 @@ pub(super) static FEATURE: Feature = Feature {
     ],
     menu: &[
         MenuEntry::new(Menu::Cluster, 40, "/cluster/backups", "Backups"),
-        MenuEntry::new(Menu::Settings(Topic::Data), 30, "/cluster/backups", "Backups").with_loader(summary),
+        MenuEntry::new(Menu::Settings(Topic::Data), 30, "/cluster/backups", "Backups")
+            .with_keywords(&["restore", "recovery"])
+            .with_loader(summary),
     ],
     manual: "how-to/backup",
     ..Feature::EMPTY

@@ -30,6 +30,7 @@ pub(super) static FEATURE: Feature = Feature {
     menu: &[
         MenuEntry::new(Menu::Cluster, 50, "/cluster/certificate", "Certificate"),
         MenuEntry::new(Menu::Settings(Topic::System), 10, "/cluster/certificate", "Certificate")
+            .with_keywords(&["SSL", "HTTPS"])
             .with_summary("the TLS certificate for browsers and agents"),
     ],
     manual: "reference/appliance#certificates",

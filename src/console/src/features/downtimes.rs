@@ -36,6 +36,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/downtimes/{id}/end", &END, post(end_page::submit), actions: [("occurrence", &END_OCCURRENCE)]),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 20, "/downtimes", "Downtimes")
+        .with_keywords(&["maintenance window", "mute", "silence"])
         .with_summary("suppress notifications during maintenance")],
     manual: "how-to/alerts#schedule-a-downtime",
     ..Feature::EMPTY

@@ -36,6 +36,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/identity-providers/{name}/delete", &DELETE, post(list_page::delete)),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 15, LIST_PATH, "Sign-in providers")
+        .with_keywords(&["SSO", "OIDC", "login"])
         .with_summary("LDAP, Active Directory, SAML, OpenID Connect and other single sign-on")],
     manual: "how-to/single-sign-on",
     public_routes: crate::auth::providers::routes,

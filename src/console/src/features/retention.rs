@@ -29,6 +29,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/cluster/retention", &SET, post(page::submit)),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 10, "/settings/retention", "Retention")
+        .with_keywords(&["purge old data", "delete old data", "cleanup", "housekeeping", "downsampling"])
         .with_loader(summary)],
     manual: "how-to/retention",
     ..Feature::EMPTY
@@ -50,6 +51,6 @@ fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
         let retention = caller.store(app)?.retention().await?;
         let days = |n: u32| if n == 0 { "forever".to_owned() } else { count_of(n, "day") };
         let [samples, texts, events] = [retention.samples, retention.texts, retention.events].map(days);
-        Ok(Some(format!("numeric data {samples}, text data {texts}, events {events}; purge old data")))
+        Ok(Some(format!("numeric data {samples}, text data {texts}, events {events}")))
     })
 }

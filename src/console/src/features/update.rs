@@ -29,6 +29,7 @@ pub(super) static FEATURE: Feature = Feature {
     menu: &[
         MenuEntry::new(Menu::Cluster, 60, "/cluster/update", "Update"),
         MenuEntry::new(Menu::Settings(Topic::System), 20, "/cluster/update", "Update")
+            .with_keywords(&["upgrade"])
             .with_summary("rolling update, one node at a time"),
     ],
     manual: "how-to/upgrade",

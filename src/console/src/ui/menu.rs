@@ -61,13 +61,23 @@ pub(crate) struct MenuEntry {
     pub(crate) path: &'static str,
     pub(crate) label: &'static str,
     summary: Summary,
+    /// Further terms that find the entry in a search of the settings. They are not displayed.
+    pub(crate) keywords: &'static [&'static str],
     /// Whether phones show this entry of the main navigation only under More.
     pub(crate) is_secondary: bool,
 }
 
 impl MenuEntry {
     pub(crate) const fn new(menu: Menu, position: u16, path: &'static str, label: &'static str) -> MenuEntry {
-        MenuEntry { menu, position, path, label, summary: Summary::Fixed(""), is_secondary: false }
+        MenuEntry {
+            menu,
+            position,
+            path,
+            label,
+            summary: Summary::Fixed(""),
+            keywords: &[],
+            is_secondary: false,
+        }
     }
 
     /// Moves the entry under More on phones, whose navigation bar has room for only five.
@@ -83,6 +93,11 @@ impl MenuEntry {
     /// Sets a function that builds the summary from the current settings.
     pub(crate) const fn with_loader(self, loader: SummaryLoader) -> MenuEntry {
         MenuEntry { summary: Summary::Loaded(loader), ..self }
+    }
+
+    /// Sets search terms that the label or summary may lack.
+    pub(crate) const fn with_keywords(self, keywords: &'static [&'static str]) -> MenuEntry {
+        MenuEntry { keywords, ..self }
     }
 
     /// Returns the summary, or `None` if the entry does not apply to this node.

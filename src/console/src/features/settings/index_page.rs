@@ -16,6 +16,15 @@ struct IndexEntry {
     path: &'static str,
     name: &'static str,
     summary: String,
+    keywords: &'static [&'static str],
+}
+
+impl IndexEntry {
+    /// Returns whether the name, the summary or a keyword contains `text`, which must be in lower case.
+    fn matches(&self, text: &str) -> bool {
+        let contains = |candidate: &str| candidate.to_lowercase().contains(text);
+        contains(&format!("{} {}", self.name, self.summary)) || self.keywords.iter().copied().any(contains)
+    }
 }
 
 /// Returns the settings pages, grouped by topic.
@@ -25,7 +34,12 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<IndexE
         let mut section = Vec::new();
         for entry in menu::entries(app.features, Menu::Settings(topic), view.caller.access()) {
             if let Some(summary) = entry.summary(&view.caller, app).await? {
-                section.push(IndexEntry { path: entry.path, name: entry.label, summary });
+                section.push(IndexEntry {
+                    path: entry.path,
+                    name: entry.label,
+                    summary,
+                    keywords: entry.keywords,
+                });
             }
         }
         sections.push((heading, section));
@@ -38,7 +52,7 @@ pub(crate) struct SettingsQuery {
     q: Option<String>,
 }
 
-/// Returns the settings pages whose name or summary contains `text`.
+/// Returns the settings pages whose name, summary or keywords contain `text`.
 pub(crate) async fn search(
     view: &View,
     app: &App,
@@ -46,9 +60,10 @@ pub(crate) async fn search(
 ) -> Result<Vec<(&'static str, &'static str, String)>, ErrorPage> {
     let text = text.to_lowercase();
     let entries = entries(view, app).await?.into_iter().flat_map(|(_, list)| list);
-    let is_match =
-        |entry: &IndexEntry| format!("{} {}", entry.name, entry.summary).to_lowercase().contains(&text);
-    Ok(entries.filter(is_match).map(|entry| (entry.path, entry.name, entry.summary)).collect())
+    Ok(entries
+        .filter(|entry| entry.matches(&text))
+        .map(|entry| (entry.path, entry.name, entry.summary))
+        .collect())
 }
 
 pub(crate) async fn index(
@@ -57,9 +72,7 @@ pub(crate) async fn index(
     Query(query): Query<SettingsQuery>,
 ) -> Result<Response, ErrorPage> {
     let text = query.q.unwrap_or_default().to_lowercase();
-    let is_match = |entry: &&IndexEntry| {
-        format!("{} {}", entry.name, entry.summary).to_lowercase().contains(text.trim())
-    };
+    let is_match = |entry: &&IndexEntry| entry.matches(text.trim());
     let sections = entries(&view, &app).await?;
     let body = html! {
         div.head {
