@@ -40,7 +40,8 @@ pub struct MapItem {
     pub object_id: u32,
     /// The object's name; empty if there is none, or it was deleted.
     pub name: String,
-    /// `normal`, `warning`, `critical`, `unknown`, `not_init`, `disabled` or `deleted`; empty for labels and lines.
+    /// `normal`, `delayed`, `warning`, `critical`, `unknown`, `not_init`, `disabled` or `deleted`; empty for labels and
+    /// lines.
     pub status: String,
     /// The text; empty = the object's name.
     pub label: String,

@@ -37,6 +37,11 @@ async fn an_overdue_module_is_delayed_only_while_its_node_is_behind() {
     )
     .await;
     web.wait_for("/dashboards/1", "widget-metric delayed").await;
+    let items = json!([{ "module": module["id"].to_string(), "x": 100, "y": 100 }]);
+    ok(&world, "POST", "maps", json!({ "name": "Site", "group": "Databases", "items": items })).await;
+    web.wait_for("/maps/1", "map-symbol delayed").await;
+    assert_eq!(ok(&world, "GET", "maps/1", Value::Null).await["status"], "delayed");
     set_lag(0);
     wait_until("the recovery", async || normal_module().await["delayed"] == false).await;
+    web.wait_for("/maps/1", "map-symbol normal").await;
 }

@@ -6,6 +6,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::features::graphs::module_label;
 use crate::http::error::ApiError;
+use crate::ui::delay::is_delayed;
 use axum::http::StatusCode;
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_store::maps::{Item, ItemKind, Map, SaveMap, not_found};
@@ -48,7 +49,11 @@ pub(super) async fn statuses(app: &App, store: &ScopedStore, maps: &[Map]) -> Re
         (store.groups().await?, None)
     };
     let agents = Box::pin(store.agent_summaries(only, app.now())).await?;
-    Ok(Statuses::calculate(maps, &agents, &modules, &groups, app.health.fault().is_some()))
+    let cluster = app.node.get().await.ok();
+    let (is_stale, now) = (app.health.fault().is_some(), app.now());
+    Ok(Statuses::calculate(maps, &agents, &modules, &groups, is_stale, |row| {
+        is_delayed(row, cluster.as_deref(), now)
+    }))
 }
 
 pub(super) async fn topology(app: &App, store: &ScopedStore) -> Result<Topology, ApiError> {

@@ -14,6 +14,8 @@ pub(super) enum MapStatus {
     #[default]
     NotInit,
     Normal,
+    /// Normal, but possibly out of date because Elpis has fallen behind.
+    Delayed,
     Deleted,
     Unknown,
     Warning,
@@ -27,6 +29,7 @@ impl MapStatus {
             MapStatus::Disabled => "disabled",
             MapStatus::NotInit => "not_init",
             MapStatus::Normal => "normal",
+            MapStatus::Delayed => "delayed",
             MapStatus::Deleted => "deleted",
             MapStatus::Unknown => "unknown",
             MapStatus::Warning => "warning",
@@ -50,10 +53,11 @@ impl MapStatus {
         }
     }
 
-    fn of_module(row: &ModuleRow, is_stale: bool) -> MapStatus {
+    fn of_module(row: &ModuleRow, is_stale: bool, is_delayed: bool) -> MapStatus {
         match row.state.status {
             _ if row.module.disabled => MapStatus::Disabled,
             Status::NotInit => MapStatus::NotInit,
+            Status::Normal if !is_stale && is_delayed => MapStatus::Delayed,
             Status::Normal if !is_stale => MapStatus::Normal,
             Status::Normal | Status::Unknown => MapStatus::Unknown,
             Status::Warning => MapStatus::Warning,
@@ -77,6 +81,7 @@ impl Statuses {
         modules: &[ModuleRow],
         groups: &[Group],
         is_stale: bool,
+        is_delayed: impl Fn(&ModuleRow) -> bool,
     ) -> Statuses {
         let mut all = Statuses::default();
         let mut by_group: HashMap<u32, MapStatus> = HashMap::new();
@@ -89,7 +94,7 @@ impl Statuses {
         for row in modules {
             let agent = all.objects.get(&(ItemKind::Agent, row.module.agent.0)).copied();
             let status = agent.filter(|status| *status == MapStatus::Disabled);
-            let status = status.unwrap_or_else(|| MapStatus::of_module(row, is_stale));
+            let status = status.unwrap_or_else(|| MapStatus::of_module(row, is_stale, is_delayed(row)));
             all.objects.insert((ItemKind::Module, row.module.id.0), status);
             all.values.insert(row.module.id.0, format_value(&row.module, &row.state.data));
         }
