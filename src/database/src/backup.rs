@@ -25,15 +25,16 @@ mod create;
 mod credentials;
 mod data_keys;
 mod destination;
-#[cfg(test)]
-#[path = "../../console/tests/console/support/free_port.rs"]
-mod free_port;
 mod history;
 mod local_node;
 #[cfg(test)]
 mod minio;
 mod mount_check;
 mod pause;
+#[cfg(test)]
+#[allow(unreachable_pub)] // public in its own crate
+#[path = "../../test-devices/src/ports.rs"]
+mod ports;
 mod remote;
 mod replay;
 mod restore;

@@ -7,6 +7,7 @@
 
 mod desktop;
 mod listener;
+mod ports;
 mod process;
 mod repeater;
 mod snmp_agent;
@@ -16,6 +17,7 @@ mod time_series;
 mod vnc;
 
 pub use desktop::Desktop;
+pub use ports::free_address;
 pub use process::free_port;
 pub use repeater::Repeater;
 pub use snmp_agent::{Recording, SnmpAgent};

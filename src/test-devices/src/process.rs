@@ -1,8 +1,8 @@
 //! Finding, starting and stopping the servers' programs.
 
+use crate::ports::free_address;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -11,9 +11,9 @@ const WAIT_LIMIT: Duration = Duration::from_secs(60);
 const STOP_LIMIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Returns a port of 127.0.0.1 on which nothing listens.
+/// Returns a port of 127.0.0.1 on which nothing listens, allocated by [`free_address`].
 pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    free_address().port()
 }
 
 /// Returns the path of a file that `scripts/setup` has unpacked into `target/tools`.
@@ -65,5 +65,16 @@ impl Drop for Process {
         }
         let _ = self.0.kill();
         let _ = self.0.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_ports_are_distinct_and_below_the_default_ephemeral_range() {
+        let [first, second] = [free_port(), free_port()];
+        assert!(first != second && first.max(second) < 32_768, "{first} {second}");
     }
 }

@@ -57,7 +57,7 @@ impl Sshd {
         let mut sshd = Sshd { process: None, port: 0, host_key_types, directory };
         sshd.write_files(config);
         sshd.generate_host_keys();
-        // Another test may take the port before the server binds it.
+        // Another test process may take the port before the server binds it.
         for _ in 0..START_ATTEMPTS {
             sshd.port = free_port();
             if sshd.launch() {

@@ -3,6 +3,7 @@
 use crate::dev::{DevCluster, POLL_INTERVAL, all_shards_owned, is_up};
 use crate::report::Report;
 use anyhow::{Context, Result, ensure};
+use elpis_test_devices::free_address;
 use sqlx::mysql::MySqlPool;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -141,7 +142,7 @@ impl CollectionPoint {
             let content = format!("{start:width$}{end}", width = FILE_BYTES - end.len());
             std::fs::write(storage.path().join(format!("{agent}.{number}.data")), content)?;
         }
-        let address = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
+        let address = free_address();
         let mut command = Command::new(program);
         command.args([
             "tentacle-server",

@@ -2,6 +2,7 @@
 //! `check`.
 
 use crate::support::dev::program;
+use elpis_test_devices::free_port;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File};
@@ -45,7 +46,7 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = free_port();
         let site = Site { dir: tempfile::tempdir().unwrap(), port };
         fs::create_dir(site.path("incoming")).unwrap();
         site

@@ -7,8 +7,6 @@ pub(crate) mod debian;
 pub(crate) mod dev;
 #[path = "../../../src/console/tests/console/support/driver.rs"]
 pub(crate) mod driver;
-#[path = "../../../src/console/tests/console/support/free_port.rs"]
-pub(crate) mod free_port;
 #[path = "../../../src/database/src/backup/minio.rs"]
 pub(crate) mod minio;
 pub(crate) mod mysql;

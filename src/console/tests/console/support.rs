@@ -5,7 +5,6 @@ pub(crate) mod directory;
 pub(crate) mod drills;
 pub(crate) mod driver;
 pub(crate) mod fixtures;
-pub(crate) mod free_port;
 pub(crate) mod node;
 pub(crate) mod remote;
 pub(crate) mod schema;

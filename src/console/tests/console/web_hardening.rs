@@ -2,9 +2,9 @@
 
 use crate::api_tokens::{create_token, with_token};
 use crate::support::console_process::{ConsoleProcess, wait_until};
-use crate::support::free_port::free_address;
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
+use elpis_test_devices::free_address;
 use serde_json::json;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

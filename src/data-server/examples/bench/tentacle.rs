@@ -1,8 +1,5 @@
 //! Measures how many reports per second the Tentacle server accepts durably, with one connection per report.
 
-#[path = "../../../console/tests/console/support/free_port.rs"]
-mod free_port;
-
 use crate::fake::{FakeNodeDaemon, ME};
 use crate::load::{Load, Protocol, SENDERS, connector};
 use crate::null_server;
@@ -12,7 +9,7 @@ use crate::reports::AGENTS;
 use anyhow::{Context, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use elpis_store::testdb::TestDb;
-pub(crate) use free_port::free_address;
+use elpis_test_devices::free_address;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -5,6 +5,7 @@ use crate::process::Process;
 use crate::report::Report;
 use anyhow::{Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;
+use elpis_test_devices::free_address;
 use elpis_trap_server::example::{Example, encode};
 use elpis_trap_server::protocol::socket_path;
 use std::ffi::OsStr;
@@ -39,7 +40,7 @@ async fn measure(program: &Path, flood_factor: u32) -> Result<(i64, Duration)> {
     let (node, directory) = (FakeNodeDaemon::serve_on(ME, db.endpoint()), tempfile::tempdir()?);
     let _worker =
         Process::start(program, &["worker".as_ref(), "--socket".as_ref(), node.socket.as_os_str()])?;
-    let address = UdpSocket::bind("127.0.0.1:0")?.local_addr()?;
+    let address = free_address();
     let (listen, intake) = (address.to_string(), socket_path(&node.socket));
     let mut arguments: Vec<&OsStr> = ["trap-server", "--listen", &listen, "--data"].map(OsStr::new).into();
     arguments.extend([directory.path().as_os_str(), "--worker-socket".as_ref(), intake.as_os_str()]);

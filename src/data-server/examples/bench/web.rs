@@ -6,6 +6,7 @@ use crate::process::Process;
 use crate::report::Report;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use elpis_test_devices::free_address;
 use http_body_util::{BodyExt, Empty};
 use hyper::Request;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -126,7 +127,7 @@ async fn measure_exporter(target_port: u16, seconds: u64) -> Result<f64> {
     let directory = tempfile::tempdir()?;
     let config = directory.path().join("blackbox.yml");
     std::fs::write(&config, "modules: {web: {prober: http, http: {preferred_ip_protocol: ip4}}}\n")?;
-    let listen = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
+    let listen = free_address();
     let mut command = Command::new(EXPORTER);
     command.arg("--config.file").arg(&config).arg(format!("--web.listen-address={listen}"));
     command.arg("--log.level=error").stdin(Stdio::null());

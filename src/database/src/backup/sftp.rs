@@ -463,7 +463,7 @@ fn classify_ssh_error(text: &str) -> RemoteError {
 #[cfg(test)]
 mod tests {
     use super::super::destination::Destination;
-    use super::super::free_port::free_address;
+    use super::super::ports::free_address;
     use super::super::sshd::Sshd;
     use super::*;
 

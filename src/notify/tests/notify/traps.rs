@@ -1,10 +1,10 @@
 //! SNMP traps, at receivers that verify them.
 
+use crate::ports::free_address;
 use crate::support::{channel, item, notification, sent};
 use async_snmp::{AuthProtocol, AuthoritativeEngine, Notification, NotificationReceiver, PrivProtocol};
 use elpis_notify::{Cause, Sender, Settings};
 use std::io::{BufRead, BufReader};
-use std::net::UdpSocket;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,7 +99,7 @@ async fn net_snmp_takes_them() {
     let lines = "createUser -e 0x8000000004656c7069732d6e6f727468 elpis SHA-256 secret-1 AES secret-2\n\
                  authUser log elpis priv\n";
     std::fs::write(&file, lines).unwrap();
-    let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_address().port();
     let mut server = Command::new("snmptrapd")
         .args(["-f", "-n", "-Lo", "-On", "-m", "", "-C", "-c"])
         .arg(&file)

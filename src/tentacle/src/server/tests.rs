@@ -1,11 +1,12 @@
-#[path = "../../../console/tests/console/support/free_port.rs"]
-mod free_port;
+#[allow(unreachable_pub)] // public in its own crate
+#[path = "../../../test-devices/src/ports.rs"]
+mod ports;
 
 use super::*;
 use crate::client::{self, ClientConfig, ClientError};
 use crate::tls::{Authorities, ClientTls, Identity};
 use elpis_node_api::{Node, Owner};
-use free_port::free_address;
+use ports::free_address;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

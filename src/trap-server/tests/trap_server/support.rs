@@ -1,5 +1,6 @@
 //! A trap server on loopback, and a worker that records what it receives.
 
+use crate::ports::free_address;
 use crate::snmptrap::net_snmp;
 use async_snmp::message::CommunityMessage;
 use async_snmp::{NotificationPdu, Value, VarBind, Version, oid};
@@ -68,7 +69,7 @@ impl World {
     /// Starts the worker. The trap server will listen on a free port of `ip`.
     pub(crate) fn new(ip: &str, settings: TrapReceiverSettings) -> World {
         let directory = tempfile::tempdir().unwrap();
-        let listen = UdpSocket::bind((ip, 0)).unwrap().local_addr().unwrap();
+        let listen = SocketAddr::new(ip.parse().unwrap(), free_address().port());
         let config = Config::new(listen, directory.path().join("intake.sock"), directory.path());
         let worker = Arc::new(Mutex::new(Worker { settings, ..Worker::default() }));
         let (listener, shared) = (UnixListener::bind(&config.worker_socket).unwrap(), worker.clone());

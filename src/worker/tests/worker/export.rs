@@ -1,7 +1,6 @@
 //! Tests of the `export` job with a real data server, Prometheus, InfluxDB and Tentacle server.
 
 use crate::fake::{ME, OTHER, query_number, wait_until};
-use crate::free_port::free_address;
 use crate::{World, start_worker};
 use elpis_monitor::Shard;
 use elpis_node_api::Job;
@@ -15,7 +14,7 @@ use elpis_tentacle::files::{FileSettings, Filters};
 use elpis_tentacle::protocol::Limits;
 use elpis_tentacle::spool::Intake;
 use elpis_tentacle::standalone::{Mode, StandaloneConfig, StandaloneServer};
-use elpis_test_devices::TimeSeriesServer;
+use elpis_test_devices::{TimeSeriesServer, free_address};
 use elpis_worker::jobs;
 use serde_json::{Value, json};
 use std::ops::Range;

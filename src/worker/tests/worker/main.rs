@@ -4,8 +4,6 @@
 #[allow(dead_code)] // the data server's tests use more of this module
 #[path = "../../../data-server/tests/data_server/fake_node.rs"]
 mod fake;
-#[path = "../../../console/tests/console/support/free_port.rs"]
-mod free_port;
 #[allow(dead_code)] // the system tests use more of this module
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
 mod recorder;

@@ -4,9 +4,9 @@ use crate::fake::{query_number, wait_until};
 use crate::snmptrap::net_snmp;
 use crate::start_worker;
 use elpis_store::traps::{PutTrapFilter, PutTrapUser, SetTrapReceiver};
+use elpis_test_devices::free_address;
 use elpis_trap_server::Config;
 use elpis_trap_server::protocol::socket_path;
-use std::net::UdpSocket;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ async fn commits_informs_once_applies_filters_and_records_storms() {
         ("kim".to_owned(), settings(&[("auth_protocol", "sha256"), ("auth_password", "auth-secret")]));
     world.execute(&PutTrapUser { name, values: login }).await.unwrap();
     let (directory, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
-    let listen = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let listen = free_address();
     let config = Config::new(listen, socket_path(&world.daemon.socket), directory.path());
     tokio::spawn(elpis_trap_server::run(config, stop.clone()));
     let _stop = stop.drop_guard();

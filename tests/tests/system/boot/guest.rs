@@ -7,7 +7,6 @@ use super::disk::Disk;
 use super::logs::LogServer;
 use super::terminal::{render, tail};
 use super::tpm::Tpm;
-use crate::support::free_port::free_address;
 use crate::support::root;
 use machine::{BootDevice, DEFAULT_CONFIG, MachineConfig};
 use std::io::{Read, Write};
@@ -66,10 +65,6 @@ pub(crate) fn image(name: &str) -> PathBuf {
         image.display()
     );
     image
-}
-
-pub(crate) fn free_port() -> u16 {
-    free_address().port()
 }
 
 impl Guest {

@@ -1,6 +1,7 @@
 //! A log server for a guest: `openssl s_server` with a self-signed certificate.
 
-use super::guest::{build_path, free_port};
+use super::guest::build_path;
+use elpis_test_devices::free_port;
 use std::fs::{File, read_to_string};
 use std::process::{Child, Command, Stdio};
 

@@ -5,10 +5,10 @@ mod secrets;
 
 use super::dev;
 use super::world::{DatabaseCluster, RECOVERY_TIMEOUT};
-use crate::support::free_port::free_address;
 use crate::support::minio::{self, Minio};
 use crate::support::recorder::Recorder;
 use crate::support::sshd::Sshd;
+use elpis_test_devices::free_address;
 use secrets::PlantedSecrets;
 use serde_json::Value;
 use sqlx::Row;

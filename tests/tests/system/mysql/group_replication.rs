@@ -3,9 +3,9 @@
 use super::proxy::Proxy;
 use super::reports::{AGENT_COUNT, Agents, TIMEOUT};
 use crate::support::dev::DevCluster;
-use crate::support::free_port::free_address;
 use crate::support::mysql::MysqlServer;
 use crate::support::recorder::Recorder;
+use elpis_test_devices::free_address;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};

@@ -3,9 +3,9 @@
 use super::reports::{Agents, TIMEOUT};
 use crate::support::debian::run_checked;
 use crate::support::dev::DevCluster;
-use crate::support::free_port::free_address;
 use crate::support::mysql::{ADMIN_PASSWORD, MysqlServer};
 use elpis_monitor::self_monitoring::AGENT_NAME;
+use elpis_test_devices::free_address;
 use std::path::Path;
 use std::process::Command;
 

@@ -1,7 +1,7 @@
 //! A MySQL server on the loopback interface, as an operator would provide it.
 
-use super::free_port::free_address;
 use elpis_store::testdb::{TestServer, mysql_installation};
+use elpis_test_devices::free_address;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::net::SocketAddr;

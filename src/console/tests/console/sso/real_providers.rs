@@ -4,9 +4,9 @@
 use super::mock_provider::CLIENT_SECRET;
 use super::{assert_audited, save_provider, test_provider};
 use crate::support::driver::Driver;
-use crate::support::free_port::free_address;
 use crate::support::node::World;
 use crate::support::web::WebClient;
+use elpis_test_devices::free_address;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! The real `elpis` binary: a second console on the database of a [`World`], and the command line.
 
-use super::free_port::free_address;
 use super::node::{World, socket_request};
 use super::web::WebClient;
+use elpis_test_devices::free_address;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;

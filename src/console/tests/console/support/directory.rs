@@ -1,6 +1,6 @@
 //! Real directory servers: OpenLDAP on loopback, and Samba's Active Directory in a network namespace.
 
-use super::free_port::free_address;
+use elpis_test_devices::free_address;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;

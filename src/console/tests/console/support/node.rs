@@ -1,7 +1,6 @@
 //! Test environment: a console that runs against a mock node daemon and a real database.
 #![allow(dead_code)] // each test file uses only some of the helpers
 
-use super::free_port::free_address;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::StatusCode;
@@ -10,6 +9,7 @@ use axum::{Json, Router};
 use elpis_console::ConsoleConfig;
 use elpis_node_api::{ClusterMap, Database, Frame, Lease, VERSION, Welcome, boottime_ms};
 use elpis_store::testdb::TestDb;
+use elpis_test_devices::free_address;
 use futures_util::stream;
 use serde_json::{Value, json};
 use std::path::PathBuf;

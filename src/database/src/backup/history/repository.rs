@@ -230,8 +230,8 @@ impl Repository {
 mod tests {
     use super::super::chunk::ChunkWriter;
     use super::*;
-    use crate::backup::free_port::free_address;
     use crate::backup::minio::{self, Minio};
+    use crate::backup::ports::free_address;
     use crate::backup::sshd::Sshd;
     use crate::backup::{RemoteConfig, list};
 

@@ -1,6 +1,6 @@
 use super::super::destination::Destination;
-use super::super::free_port::free_address;
 use super::super::minio::{BUCKET, Minio, PASSWORD, USER};
+use super::super::ports::free_address;
 use super::*;
 
 async fn download_all(bucket: &Bucket, name: &str, size: u64) -> std::io::Result<Vec<u8>> {

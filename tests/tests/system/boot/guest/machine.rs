@@ -1,10 +1,11 @@
 //! Builds the QEMU command line.
 
-use super::{Firmware, Guest, SwitchPort, build_path, free_port};
+use super::{Firmware, Guest, SwitchPort, build_path};
 use crate::boot::disk::Disk;
 use crate::boot::logs::LogServer;
 use crate::boot::secure_boot;
 use crate::boot::tpm::Tpm;
+use elpis_test_devices::free_port;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
