@@ -239,7 +239,9 @@ async fn an_acceptance_needs_the_key_and_covers_no_later_change() {
 async fn a_record_that_commits_late_is_chained_and_delays_settling() {
     let mut log = Log::empty().await;
     let mut slow = log.db.connection().await.unwrap();
-    slow.execute(AssertSqlSafe(format!("BEGIN; {}", insert("2_to_2", NOW)))).await.unwrap();
+    // On MySQL, only the test database's own methods provide sequence tables.
+    let second = insert("2_to_2", NOW).replace("seq_2_to_2", "(SELECT 2 AS seq) ids");
+    slow.execute(AssertSqlSafe(format!("BEGIN; {second}"))).await.unwrap();
     log.add("1_to_5_step_2", NOW).await;
     assert!(!log.store.is_audit_range_settled(0, 5).await.unwrap(), "record 2 is not committed");
     slow.execute("COMMIT").await.unwrap();
