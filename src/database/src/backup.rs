@@ -31,10 +31,6 @@ mod local_node;
 mod minio;
 mod mount_check;
 mod pause;
-#[cfg(test)]
-#[allow(unreachable_pub)] // public in its own crate
-#[path = "../../test-devices/src/ports.rs"]
-mod ports;
 mod remote;
 mod replay;
 mod restore;

@@ -1,5 +1,4 @@
-//! Port allocation for servers that tests start. Crates that do not depend on this one include this file by
-//! path, so it uses only the standard library.
+//! Port allocation for servers that tests start.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;

@@ -463,9 +463,9 @@ fn classify_ssh_error(text: &str) -> RemoteError {
 #[cfg(test)]
 mod tests {
     use super::super::destination::Destination;
-    use super::super::ports::free_address;
     use super::super::sshd::Sshd;
     use super::*;
+    use elpis_test_devices::free_address;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn stores_files_and_resumes_interrupted_upload() {

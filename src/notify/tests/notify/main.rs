@@ -3,9 +3,6 @@
 
 mod email;
 mod outbound;
-#[allow(unreachable_pub)] // public in its own crate
-#[path = "../../../test-devices/src/ports.rs"]
-mod ports;
 mod services;
 mod sms;
 mod support;

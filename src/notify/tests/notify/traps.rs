@@ -1,9 +1,9 @@
 //! SNMP traps, at receivers that verify them.
 
-use crate::ports::free_address;
 use crate::support::{channel, item, notification, sent};
 use async_snmp::{AuthProtocol, AuthoritativeEngine, Notification, NotificationReceiver, PrivProtocol};
 use elpis_notify::{Cause, Sender, Settings};
+use elpis_test_devices::free_address;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::Arc;

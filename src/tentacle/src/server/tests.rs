@@ -1,12 +1,8 @@
-#[allow(unreachable_pub)] // public in its own crate
-#[path = "../../../test-devices/src/ports.rs"]
-mod ports;
-
 use super::*;
 use crate::client::{self, ClientConfig, ClientError};
 use crate::tls::{Authorities, ClientTls, Identity};
 use elpis_node_api::{Node, Owner};
-use ports::free_address;
+use elpis_test_devices::free_address;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -1,10 +1,10 @@
 //! A trap server on loopback, and a worker that records what it receives.
 
-use crate::ports::free_address;
 use crate::snmptrap::net_snmp;
 use async_snmp::message::CommunityMessage;
 use async_snmp::{NotificationPdu, Value, VarBind, Version, oid};
 use elpis_monitor::trap::{ReceiverStatistics, StormNotice, Trap, TrapReceiverSettings};
+use elpis_test_devices::free_address;
 use elpis_trap_server::Config;
 use elpis_trap_server::protocol::{Connection, Request, Response};
 use std::net::{SocketAddr, UdpSocket};

@@ -231,9 +231,9 @@ mod tests {
     use super::super::chunk::ChunkWriter;
     use super::*;
     use crate::backup::minio::{self, Minio};
-    use crate::backup::ports::free_address;
     use crate::backup::sshd::Sshd;
     use crate::backup::{RemoteConfig, list};
+    use elpis_test_devices::free_address;
 
     async fn stores_checks_and_deletes_chunks(destination: &Destination, temp: &Path) {
         let secrets = [SecretKey::random().unwrap()];

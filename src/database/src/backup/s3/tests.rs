@@ -1,7 +1,7 @@
 use super::super::destination::Destination;
 use super::super::minio::{BUCKET, Minio, PASSWORD, USER};
-use super::super::ports::free_address;
 use super::*;
+use elpis_test_devices::free_address;
 
 async fn download_all(bucket: &Bucket, name: &str, size: u64) -> std::io::Result<Vec<u8>> {
     let ((to, mut from), mut bytes_read) = (mpsc::channel(4), Vec::new());
