@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 /// Each crate, and the workspace crates that it may depend on.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-node-api", &[]),
+    ("elpis-panics", &[]),
     ("elpis-regex", &[]),
     ("elpis-access", &[]),
     ("elpis-identity", &["elpis-tls"]),
     ("elpis-age", &[]),
     ("elpis-mib", &[]),
+    ("elpis-migrations", &[]),
     ("elpis-pdf", &[]),
     ("elpis-secrets", &["elpis-age"]),
     ("elpis-monitor", &["elpis-regex"]),
@@ -20,10 +22,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-derived", &["elpis-monitor"]),
     ("elpis-templates", &["elpis-monitor", "elpis-regex"]),
     ("elpis-discovery", &["elpis-monitor", "elpis-probe", "elpis-templates"]),
-    ("elpis-export", &["elpis-monitor", "elpis-tentacle", "elpis-tls"]),
+    ("elpis-export", &["elpis-panics", "elpis-monitor", "elpis-tentacle", "elpis-tls"]),
     ("elpis-tls", &["elpis-node-api"]),
     ("elpis-tentacle", &["elpis-node-api", "elpis-tls"]),
-    ("elpis-tentacle-cli", &["elpis-tentacle"]),
+    ("elpis-tentacle-cli", &["elpis-panics", "elpis-tentacle"]),
     ("elpis-cluster-core", &["elpis-node-api"]),
     ("elpis-cluster", &["elpis-cluster-core", "elpis-node-api", "elpis-tls"]),
     ("elpis-appliance", &["elpis-node-api", "elpis-cluster"]),
@@ -41,12 +43,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "elpis-monitor",
             "elpis-regex",
             "elpis-remote-protocol",
+            "elpis-migrations",
             "elpis-secrets",
             "elpis-derived",
             "elpis-templates",
         ],
     ),
-    ("elpis-probe", &["elpis-monitor", "elpis-regex", "elpis-tls"]),
+    ("elpis-probe", &["elpis-panics", "elpis-monitor", "elpis-regex", "elpis-tls"]),
     ("elpis-source-api", &["elpis-monitor"]),
     ("elpis-sources", &["elpis-node-api", "elpis-monitor", "elpis-source-api", "elpis-probe"]),
     ("elpis-command-runner", &[]),
@@ -56,10 +59,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-remote-gateway", &["elpis-remote-protocol", "elpis-tls"]),
     ("elpis-browser-libraries", &[]),
     ("elpis-test-devices", &[]),
-    ("elpis-notify", &["elpis-monitor", "elpis-tls", "elpis-command-runner"]),
+    ("elpis-notify", &["elpis-panics", "elpis-monitor", "elpis-tls", "elpis-command-runner"]),
     (
         "elpis-worker",
         &[
+            "elpis-panics",
             "elpis-templates",
             "elpis-derived",
             "elpis-discovery",
@@ -125,6 +129,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "elpis",
         &[
+            "elpis-panics",
             "elpis-mib",
             "elpis-api",
             "elpis-node-api",
@@ -157,9 +162,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("elpis-agent-collector", &["elpis-agent-config", "elpis-agent-system"]),
     (
         "elpis-agent",
-        &["elpis-agent-config", "elpis-agent-protocol", "elpis-agent-system", "elpis-agent-collector"],
+        &[
+            "elpis-panics",
+            "elpis-agent-config",
+            "elpis-agent-protocol",
+            "elpis-agent-system",
+            "elpis-agent-collector",
+        ],
     ),
-    ("elpis-system-tests", &["elpis-node-api", "elpis-monitor"]),
+    ("elpis-system-tests", &["elpis-store"]),
+    ("elpis-appliance-tests", &[]),
 ];
 
 /// External libraries, and the only crates that may depend on them.
@@ -183,7 +195,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
 fn crates_use_only_allowed_dependencies() {
     let root = root();
     let mut manifests = Vec::from(
-        ["appliance", "cluster", "cluster/core", "cluster/sim", "tests"]
+        ["appliance", "cluster", "cluster/core", "cluster/sim", "migrations", "tests", "tests/appliance"]
             .map(|part| root.join(part).join("Cargo.toml")),
     );
     manifests

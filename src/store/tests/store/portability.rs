@@ -29,7 +29,7 @@ async fn a_half_migrated_database_is_repaired_and_every_statement_prepares_as_on
     let (path, socket) = endpoint.url.split_once("?socket=").unwrap();
     let create = format!("CREATE DATABASE {}", path.rsplit('/').next().unwrap());
     TestDb::existing("", socket.into(), "root").execute(&create).await.unwrap();
-    let files = Migrator::new(Path::new("migrations/main")).await.unwrap();
+    let files = Migrator::new(Path::new("../../migrations/main")).await.unwrap();
     assert!(files.run(&mut db.connection().await.unwrap()).await.is_err());
     assert_eq!(db.rows("SELECT COUNT(*) FROM _sqlx_migrations WHERE success=0").await.unwrap(), ["1"]);
 

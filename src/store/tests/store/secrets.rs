@@ -275,7 +275,7 @@ async fn widening_the_module_table_changes_only_metadata() {
     db.execute("ALTER TABLE tagent_module MODIFY snmp_community VARCHAR(255) NOT NULL DEFAULT ''")
         .await
         .unwrap();
-    let migration = include_str!("../../migrations/main/0020_secrets.sql");
+    let (.., migration) = elpis_migrations::MAIN.iter().find(|(_, name, _)| *name == "secrets").unwrap();
     let widen = migration.lines().find(|line| line.starts_with("ALTER TABLE tagent_module")).unwrap();
     db.execute(&format!("{}, ALGORITHM=/*M! INSTANT */ /*!80000 INPLACE */", widen.trim_end_matches(';')))
         .await
