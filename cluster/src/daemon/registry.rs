@@ -5,21 +5,17 @@
 //! whether processes are running and persists the incarnation counters, but leaves killing processes to the
 //! caller.
 
+mod limits;
+
 use super::incarnation::Incarnations;
 use super::messages::{MAX_LOADS, MAX_RELEASED};
 use super::pidfd::Process;
 use crate::capabilities::Capabilities;
+use crate::profile::Profile;
 use elpis_node_api::{Heartbeat, Hello, Released, Role, RoleSpec, SHARDS, ServiceHealth, ServiceMetrics};
+use limits::{Limits, Phase};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Time without a heartbeat after which a process is killed.
-pub const HEARTBEAT_TIMEOUT_MS: i64 = 2000;
-/// Shorter heartbeat timeout that applies while a planned move is waiting for the process.
-pub const MOVE_HEARTBEAT_TIMEOUT_MS: i64 = 1500;
-/// Time after daemon startup during which a role without a process is reported as starting.
-const STARTUP_GRACE_MS: i64 = 10_000;
-/// Time that a superseded process has to exit before it is killed.
-const EXIT_GRACE_MS: i64 = 2000;
 /// Number of exits within [`CRASH_LOOP_WINDOW_MS`] that make the node unhealthy until a process has run for
 /// [`STABLE_UPTIME_MS`].
 const CRASH_LOOP_EXITS: usize = 3;
@@ -77,6 +73,8 @@ struct Registration {
     since: i64,
     last_heartbeat_ms: i64,
     has_heartbeat: bool,
+    phase: Phase,
+    is_killed: bool,
     health_error: String,
     stored_ms: i64,
     stored_revision: u64,
@@ -89,6 +87,8 @@ struct RoleState {
     current: Option<Registration>,
     /// Exit times of the role's most recent processes.
     exits: VecDeque<i64>,
+    /// How often the startup timeout is doubled, until a process of this role completes its startup.
+    doublings: u32,
     /// Epoch of the acknowledged move, by shard. Outlives the process, because a release is never revoked.
     released: BTreeMap<u16, u64>,
     load: BTreeMap<u16, f32>,
@@ -112,6 +112,7 @@ pub struct Registry {
     /// Shards whose load has not been reported to the master yet.
     unreported_loads: BTreeSet<u16>,
     started: i64,
+    limits: Limits,
 }
 
 /// An event about a service process, for the log and the status.
@@ -133,7 +134,13 @@ impl Registry {
             superseded: Vec::new(),
             unreported_loads: BTreeSet::new(),
             started: now,
+            limits: Limits::for_profile(Profile::Lan),
         }
+    }
+
+    /// Applies the limits of a timing profile. Until then, those of the fastest one apply.
+    pub fn set_profile(&mut self, profile: Profile) {
+        self.limits = Limits::for_profile(profile);
     }
 
     /// Ensures that all future incarnations are above `base`.
@@ -180,7 +187,7 @@ impl Registry {
                 )));
             }
             if before.process != process && self.superseded.len() < MAX_SUPERSEDED {
-                self.superseded.push((before.process, now + EXIT_GRACE_MS));
+                self.superseded.push((before.process, now + self.limits.kill_ms));
             }
         }
         role_state.current = Some(Registration {
@@ -189,6 +196,8 @@ impl Registry {
             since: now,
             last_heartbeat_ms: now,
             has_heartbeat: false,
+            phase: Phase::Startup { punctual_ms: 0 },
+            is_killed: false,
             health_error: String::new(),
             stored_ms: 0,
             stored_revision: 0,
@@ -211,6 +220,10 @@ impl Registry {
         self.ensure_current(role, heartbeat.incarnation)?;
         let Some(role_state) = self.roles.get_mut(&role) else { return Ok(()) };
         let Some(current) = role_state.current.as_mut() else { return Ok(()) };
+        current.phase = self.limits.phase_after_heartbeat(current.phase, now - current.last_heartbeat_ms);
+        if current.phase == Phase::Running {
+            role_state.doublings = 0;
+        }
         current.last_heartbeat_ms = now;
         current.has_heartbeat = true;
         current.health_error = heartbeat.unfit.chars().take(MAX_ERROR_CHARS).collect();
@@ -268,11 +281,13 @@ impl Registry {
     /// planned move is waiting for this node.
     pub fn tick(&mut self, releasing: bool, now: i64) -> (Vec<Process>, Vec<ServiceEvent>) {
         let (mut kill, mut events) = (Vec::new(), Vec::new());
-        let limit = if releasing { MOVE_HEARTBEAT_TIMEOUT_MS } else { HEARTBEAT_TIMEOUT_MS };
+        // A slow machine is slow for all services, so one kill relaxes the timeout of all that are starting.
+        let doublings = self.roles.values().map(|role_state| role_state.doublings).max().unwrap_or(0);
         for (role, role_state) in &mut self.roles {
-            let Some(current) = &role_state.current else { continue };
+            let Some(current) = &mut role_state.current else { continue };
             let silence_ms = now - current.last_heartbeat_ms;
-            let limit = if role.duty().bears_shards { limit } else { HEARTBEAT_TIMEOUT_MS };
+            let limit =
+                self.limits.timeout_ms(current.phase, releasing && role.duty().bears_shards, doublings);
             if !current.process.is_running() {
                 let text =
                     format!("process {} (incarnation {}) exited", current.process.pid(), current.incarnation);
@@ -282,7 +297,14 @@ impl Registry {
                     role_state.exits.pop_front();
                 }
                 role_state.current = None;
+            } else if current.is_killed {
+                // A process can take many ticks to exit, but counts only once.
+                kill.push(current.process.clone());
             } else if silence_ms > limit {
+                current.is_killed = true;
+                if current.phase != Phase::Running {
+                    role_state.doublings = doublings.saturating_add(1);
+                }
                 kill.push(current.process.clone());
                 let text =
                     format!("killing process {}: no heartbeat for {silence_ms} ms", current.process.pid());
@@ -301,18 +323,16 @@ impl Registry {
     /// Extends the heartbeat deadlines after the daemon itself stalled and could not receive heartbeats.
     pub fn extend_deadlines(&mut self, now: i64) {
         for current in self.roles.values_mut().filter_map(|role_state| role_state.current.as_mut()) {
-            current.last_heartbeat_ms = current.last_heartbeat_ms.max(now - MOVE_HEARTBEAT_TIMEOUT_MS / 2);
+            current.last_heartbeat_ms = current.last_heartbeat_ms.max(now - self.limits.hung_ms / 2);
         }
     }
 
     fn state_of(&self, role_state: &RoleState, now: i64) -> ServiceState {
         match &role_state.current {
-            Some(current) if now - current.last_heartbeat_ms > MOVE_HEARTBEAT_TIMEOUT_MS => {
-                ServiceState::Hung
-            }
+            Some(current) if now - current.last_heartbeat_ms > self.limits.hung_ms => ServiceState::Hung,
             Some(current) if current.has_heartbeat => ServiceState::Up,
             Some(_) => ServiceState::Starting,
-            None if role_state.exits.is_empty() && now - self.started < STARTUP_GRACE_MS => {
+            None if role_state.exits.is_empty() && now - self.started < self.limits.registration_ms => {
                 ServiceState::Starting
             }
             None => ServiceState::Down,

@@ -28,6 +28,9 @@ pub(super) async fn run(daemon: Arc<Daemon>) {
             _ = ticks.tick() => {}
         }
         let member = daemon.member();
+        let profile =
+            member.as_ref().map_or(daemon.config.raft.profile, |member| member.node.election_profile());
+        lock(&daemon.registry).set_profile(profile);
         let moves = member.as_ref().map(|member| member.outgoing_moves()).unwrap_or_default();
         // If this process (and possibly the whole machine) stalled, heartbeats are still queued on the
         // socket. Allow time to read them before treating a service as hung.

@@ -41,7 +41,7 @@ impl Progress {
     }
 
     /// Enables stall detection. If the main loop does not call [`bump`](Self::bump) for this long, heartbeats
-    /// stop, and the node daemon kills the process two seconds later. Only use this with a loop that also
+    /// stop, and the node daemon then kills the process. Only use this with a loop that also
     /// iterates when idle.
     pub fn set_stall_timeout(&self, timeout: Duration) {
         self.bump();

@@ -309,8 +309,7 @@ pub struct Job {
     pub epoch: u64,
 }
 
-/// Body of `POST /v1/heartbeat`, sent every 500 ms. After two seconds without one, the node daemon kills the
-/// process.
+/// Body of `POST /v1/heartbeat`, sent every 500 ms. The node daemon kills a process that stops sending it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub version: u32,

@@ -252,3 +252,61 @@ fn loads_are_summed_and_resent_until_received() {
     table.mark_all_loads_unreported();
     assert_eq!(table.pending_loads(), vec![(7, 3.5)], "loads are reported again to a new master");
 }
+
+/// Asserts that the only process, silent since `since`, is killed after exactly `timeout_ms`. Returns that time.
+fn assert_killed_after(table: &mut Registry, sleeper: Sleeper, since: i64, timeout_ms: i64) -> i64 {
+    let now = since + timeout_ms + 1;
+    assert_eq!(table.tick(false, now - 1).0, vec![], "killed before {timeout_ms} ms");
+    let (kill, events) = table.tick(false, now);
+    assert_eq!((kill, events.len()), (vec![sleeper.process()], 1), "after {timeout_ms} ms");
+    assert_eq!(table.tick(false, now).1, vec![], "a kill is reported once");
+    drop(sleeper);
+    table.tick(false, now);
+    now
+}
+
+#[test]
+fn limits_follow_the_timing_profile() {
+    for (profile, hung_ms, kill_ms) in
+        [(Profile::Lan, 1500, 2000), (Profile::Safe, 2500, 3500), (Profile::Metro, 4000, 6000)]
+    {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut table, sleeper) = (registry(&folder, &[ROLE]), Sleeper::new());
+        table.set_profile(profile);
+        table.register(&hello(ROLE, None), sleeper.process(), 0).unwrap();
+        table.record_heartbeat(ROLE, &beat(1, ""), 0).unwrap();
+        assert!(table.is_healthy(ROLE, hung_ms) && !table.is_healthy(ROLE, hung_ms + 1), "{profile}");
+        assert_killed_after(&mut table, sleeper, 0, kill_ms);
+    }
+}
+
+#[test]
+fn each_kill_during_startup_doubles_the_timeout_of_all_starting_services() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut table, mut now) = (registry(&folder, &[ROLE, DATA]), 0);
+    for (seconds, role) in [2, 4, 8, 16, 32, 60, 60].into_iter().zip([ROLE, DATA].into_iter().cycle()) {
+        let sleeper = Sleeper::new();
+        table.register(&hello(role, None), sleeper.process(), now).unwrap();
+        assert_eq!(table.services(now + 1501)[role.as_str()], "hung", "its work moves as early as ever");
+        now = assert_killed_after(&mut table, sleeper, now, seconds * 1000);
+    }
+}
+
+#[test]
+fn the_timeout_is_relaxed_until_heartbeats_are_punctual() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut table, mut now) = (registry(&folder, &[ROLE]), 0);
+    // Each process sends some heartbeats and then hangs.
+    for (heartbeats, interval_ms, timeout_ms) in
+        [(0, 0, 2000), (100, 3000, 4000), (59, 500, 8000), (60, 500, 2000), (0, 0, 2000)]
+    {
+        let sleeper = Sleeper::new();
+        let incarnation = table.register(&hello(ROLE, None), sleeper.process(), now).unwrap();
+        for _ in 0..heartbeats {
+            now += interval_ms;
+            assert_eq!(table.tick(false, now).0, vec![]);
+            table.record_heartbeat(ROLE, &beat(incarnation, ""), now).unwrap();
+        }
+        now = assert_killed_after(&mut table, sleeper, now, timeout_ms);
+    }
+}
