@@ -122,8 +122,17 @@ pub enum JoinError {
          screen"
     )]
     MachineProofFailed,
-    #[error("the peer did not respond in time; check its log and try again")]
-    Timeout,
+    #[error(
+        "the peer is too slow: it did not respond within {} s; wait until it has finished starting, or give \
+         it more processor time, and try again",
+        .0.as_secs()
+    )]
+    Timeout(std::time::Duration),
+    #[error(
+        "the peer closed the connection: it is restarting, or this machine was too slow to respond; wait \
+         until both have finished starting and try again, or see the peer's log"
+    )]
+    Closed,
     #[error(
         "communication with the peer failed: {0}; check the address and that both sides run the same \
          version"

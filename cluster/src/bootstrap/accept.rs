@@ -7,7 +7,8 @@ use super::checks::{AdmissionInput, reasons};
 use super::joiner::{StepTimer, connect};
 use super::proof::{ChannelBinding, ProofRole, derive_key, exporter};
 use super::protocol::{
-    JoinRequest, Offer, OfferAccepted, Proof, STEP_TIMEOUT, Welcome, receive, send, send_rejection,
+    CHECKS_TIMEOUT, JoinRequest, Offer, OfferAccepted, Proof, STEP_TIMEOUT, Welcome, receive, send,
+    send_rejection,
 };
 use super::{JoinError, Progress, Step, add_node};
 use crate::raft_node::RaftNode;
@@ -16,8 +17,8 @@ use crate::{join_code, tls};
 use elpis_tls::spki_pin;
 use std::time::Duration;
 
-/// Timeout for the machine's join request. The machine first counts its agents to check that it may be reset.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+/// Timeout for the machine's confirmation. The join continues without it.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Invites the machine that waits at `address` (its cluster port, as `host:port`) and displays the join code
 /// `words`. Returns the machine's name once it has been sent the invitation; a normal join follows.
@@ -67,9 +68,10 @@ pub async fn accept(
     }
 
     steps.begin(Step::Check);
-    let request: JoinRequest = receive(&mut stream, REQUEST_TIMEOUT).await?;
-    let leader = inner.catch_up().await;
+    let request: JoinRequest = receive(&mut stream, CHECKS_TIMEOUT).await?;
+    // Read the time first, so that a slow catch-up does not look like a wrong clock.
     let now_ms = inner.cluster_time_ms().await;
+    let leader = inner.catch_up().await;
     // Run the checks of the join now, before the machine discards its state. This connection proves that it
     // is reachable.
     let code = JoinCode { verifier: Secret::default(), expires_ms: i64::MAX, tries: 1, replaces: None };
@@ -97,7 +99,7 @@ pub async fn accept(
     steps.begin(Step::Offer);
     let invitation = add_node(node).await?;
     send(&mut stream, &Offer { address: invitation.address, words: Secret(invitation.words) }).await?;
-    match receive::<_, OfferAccepted>(&mut stream, STEP_TIMEOUT).await {
+    match receive::<_, OfferAccepted>(&mut stream, CONFIRMATION_TIMEOUT).await {
         Ok(OfferAccepted {}) => {}
         Err(JoinError::Refused(reasons)) => return Err(JoinError::Refused(reasons)),
         // The machine is resetting itself, so its confirmation may be lost.

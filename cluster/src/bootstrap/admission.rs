@@ -27,8 +27,10 @@ use tokio_rustls::server::TlsStream;
 
 /// Maximum number of concurrent joins.
 const MAX_CONCURRENT_JOINS: usize = 8;
-/// Timeout for connecting back to the joining node.
+/// Timeout for the TCP connection back to the joining node.
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout for that connection and its TLS handshake.
+const DIAL_BACK_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum interval between audit records of failed attempts while no join code is active, in milliseconds.
 const AUDIT_INTERVAL_MS: i64 = 10_000;
 
@@ -262,15 +264,21 @@ async fn dial_back(inner: &Inner, address: &str, spki: &str) -> Option<String> {
     let dial = async {
         let config = tls::client_config(inner.identity(), Some(spki), tls::ALPN_JOIN)
             .map_err(std::io::Error::other)?;
-        let tcp = TcpStream::connect(address).await?;
+        let tcp =
+            tokio::time::timeout(DIAL_BACK_TIMEOUT, TcpStream::connect(address)).await.map_err(|_| {
+                std::io::Error::other(format!("no response within {} s", DIAL_BACK_TIMEOUT.as_secs()))
+            })??;
         let name = ServerName::try_from("elpis").map_err(std::io::Error::other)?;
         let mut stream = TlsConnector::from(config).connect(name, tcp).await?;
         stream.shutdown().await
     };
-    let why = match tokio::time::timeout(DIAL_BACK_TIMEOUT, dial).await {
+    let why = match tokio::time::timeout(DIAL_BACK_HANDSHAKE_TIMEOUT, dial).await {
         Ok(Ok(())) => return None,
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no response within {} s", DIAL_BACK_TIMEOUT.as_secs()),
+        Err(_) => format!(
+            "no TLS handshake within {} s, so the node is too slow or another program has the port",
+            DIAL_BACK_HANDSHAKE_TIMEOUT.as_secs()
+        ),
     };
     Some(format!(
         "node {} cannot reach the cluster port of the new node at {}: {why}; open the port, or set the \

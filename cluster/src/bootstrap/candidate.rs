@@ -5,8 +5,8 @@
 use super::admission::audit;
 use super::proof::{ChannelBinding, JoinKey, ProofRole, derive_key, exporter, random_code_bits};
 use super::protocol::{
-    JoinRequest, Offer, OfferAccepted, Proof, STEP_TIMEOUT, Welcome, receive, sanitize_reasons, send,
-    send_rejection,
+    CHECKS_TIMEOUT, JoinRequest, Offer, OfferAccepted, Proof, STEP_TIMEOUT, Welcome, receive,
+    sanitize_reasons, send, send_rejection,
 };
 use super::{CODE_LIFETIME_MS, JoinError, JoinInvitation, MAX_ATTEMPTS};
 use crate::join_code;
@@ -27,8 +27,6 @@ const MAX_CONCURRENT_INVITATIONS: usize = 4;
 /// Lockout after the last failed attempt, in milliseconds. It limits both the rate of guesses and the number
 /// of audit records.
 const LOCKOUT_MS: i64 = 60_000;
-/// Timeout for the member to run its checks and create a join code.
-const OFFER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The actions of a waiting machine for a member that has proven its join code.
 pub trait Candidate: Send + Sync {
@@ -225,7 +223,7 @@ async fn handle_invitation(
     send(stream, &Proof { mac }).await?;
     send(stream, &JoinRequest::new(inner.config(), candidate.blockers().await)?).await?;
 
-    let offer: Offer = match receive(stream, OFFER_TIMEOUT).await {
+    let offer: Offer = match receive(stream, CHECKS_TIMEOUT).await {
         // The member has already reported the rejection to its operator, so do not send it back.
         Err(JoinError::Refused(reasons)) => return Err(JoinError::Protocol(reasons.join("; "))),
         other => other?,

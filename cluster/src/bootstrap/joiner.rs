@@ -1,7 +1,7 @@
 //! The joining node's side of a join.
 
 use super::proof::{ChannelBinding, ProofRole, derive_key, exporter};
-use super::protocol::{Admitted, JoinRequest, Proof, STEP_TIMEOUT, Welcome, receive, send};
+use super::protocol::{Admitted, CHECKS_TIMEOUT, JoinRequest, Proof, STEP_TIMEOUT, Welcome, receive, send};
 use super::{JoinError, Progress, Step};
 use crate::identity::{Enrollment, Identity};
 use crate::key::ClusterKey;
@@ -18,10 +18,10 @@ use tokio::task::JoinSet;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// Timeout for the member to run its checks and admit this node.
-const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for the TCP connection, which the kernel of even a slow machine accepts promptly.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving the state from the leader, which first lets the previous membership change settle.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(180);
 /// Maximum number of concurrent connections accepted while the member connects back.
 const MAX_DIAL_BACKS: usize = 16;
 
@@ -183,7 +183,7 @@ async fn request_admission<F: Fn(Progress)>(
     steps.begin(Step::Check);
     let request = JoinRequest::new(config, reasons.to_vec())?;
     send(&mut stream, &request).await?;
-    let admitted: Admitted = receive(&mut stream, ADMISSION_TIMEOUT).await?;
+    let admitted: Admitted = receive(&mut stream, CHECKS_TIMEOUT).await?;
     if admitted.cluster != welcome.cluster {
         return Err(JoinError::Protocol("the peer sent two different cluster IDs".to_owned()));
     }
@@ -198,16 +198,19 @@ pub(super) async fn connect(
 ) -> Result<TlsStream<TcpStream>, JoinError> {
     let failed = |why: String| JoinError::Connect { address: address.chars().take(128).collect(), why };
     let config = tls::client_config(identity, None, alpn).map_err(NodeError::from)?;
-    let dial = async {
-        let tcp = TcpStream::connect(address).await?;
+    let tcp = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+        .await
+        .map_err(|_| failed(format!("no response within {} s", CONNECT_TIMEOUT.as_secs())))?
+        .map_err(|error| failed(error.to_string()))?;
+    let handshake = async {
         tcp.set_nodelay(true)?;
         let name = ServerName::try_from("elpis").map_err(std::io::Error::other)?;
         TlsConnector::from(config).connect(name, tcp).await
     };
-    match tokio::time::timeout(STEP_TIMEOUT, dial).await {
+    match tokio::time::timeout(STEP_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(_) => Err(failed(format!("no response within {} s", STEP_TIMEOUT.as_secs()))),
+        Err(_) => Err(JoinError::Timeout(STEP_TIMEOUT)),
     }
 }
 
@@ -231,7 +234,7 @@ async fn serve_dial_backs(listener: &TcpListener, acceptor: TlsAcceptor) -> std:
                 let mut stream = acceptor.accept(tcp).await?;
                 stream.read(&mut [0; 1]).await
             };
-            let _ = tokio::time::timeout(crate::network::HANDSHAKE_TIMEOUT, handshake).await;
+            let _ = tokio::time::timeout(STEP_TIMEOUT, handshake).await;
         });
     }
 }

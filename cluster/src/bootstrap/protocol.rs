@@ -10,11 +10,15 @@ use crate::state::Secret;
 use crate::types::{PROTOCOL_VERSION, unix_ms};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Timeout for each step of the protocol.
-pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for each step of the protocol. A step may include a key derivation, which takes tens of seconds on a slow
+/// machine that is still starting.
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a step in which the peer runs its checks.
+pub(super) const CHECKS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of reasons in a rejection, and maximum length of each in characters.
 const MAX_REASONS: usize = 24;
 const MAX_REASON_LEN: usize = 600;
@@ -133,7 +137,15 @@ async fn frame<S: AsyncWrite + Unpin, T: Serialize>(
 ) -> Result<(), JoinError> {
     let body = serde_json::to_vec(message).map_err(|e| JoinError::Protocol(e.to_string()))?;
     let sent = tokio::time::timeout(STEP_TIMEOUT, write_frame(stream, kind, &body)).await;
-    sent.map_err(|_| JoinError::Timeout)?.map_err(|e| JoinError::Protocol(e.to_string()))
+    sent.map_err(|_| JoinError::Timeout(STEP_TIMEOUT))?.map_err(|e| connection_error(&e))
+}
+
+/// Distinguishes a peer that gave up from one that speaks another protocol.
+fn connection_error(error: &io::Error) -> JoinError {
+    match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => JoinError::Closed,
+        _ => JoinError::Protocol(error.to_string()),
+    }
 }
 
 /// Receives the expected message. A rejection is returned as [`JoinError::Refused`].
@@ -142,8 +154,7 @@ pub(super) async fn receive<S: AsyncRead + Unpin, T: DeserializeOwned>(
     timeout: Duration,
 ) -> Result<T, JoinError> {
     let read = tokio::time::timeout(timeout, read_frame(stream, MAX_HANDSHAKE_FRAME_BYTES)).await;
-    let (kind, body) =
-        read.map_err(|_| JoinError::Timeout)?.map_err(|e| JoinError::Protocol(e.to_string()))?;
+    let (kind, body) = read.map_err(|_| JoinError::Timeout(timeout))?.map_err(|e| connection_error(&e))?;
     let malformed = |e: serde_json::Error| JoinError::Protocol(e.to_string());
     match kind {
         FrameKind::Response => serde_json::from_slice(&body).map_err(malformed),
@@ -180,6 +191,17 @@ mod tests {
             let mut stream = frame;
             assert!(receive::<_, Proof>(&mut stream, STEP_TIMEOUT).await.is_err(), "{frame:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_silent_or_closed_connection_is_reported_as_slowness() {
+        let (mut ours, theirs) = tokio::io::duplex(64);
+        let silent = receive::<_, Proof>(&mut ours, Duration::ZERO).await.unwrap_err();
+        assert!(silent.to_string().starts_with("the peer is too slow"), "{silent}");
+        drop(theirs);
+        let closed = receive::<_, Proof>(&mut ours, STEP_TIMEOUT).await.unwrap_err();
+        assert!(closed.to_string().contains("this machine was too slow"), "{closed}");
+        assert!(matches!(send(&mut ours, &OfferAccepted {}).await, Err(JoinError::Closed)));
     }
 
     #[test]

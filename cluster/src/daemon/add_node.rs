@@ -108,7 +108,7 @@ pub(super) fn accept(
         ));
     }
     let Ok(permit) = Arc::clone(&daemon.admissions.handshake_permit).try_acquire_owned() else {
-        return Err(unprocessable("another machine is being added; try again in 30 seconds".to_owned()));
+        return Err(unprocessable("another machine is being added; try again in a minute".to_owned()));
     };
     let admission = Admission {
         address: address.clone(),

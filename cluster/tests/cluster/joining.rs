@@ -309,3 +309,22 @@ async fn retries_after_lost_response_and_limits_concurrent_joins() {
     n2.shutdown().await;
     n1.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waits_for_a_node_that_is_slow_to_prove_the_code() {
+    let folder = tempfile::tempdir().unwrap();
+    let n1 = start_first_node(&folder).await;
+    let code = add_node(&n1).await.unwrap();
+    let second = config(folder.path(), "n2");
+    let mut identity = Identity::open(&second.data_dir).unwrap();
+    // This blocks only the joining node: the member runs on the runtime's worker threads.
+    let stall = |progress: Progress| {
+        if progress.step.name() == "prove" && progress.ms.is_none() {
+            std::thread::sleep(Duration::from_secs(12));
+        }
+    };
+    let n2 = join(second, &mut identity, &code.address, &code.words, stall).await.unwrap();
+    assert_eq!(n1.state().borrow().members().count(), 2);
+    n2.shutdown().await;
+    n1.shutdown().await;
+}

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Time after which an unfinished join counts as failed.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn cluster(cluster: &ClusterClient, scope: &GlobalOptions, command: Cluster) -> Result<()> {
@@ -176,7 +176,7 @@ async fn add_node(cluster: &ClusterClient, scope: &GlobalOptions) -> Result<()> 
 }
 
 /// Time allowed for an accepted machine to join, which includes a reboot.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(660);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(960);
 
 async fn accept(
     cluster: &ClusterClient,
@@ -287,7 +287,7 @@ pub(crate) async fn wait_for_join(cluster: &ClusterClient, mut on_step: impl FnM
         }
         ensure!(
             started.elapsed() < JOIN_TIMEOUT,
-            "the join did not finish within {} s",
+            "the join is slow and has not finished after {} s; it continues, so check `elpis status` later",
             JOIN_TIMEOUT.as_secs()
         );
         sleep(POLL_INTERVAL).await;
