@@ -9,7 +9,7 @@ mod probers;
 
 pub use probers::ProbeCapability;
 
-use crate::state::{ClusterState, Command, NodeState, Shard};
+use crate::state::{ClusterState, Command, Shard};
 use elpis_node_api::{NodeId, VIP_JOB_PREFIX};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -276,12 +276,6 @@ fn rendezvous_hash(shard: u16, node: NodeId) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     x ^ (x >> 31)
-}
-
-/// Returns whether the node is waiting to be declared up.
-#[must_use]
-pub fn is_awaiting_up(state: &ClusterState, node: NodeId) -> bool {
-    state.nodes.get(&node).is_some_and(|node| matches!(node.state, NodeState::Joining | NodeState::Down))
 }
 
 #[cfg(test)]

@@ -387,11 +387,4 @@ impl Servers {
             self.all[server].id = id;
         }
     }
-
-    /// Runs `SET GLOBAL gtid_strict_mode`.
-    pub fn set_strict(&mut self, server: usize, on: bool) {
-        if self.all[server].is_responsive() {
-            self.all[server].strict = on;
-        }
-    }
 }
