@@ -40,11 +40,12 @@ fn main() -> ExitCode {
             other => panic!("unknown argument {other}"),
         }
     }
-    // A release build aborts on panic, so print the seed first.
+    // A panic ends the whole run, with the seed that reproduces it.
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         eprintln!("seed {}:", SEED.get());
         default_hook(panic);
+        std::process::abort();
     }));
     let started = std::time::Instant::now();
     let (next, failed, stop) = (AtomicU64::new(from), AtomicU64::new(0), AtomicBool::new(false));

@@ -83,6 +83,7 @@ struct Paths {
 }
 
 fn main() -> ExitCode {
+    elpis_panics::install_hook();
     let result = match Cli::parse().command {
         Command::Run { paths, once, print } => run::run(&paths, once, print),
         Command::Check { paths, console_port } => check::check(&paths, console_port),

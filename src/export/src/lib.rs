@@ -10,6 +10,7 @@ mod tentacle;
 
 use elpis_monitor::ModuleId;
 use elpis_monitor::export::{Destination, Protocol, QueueEntry, Sample, Series, Tally};
+use elpis_panics::inherit_blocking;
 use elpis_tls::outbound::OutboundSettings;
 use http::HttpSender;
 use std::collections::{HashMap, VecDeque};
@@ -82,7 +83,8 @@ impl Sender {
         if destination.protocol == Protocol::Tentacle {
             return Ok(Sender(Transport::Tentacle(TentacleSender::new(&destination)?)));
         }
-        let sender = tokio::task::spawn_blocking(|| HttpSender::new(destination, outbound)).await;
+        let sender =
+            tokio::task::spawn_blocking(inherit_blocking(|| HttpSender::new(destination, outbound))).await;
         Ok(Sender(Transport::Http(Box::new(sender.map_err(|error| error.to_string())??))))
     }
 

@@ -10,6 +10,9 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+#[cfg(panic = "abort")]
+compile_error!("a panic in a transport must not stop notifications; build with a profile that unwinds");
+
 mod body;
 mod channels;
 mod http;

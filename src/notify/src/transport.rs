@@ -1,10 +1,9 @@
 //! The interface between the dispatcher and the channel types.
 
 use crate::Notification;
-use futures_util::FutureExt;
+use elpis_panics::{Panicked, isolate};
 use futures_util::future::BoxFuture;
 use std::fmt::Debug;
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -98,9 +97,9 @@ pub(crate) fn select_pending<T>(all: &[T], is_pending: impl Fn(&T) -> bool) -> V
 pub(crate) struct Guarded<T>(pub(crate) T);
 
 pub(crate) async fn guard<T>(attempt: impl Future<Output = T>) -> Result<T, String> {
-    match timeout(ATTEMPT_TIMEOUT, AssertUnwindSafe(attempt).catch_unwind()).await {
+    match timeout(ATTEMPT_TIMEOUT, isolate(attempt)).await {
         Ok(Ok(result)) => Ok(result),
-        Ok(Err(_)) => Err("the attempt ended with an internal error; see the worker's log".to_owned()),
+        Ok(Err(Panicked)) => Err("the attempt ended with an internal error; see the worker's log".to_owned()),
         Err(_) => Err(format!("the attempt did not finish within {} s", ATTEMPT_TIMEOUT.as_secs())),
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::{Failure, credentials};
 use elpis_monitor::{Check, Pattern, ValueKind};
+use elpis_panics::inherit_blocking;
 use elpis_regex::Budget;
 use std::borrow::Cow;
 use tokio::sync::Semaphore;
@@ -84,10 +85,10 @@ pub(crate) async fn run_expensive<T: Send + 'static>(
     search: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
     let permit = EXPENSIVE_SEARCH.acquire().await;
-    let search = tokio::task::spawn_blocking(move || {
+    let search = tokio::task::spawn_blocking(inherit_blocking(move || {
         let _permit = permit;
         search()
-    });
+    }));
     search.await.map_err(|error| Failure::failed(format!("cannot search the response: {error}")))
 }
 

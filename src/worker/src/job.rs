@@ -30,6 +30,9 @@ pub trait Job: Send + Sync + 'static {
     /// Performs one run. The future may be dropped at any `await`, when the run times out or the job moves to
     /// another node, and the run then starts again from the beginning. Implementations must therefore work in
     /// idempotent steps and use `tokio::task::spawn_blocking` for blocking work.
+    ///
+    /// A panic fails only the run. Wrap spawned work in [`elpis_panics::inherit`] or
+    /// [`elpis_panics::inherit_blocking`], or a panic in it aborts the worker.
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult>;
 
     /// Runs on every worker for its whole lifetime, regardless of the job's assignment, the lease and the

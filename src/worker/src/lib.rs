@@ -13,6 +13,9 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+#[cfg(panic = "abort")]
+compile_error!("a panic in a job must not stop notifications; build with a profile that unwinds");
+
 mod database;
 mod health;
 mod job;

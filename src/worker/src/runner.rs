@@ -5,6 +5,7 @@ use crate::health::{WorkerHealth, is_slow};
 use crate::schedule::{NextStep, next_step};
 use crate::{Job, RunContext};
 use elpis_node_api::NodeClient;
+use elpis_panics::{Panicked, isolate};
 use elpis_store::{CommitError, Store, Writer};
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,10 +125,11 @@ impl JobRunner {
     /// Executes the job in its own task, so that a panic or timeout affects nothing else.
     async fn execute(&self, run: RunContext, runs: &TaskTracker) -> Result<String, String> {
         let (job, limit) = (self.job.clone(), self.job.requirements().timeout);
-        let task = runs.spawn(async move { job.run(run).await.map_err(|error| error.to_string()) });
+        let task = runs.spawn(isolate(async move { job.run(run).await.map_err(|error| error.to_string()) }));
         match timeout(limit, AbortOnDropHandle::new(task)).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => {
+            Ok(Ok(Ok(result))) => result,
+            Ok(Err(error)) => Err(format!("the job was interrupted: {error}")),
+            Ok(Ok(Err(Panicked))) => {
                 Err("the job panicked, which is a bug in Elpis; see the worker's log for details".to_owned())
             }
             Err(_) => {

@@ -175,14 +175,14 @@ impl CrashTracker {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
             let previous = std::panic::take_hook();
-            // Use a panic hook because it runs even in release builds, which abort on panic.
+            // The previous hook aborts the process, so nothing runs after it.
             std::panic::set_hook(Box::new(move |info| {
-                previous(info);
                 if let Ok(Some((crashes, reports))) = CURRENT_BATCH.try_with(RefCell::take)
                     && let Err(error) = crashes.record_panic(&reports)
                 {
                     tracing::error!(%error, "cannot record the reports of the batch that panicked");
                 }
+                previous(info);
             }));
         });
         let mut work = Box::pin(work);
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn counts_crash_once_and_only_for_report_in_progress() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         for expected in 1..=2 {
             crash(&start(dir.path()));
             start(dir.path());
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn crashes_on_different_nodes_add_up() {
-        let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let folders = [(); 2].map(|()| elpis_test_devices::disk_tempdir());
         let [first, second] = folders.each_ref().map(|dir| {
             crash(&start(dir.path()));
             start(dir.path())
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn report_that_crashed_once_runs_exclusively() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         crash(&start(dir.path()));
         let crashes = start(dir.path());
         let marked = || fs::read(dir.path().join(MARKER_FILE)).unwrap();
@@ -323,7 +323,7 @@ mod tests {
 
     #[tokio::test]
     async fn repeated_batch_panics_do_not_quarantine_unrelated_reports() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         let both = [POISON, INNOCENT];
         for (batch, expected) in [(&both[..], [1, 1]), (&both[..], [1, 1]), (&both[..1], [2, 1])] {
             let (crashes, batch) = (start(dir.path()), Arc::from(batch));

@@ -5,6 +5,7 @@ use async_snmp::v3::SaltCounter;
 use async_snmp::{CommunityVersion, DesSaltState, MasterKeys, PersistedDesSaltState};
 use elpis_monitor::check::snmp::version;
 use elpis_monitor::{Check, usm};
+use elpis_panics::inherit_blocking;
 use std::error::Error;
 
 /// The SNMP version and the credentials. It contains secrets, so it does not implement `Debug`.
@@ -75,7 +76,7 @@ pub(super) struct UserKeys {
 impl UserKeys {
     /// Derives the keys on another thread, because that hashes a megabyte for each password.
     pub(super) async fn derive(user: User) -> Result<UserKeys, Failure> {
-        let derived = tokio::task::spawn_blocking(|| UserKeys::derive_blocking(user)).await;
+        let derived = tokio::task::spawn_blocking(inherit_blocking(|| UserKeys::derive_blocking(user))).await;
         derived
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(|error| Failure::failed(format!("cannot derive the SNMPv3 keys: {error}")))

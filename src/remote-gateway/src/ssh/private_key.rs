@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use russh::keys::HashAlg;
 
-    /// Release builds abort on a panic, which would end every session on the node.
+    /// A panic aborts the process, which would end every session on the node.
     #[test]
     fn damaged_keys_never_panic() {
         for options in

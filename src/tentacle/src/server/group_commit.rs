@@ -2,7 +2,6 @@
 //! one thread.
 
 use crate::spool::SpoolError;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
@@ -70,8 +69,7 @@ impl<T: Send + 'static, R: Send + 'static> GroupCommit<T, R> {
         let (queue, commit) = (self.queue.clone(), self.commit.clone());
         tokio::task::spawn_blocking(move || {
             while let Some(group) = next_group(&queue) {
-                // The loop must survive a panic and reset `is_busy`, or later files would wait forever.
-                let _ = catch_unwind(AssertUnwindSafe(|| commit_group(&commit, group)));
+                commit_group(&commit, group);
             }
         });
     }

@@ -20,6 +20,7 @@ use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use context::Context;
 use delivery::{Progress, Totals, deliver};
 use elpis_command_runner::Runner;
+use elpis_panics::inherit;
 use elpis_store::CommitError;
 use futures_util::future::BoxFuture;
 use rate_limit::RateLimiter;
@@ -176,7 +177,8 @@ impl Dispatcher {
                 groups.iter().flatten().map(|message| message.channel).chain([channel]).collect();
             self.backlogged.retain(|channel| !served.contains(channel));
             let context = self.context.clone();
-            let task = self.tasks.spawn(async move { Box::pin(deliver(&context, channel, &groups)).await });
+            let task =
+                self.tasks.spawn(inherit(async move { Box::pin(deliver(&context, channel, &groups)).await }));
             self.busy.insert(task.id(), served);
         }
         Ok(())
@@ -195,8 +197,9 @@ impl Dispatcher {
                 // A commit can take longer than a request, so the channel does not wait for it.
                 if !sent.is_empty() {
                     let context = self.context.clone();
-                    self.tasks
-                        .spawn(async move { sent.record(&context).await.map(|()| Progress::default()) });
+                    self.tasks.spawn(inherit(async move {
+                        sent.record(&context).await.map(|()| Progress::default())
+                    }));
                 }
             }
             Err(error) => {

@@ -12,6 +12,7 @@ use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use catalog::{Catalog, CatalogLoader};
 use delivery::Delivery;
 use elpis_derived::evaluate;
+use elpis_panics::inherit_blocking;
 use elpis_store::derived::DERIVED_JOB;
 use futures_util::future::BoxFuture;
 use predictions::Predictions;
@@ -97,10 +98,10 @@ impl Derived {
         // The patterns were matched with these groups.
         (snapshot.matches, snapshot.groups) = (catalog.matches.clone(), catalog.groups.clone());
         let mut results = self.predictions.current(&catalog.definitions, &snapshot, now);
-        let (snapshot, evaluated) = spawn_blocking(move || {
+        let (snapshot, evaluated) = spawn_blocking(inherit_blocking(move || {
             let evaluated = evaluate(&catalog.definitions, &catalog.levels, &snapshot);
             (snapshot, evaluated)
-        })
+        }))
         .await?;
         results.extend(evaluated);
         Ok(delivery.queue(&results, &snapshot, now))

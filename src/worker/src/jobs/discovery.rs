@@ -7,6 +7,7 @@ mod scan;
 
 use crate::job::JobError;
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
+use elpis_panics::inherit;
 use elpis_store::CommitError;
 use elpis_store::discovery::{DISCOVERY_JOB, ScanProgress, Task};
 use futures_util::future::BoxFuture;
@@ -145,7 +146,7 @@ impl Scheduler {
             return;
         }
         let (sender, progress) = watch::channel(ScanProgress::default());
-        let handle = self.tasks.spawn(Box::pin(scan::run(self.run.clone(), task.clone(), sender)));
+        let handle = self.tasks.spawn(inherit(scan::run(self.run.clone(), task.clone(), sender)));
         self.running
             .insert((task.id, task.scan), RunningScan { addresses: task.address_count, progress, handle });
         self.started += 1;

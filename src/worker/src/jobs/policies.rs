@@ -2,6 +2,7 @@
 //! templates repeat checks.
 
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
+use elpis_panics::inherit;
 use elpis_probe::{Limits, ProbeRequest, Prober};
 use elpis_store::policies::{DueWalk, POLICIES_JOB, Reconciler};
 use elpis_templates::TableRow;
@@ -57,7 +58,9 @@ impl Job for Policies {
                 for walk in reconciler.start_walks(MAX_CONCURRENT_WALKS - walks.len(), now()).await? {
                     let prober = Arc::clone(prober.get_or_insert_with(|| new_prober(&run)));
                     let node = run.link.welcome().name.clone();
-                    walks.spawn(async move { (walk.id, Box::pin(read_rows(&prober, &walk, &node)).await) });
+                    walks.spawn(inherit(async move {
+                        (walk.id, Box::pin(read_rows(&prober, &walk, &node)).await)
+                    }));
                 }
                 if !had_work {
                     sleep(if walks.is_empty() { POLL_INTERVAL } else { BUSY_POLL_INTERVAL }).await;

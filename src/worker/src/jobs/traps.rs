@@ -11,6 +11,7 @@ use delivery::Delivery;
 use elpis_mib::MibIndex;
 use elpis_monitor::trap::{AlertChanges, AlertKey, OidNames, TrapAlerts, TrapOrigin};
 use elpis_monitor::{Status, normalize_name};
+use elpis_panics::inherit_blocking;
 use elpis_store::PurgeOutcome;
 use elpis_store::traps::{EvaluatedTraps, TRAPS_JOB, TrapRow};
 use futures_util::future::BoxFuture;
@@ -85,7 +86,10 @@ async fn current_names(run: &RunContext, cached: Option<Arc<Names>>) -> Result<A
         return Ok(names);
     }
     let files = run.store.mib_files().await?;
-    Ok(Arc::new(Names { revision, index: spawn_blocking(move || MibIndex::build(&files)).await? }))
+    Ok(Arc::new(Names {
+        revision,
+        index: spawn_blocking(inherit_blocking(move || MibIndex::build(&files))).await?,
+    }))
 }
 
 async fn evaluate_continuously(run: &RunContext) -> JobResult {
@@ -117,7 +121,8 @@ async fn evaluate_continuously(run: &RunContext) -> JobResult {
             let current = current_names(run, names.take()).await?;
             names = Some(Arc::clone(&current));
             (alerts, evaluated) =
-                spawn_blocking(move || evaluate(alerts, evaluated, &traps, &current)).await?;
+                spawn_blocking(inherit_blocking(move || evaluate(alerts, evaluated, &traps, &current)))
+                    .await?;
         }
         // A trap that is still pending may keep an alert open.
         if is_caught_up {

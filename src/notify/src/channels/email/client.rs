@@ -6,6 +6,7 @@ use crate::SmtpSettings;
 use crate::redact::Redactor;
 use elpis_monitor::alert::SmtpRelay;
 use elpis_monitor::channel::{Mailbox, ascii_host};
+use elpis_panics::inherit;
 use elpis_tls::outbound::Outbound;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::extension::ClientId;
@@ -132,7 +133,7 @@ impl Server {
         lock(&self.state).idle.push((Instant::now(), session));
         // Dropping the client closes its connections at once.
         let state = Arc::downgrade(&self.state);
-        tokio::spawn(async move {
+        tokio::spawn(inherit(async move {
             sleep(IDLE_TIMEOUT).await;
             let Some(state) = state.upgrade() else { return };
             let expired: Vec<_> =
@@ -140,7 +141,7 @@ impl Server {
             for (_, session) in expired {
                 session.close().await;
             }
-        });
+        }));
     }
 }
 

@@ -7,11 +7,10 @@ use super::retry;
 use crate::health::is_slow;
 use crate::job::JobError;
 use elpis_notify::{Notification, Outcome, Properties, Transport};
+use elpis_panics::{Panicked, isolate};
 use elpis_store::{CommitError, DeliveryResult, DeliveryState, QueuedNotification};
-use futures_util::FutureExt;
 use futures_util::stream::{self, StreamExt};
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -124,11 +123,11 @@ pub(super) async fn deliver(
     groups: &[Vec<QueuedNotification>],
 ) -> Result<Progress, CommitError> {
     let mut progress = Progress::default();
-    let batches = Box::pin(send_batches(context, channel, groups, &mut progress));
-    let error = match AssertUnwindSafe(batches).catch_unwind().await {
+    let batches = isolate(send_batches(context, channel, groups, &mut progress));
+    let error = match batches.await {
         Ok(Ok(())) => return Ok(progress),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "panic".to_owned(),
+        Err(Panicked) => "panic".to_owned(),
     };
     tracing::warn!(channel, error, "a delivery was interrupted and will be retried");
     std::mem::take(&mut progress.sent).record(context).await?;

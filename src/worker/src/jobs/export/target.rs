@@ -8,6 +8,7 @@ use elpis_export::{Sender, TemporaryError};
 use elpis_monitor::ModuleId;
 use elpis_monitor::export::{Destination, QueueEntry, Series, Tally};
 use elpis_notify::OutboundSettings;
+use elpis_panics::inherit;
 use elpis_store::StoreError;
 use elpis_store::export::QueueHead;
 use std::collections::HashMap;
@@ -40,7 +41,7 @@ impl TargetTask {
     pub(super) fn start(run: RunContext, target: u32, settings: SenderSettings) -> TargetTask {
         let drain =
             QueueDrain { run, target, series: HashMap::new(), series_since: Instant::now(), failures: 0 };
-        let handle = AbortOnDropHandle::new(tokio::spawn(Box::pin(drain.run(settings.clone()))));
+        let handle = AbortOnDropHandle::new(tokio::spawn(inherit(drain.run(settings.clone()))));
         TargetTask { settings, handle }
     }
 

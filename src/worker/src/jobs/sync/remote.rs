@@ -4,6 +4,7 @@ use super::files::FileExchange;
 use super::retry::next_delay;
 use crate::RunContext;
 use elpis_monitor::format::{count_of, ellipsize};
+use elpis_panics::inherit;
 use elpis_store::{SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 use elpis_tentacle::client::{ClientConfig, describe_error};
 use elpis_tentacle::server::{Replication, intake_socket_path, store_in_spool};
@@ -75,9 +76,11 @@ impl RemoteTask {
         let sink = Sink { run: run.clone(), observations: Arc::new(Mutex::new(observations)) };
         let (remote, is_paused) = (row.remote.clone(), is_paused(row, run));
         let polling = match if is_paused { Err(PAUSED.to_owned()) } else { client_config(&remote) } {
-            Ok(config) => {
-                Some(AbortOnDropHandle::new(tokio::spawn(serve_remote(remote.clone(), config, sink.clone()))))
-            }
+            Ok(config) => Some(AbortOnDropHandle::new(tokio::spawn(inherit(serve_remote(
+                remote.clone(),
+                config,
+                sink.clone(),
+            ))))),
             Err(why) => {
                 sink.record_failure(&remote, &why, remote.retries);
                 None
