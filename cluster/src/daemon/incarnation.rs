@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn survives_restart_and_rejects_corrupt_file() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         let mut counters = Incarnations::open(dir.path()).unwrap();
         assert_eq!(counters.next(Role::Console).unwrap(), 1);
         assert_eq!(counters.next(Role::Console).unwrap(), 2);

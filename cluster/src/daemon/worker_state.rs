@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn the_file_is_private_and_only_the_cluster_key_decrypts_it() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = elpis_test_devices::disk_tempdir();
         let (path, key) = (folder.path().join(FILE), ClusterKey::random().unwrap());
         assert_eq!(read(&path, &key).unwrap(), "");
         write(&path, &key, "https://hooks.example.org/secret").unwrap();

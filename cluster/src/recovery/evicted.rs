@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn marker_applies_only_to_its_cluster_and_generation() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = elpis_test_devices::disk_tempdir();
         let enrollment = |cluster: &str, generation| Enrollment {
             version: 1,
             node: 2,

@@ -71,7 +71,7 @@ async fn assert_starts(config: &Config) -> u64 {
 async fn crash_after_any_step_leaves_old_or_new_store() {
     let steps = [Step::StoreCreated, Step::StoreReplaced, Step::GenerationSaved, Step::Done];
     for killed_after in 0..=steps.len() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = elpis_test_devices::disk_tempdir();
         let config = config(folder.path());
         let request = stopped_node(&config).await;
         let store = std::fs::read(folder.path().join("raft.redb")).unwrap();
@@ -110,7 +110,7 @@ async fn crash_after_any_step_leaves_old_or_new_store() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mismatched_request_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = elpis_test_devices::disk_tempdir();
     let config = config(folder.path());
     let request = stopped_node(&config).await;
     let mismatched = [
@@ -136,7 +136,7 @@ async fn mismatched_request_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_store_is_left_untouched() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = elpis_test_devices::disk_tempdir();
     let config = config(folder.path());
     let request = stopped_node(&config).await;
     request.write(folder.path()).unwrap();
@@ -153,7 +153,7 @@ async fn corrupt_store_is_left_untouched() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_recovery_builds_on_snapshot_of_first() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = elpis_test_devices::disk_tempdir();
     let config = config(folder.path());
     stopped_node(&config).await.write(folder.path()).unwrap();
     for generation in [2, 3] {

@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn serves_a_file_whose_name_is_not_utf8() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         fs::write(dir.path().join(OsStr::from_bytes(b"caf\xe9")), "x").unwrap();
         let store = open(dir.path(), 1 << 20).0;
         assert_eq!(store.list("").unwrap(), b".\n..\ncaf\xe9\n");
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn deletes_only_the_version_that_was_read() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         let store = open(dir.path(), 1 << 20).0;
         store.write("a", b"old").unwrap();
         let version = read_version(&store, "a");
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn quota_counts_existing_files_and_notices_external_deletions() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = elpis_test_devices::disk_tempdir();
         fs::write(dir.path().join("existing"), "x").unwrap();
         let store = open(dir.path(), 2 * BLOCK_BYTES).0;
         store.write("a", b"x").unwrap();
@@ -383,7 +383,7 @@ mod tests {
 
     #[test]
     fn never_follows_symbolic_links() {
-        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let (dir, outside) = (elpis_test_devices::disk_tempdir(), tempfile::NamedTempFile::new().unwrap());
         std::os::unix::fs::symlink(outside.path(), dir.path().join("link")).unwrap();
         let store = open(dir.path(), 1 << 20).0;
         assert!(store.read("link", 9).is_err());

@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn order_survives_a_restart_a_clock_step_and_a_damaged_file() {
-        let temp = tempfile::tempdir().unwrap();
+        let temp = elpis_test_devices::disk_tempdir();
         let dirs = [temp.path().join("missing/buffer"), temp.path().join("buffer")];
         let mut buffer = Buffer::open(&dirs, "a".to_owned(), UNLIMITED);
         [("1", 9), ("2", 10), ("3", 5)]
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn limits_discard_the_oldest_reports() {
         for limits in [Limits { files: 2, ..UNLIMITED }, Limits { bytes: 5, ..UNLIMITED }] {
-            let temp = tempfile::tempdir().unwrap();
+            let temp = elpis_test_devices::disk_tempdir();
             let mut buffer = Buffer::open(&[temp.path().join("buffer")], "a".to_owned(), limits);
             ["11", "22", "33"].iter().for_each(|report| buffer.push(report.as_bytes(), 1));
             assert_eq!(drain(&mut buffer), ["22", "33"]);
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn full_disk_holds_a_bounded_amount_in_memory() {
-        let temp = tempfile::tempdir().unwrap();
+        let temp = elpis_test_devices::disk_tempdir();
         let dirs = [temp.path().join("buffer")];
         let mut buffer = Buffer::open(&dirs, "a".to_owned(), UNLIMITED);
         buffer.push(b"on disk", 1);

@@ -280,7 +280,7 @@ mod tests {
     impl FakeServer {
         /// Creates one log per entry, given as (preceding transactions, contained transactions).
         fn with_logs(logs: &[(Ids<'_>, Ids<'_>)]) -> FakeServer {
-            let folder = tempfile::tempdir().unwrap();
+            let folder = elpis_test_devices::disk_tempdir();
             let mut files = Vec::new();
             for (index, (before, transactions)) in logs.iter().enumerate() {
                 let mut log = log_start(before);

@@ -380,7 +380,7 @@ mod tests {
 
     #[tokio::test]
     async fn lists_only_complete_backups_and_tracks_verification() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = elpis_test_devices::disk_tempdir();
         let destination = Destination::Local(folder.path().to_owned());
         let id = backup_id(1_798_069_501).unwrap();
         assert!(is_backup_id(&id), "{id}");
@@ -432,7 +432,7 @@ mod tests {
     }
     #[tokio::test]
     async fn reads_backup_from_older_version_without_segments() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = elpis_test_devices::disk_tempdir();
         let id = "20261223-234501";
         let mut stored: serde_json::Value = serde_json::from_slice(&manifest(MANIFEST_VERSION)).unwrap();
         for newer in ["gtid", "moment", "history", "backup_key"] {
@@ -459,7 +459,7 @@ mod tests {
     /// restored from the earlier backup.
     #[tokio::test]
     async fn pruning_preserves_recent_segments() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = elpis_test_devices::disk_tempdir();
         let destination = Destination::Local(folder.path().to_owned());
         let day = 86_400;
         // Creates a backup from its time, last sequence number and segments, given as (preceding, last)

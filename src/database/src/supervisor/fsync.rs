@@ -84,7 +84,7 @@ mod tests {
 
     #[tokio::test]
     async fn syncs_twice_after_each_change() {
-        let folder = tempfile::tempdir().expect("failed to create the temporary directory");
+        let folder = elpis_test_devices::disk_tempdir();
         let schema = folder.path().join("pandora");
         fs::create_dir(&schema).expect("failed to create the schema directory");
         let mut syncer = (SchemaSyncer::new(folder.path().to_owned()), Instant::now());

@@ -1,7 +1,7 @@
 use super::*;
 
 fn intake(limits: Limits) -> (tempfile::TempDir, Intake) {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = elpis_test_devices::disk_tempdir();
     let spool = Spool::open(folder.path(), limits).unwrap();
     let intake = Intake::open(spool, 7).unwrap();
     (folder, intake)

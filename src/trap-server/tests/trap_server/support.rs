@@ -68,7 +68,7 @@ pub(crate) struct World {
 impl World {
     /// Starts the worker. The trap server will listen on a free port of `ip`.
     pub(crate) fn new(ip: &str, settings: TrapReceiverSettings) -> World {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = elpis_test_devices::disk_tempdir();
         let listen = SocketAddr::new(ip.parse().unwrap(), free_address().port());
         let config = Config::new(listen, directory.path().join("intake.sock"), directory.path());
         let worker = Arc::new(Mutex::new(Worker { settings, ..Worker::default() }));
