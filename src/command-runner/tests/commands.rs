@@ -120,6 +120,16 @@ async fn long_output_is_truncated_to_last_lines() {
 }
 
 #[tokio::test]
+async fn rejects_a_program_of_another_user() {
+    assert!(nix::unistd::geteuid().is_root(), "this test changes a file's owner; run it as root");
+    let node = TestNode::new(Duration::from_secs(20));
+    let page = node.write_script("page", "#!/bin/sh\n");
+    std::os::unix::fs::chown(&page, Some(12_345), None).unwrap();
+    let why = node.rejection_reason("page").await;
+    assert!(why.contains("is not owned by root, so it will not be run: chown root /"), "{why}");
+}
+
+#[tokio::test]
 async fn runs_only_programs_writable_by_their_owner_alone() {
     let node = TestNode::new(Duration::from_secs(20));
     assert!(node.rejection_reason("page").await.ends_with("no commands are installed yet"));
@@ -132,16 +142,6 @@ async fn runs_only_programs_writable_by_their_owner_alone() {
     );
     for outside in ["../socket", "/bin/true", "..", ""] {
         assert!(node.rejection_reason(outside).await.contains("is not a valid program name"), "{outside}");
-    }
-    // Only root can change the owner of a file.
-    if nix::unistd::geteuid().is_root() {
-        std::os::unix::fs::chown(&page, Some(12_345), None).unwrap();
-        assert!(
-            node.rejection_reason("page")
-                .await
-                .contains("is not owned by root, so it will not be run: chown root /")
-        );
-        std::os::unix::fs::chown(&page, Some(0), None).unwrap();
     }
     mode(&page, 0o775);
     assert!(node.rejection_reason("page").await.starts_with("other users can write to "));

@@ -259,10 +259,11 @@ mod tests {
         assert_eq!(status.disks.len(), 1, "a shared disk must be listed once: {status:?}");
         assert_eq!(status.disks[0].what, "database");
         assert!(status.disks[0].free > 0 && status.disks[0].total >= status.disks[0].free);
-        if monitor.level() >= DiskLevel::Critical {
-            println!("skipped: this machine's disk is nearly full");
-            return;
-        }
+        assert!(
+            monitor.level() < DiskLevel::Critical,
+            "the disk of {} is nearly full; free up space",
+            data.path().display()
+        );
         while monitor.status.reserve < 3 << 20 {
             tokio::time::sleep(Duration::from_millis(5)).await;
             monitor.step(false, true).await;

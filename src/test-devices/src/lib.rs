@@ -5,7 +5,9 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "only tests use this crate")]
 
+mod chromedriver;
 mod desktop;
+mod disk;
 mod listener;
 mod ports;
 mod process;
@@ -16,9 +18,11 @@ mod telnetd;
 mod time_series;
 mod vnc;
 
+pub use chromedriver::Chromedriver;
 pub use desktop::Desktop;
+pub use disk::disk_tempdir;
 pub use ports::free_address;
-pub use process::free_port;
+pub use process::{free_port, unpacked_tool};
 pub use repeater::Repeater;
 pub use snmp_agent::{Recording, SnmpAgent};
 pub use sshd::Sshd;

@@ -17,7 +17,7 @@ pub fn free_port() -> u16 {
 }
 
 /// Returns the path of a file that `scripts/setup` has unpacked into `target/tools`.
-pub(crate) fn unpacked_tool(path: &str) -> PathBuf {
+pub fn unpacked_tool(path: &str) -> PathBuf {
     let here = std::env::current_dir().unwrap();
     let found = here.ancestors().map(|up| up.join("target/tools").join(path)).find(|path| path.exists());
     found.unwrap_or_else(|| panic!("target/tools/{path} is missing; run `make setup` to install it"))

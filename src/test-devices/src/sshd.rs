@@ -152,7 +152,10 @@ impl Sshd {
         write("pam.d/sshd", PAM_CONFIG);
         write("passwd", &format!("{user}:{hash}:{uid}:{gid}::{root}/home:{root}/shell\n"));
         write("group", &format!("{user}:x:{gid}:\n"));
-        write("shell", &format!("#!/bin/sh\nLANG=C.UTF-8 PS1='{prompt}' exec /bin/sh \"$@\"\n"));
+        write(
+            "shell",
+            &format!("#!/bin/sh\nLANG=C.UTF-8 PS1='{prompt}' exec env --default-signal /bin/sh \"$@\"\n"),
+        );
         run(Command::new("chmod").arg("+x").arg(self.path("shell")));
         let host_keys: String =
             self.host_key_types.iter().map(|key_type| format!("HostKey {root}/host_{key_type}\n")).collect();

@@ -24,8 +24,9 @@ impl Telnetd {
         let program = unpacked_tool("telnetd/usr/sbin/telnetd");
         let directory = tempfile::tempdir().unwrap();
         let login = directory.path().join("login");
+        // A script's background job ignores SIGINT. If the shell inherited that, Ctrl+C would do nothing.
         let script = format!(
-            "cd '{}'\necho '{}'\nPATH=/usr/bin:/bin LANG=C.UTF-8 PS1='{}' exec /bin/sh\n",
+            "cd '{}'\necho '{}'\nPATH=/usr/bin:/bin LANG=C.UTF-8 PS1='{}' exec env --default-signal /bin/sh\n",
             directory.path().display(),
             Telnetd::GREETING,
             Telnetd::PROMPT

@@ -28,14 +28,7 @@ fn shard_count_script(name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browser_shows_a_live_failover() {
-    let Some(driver) = Driver::start("cluster").await else {
-        // Write directly to stderr, because the test harness captures the output of passing tests.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: chromium or chromedriver is not installed; `make setup` installs them"
-        );
-        return;
-    };
+    let driver = Driver::start("cluster").await;
     let _ = writeln!(std::io::stderr(), "screenshots: {}", driver.artefacts().display());
     let dev = tokio::task::spawn_blocking(|| DevCluster::up(&["--feed"])).await.unwrap();
     let console = |number: u8| format!("https://{}", dev.env(&format!("ELPIS_CONSOLE_{number}")));
@@ -116,18 +109,11 @@ async fn browser_shows_a_live_failover() {
         all_shards_owned(status) && node(status, "n1")["state"] == "up"
     });
     assert_eq!(dev.json(&["ledger", "check"])["recorded_twice"], 0);
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_looks_healthy_without_quorum() {
-    let Some(driver) = Driver::start("no-quorum").await else {
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: chromium or chromedriver is not installed; `make setup` installs them"
-        );
-        return;
-    };
+    let driver = Driver::start("no-quorum").await;
     let dev = tokio::task::spawn_blocking(|| DevCluster::managed(&[])).await.unwrap();
     let console = |number: u8| format!("https://{}", dev.env(&format!("ELPIS_CONSOLE_{number}")));
     let (first, third) = (console(1), console(3));
@@ -187,5 +173,4 @@ async fn nothing_looks_healthy_without_quorum() {
     driver.screenshot("5-disconnected").await;
     dev.run(&["dev", "start", "n3"]);
     driver.wait_until("the notice disappears", TIMEOUT * 2, is_notice_hidden, |hidden| *hidden == true).await;
-    driver.quit().await;
 }

@@ -67,14 +67,7 @@ async fn capture(driver: &Driver, name: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drills_fail_over_report_and_restore_the_node() {
-    let Some(driver) = Driver::start("drill").await else {
-        // Write directly to stderr, because the test harness captures the output of passing tests.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: chromium or chromedriver is not installed; `make setup` installs them"
-        );
-        return;
-    };
+    let driver = Driver::start("drill").await;
     let dev = tokio::task::spawn_blocking(|| DevCluster::managed(&[])).await.unwrap();
     // With the default profile, a busy machine makes healthy nodes lose their leases, which interrupts a drill.
     dev.run(&["cluster", "profile", "metro"]);
@@ -142,7 +135,7 @@ async fn drills_fail_over_report_and_restore_the_node() {
     dev.wait_for_json("the drill is audited", TIMEOUT, &["audit", "list"], |audit| {
         audit.to_string().contains(&format!("abrupt failover drill of {primary}"))
     });
-    driver.quit().await;
+    drop(driver);
 
     // A coordinator that dies in the middle of a drill: n1 coordinates every drill of another node.
     dev.run(&["node", "undrain", master]);

@@ -12,13 +12,12 @@ mod world;
 use std::time::Duration;
 use world::NetnsCluster;
 
-/// Acquires the lock for creating network namespaces. Returns `None` if they are not available.
-fn lock_namespaces(test: &str) -> Option<ExclusiveGuard> {
+/// Acquires the lock for creating network namespaces.
+fn lock_namespaces() -> ExclusiveGuard {
     if let Some(why) = NetnsCluster::unavailable_reason() {
-        println!("SKIPPED {test}: {why}");
-        return None;
+        panic!("{why}; run `make setup`, and run this test as root");
     }
-    Some(lock_exclusive())
+    lock_exclusive()
 }
 
 const CHECK_COUNT: u32 = 60;
@@ -30,7 +29,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 #[test]
 #[ignore = "3 minutes: make test-faults"]
 fn links_and_processes_fail_without_duplicate_runs() {
-    let Some(_lock) = lock_namespaces("links_and_processes_fail_without_duplicate_runs") else { return };
+    let _lock = lock_namespaces();
     let mut world = NetnsCluster::new();
     world.form();
     world.add_checks(CHECK_COUNT, 2);

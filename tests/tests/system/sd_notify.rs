@@ -1,7 +1,6 @@
 //! The notifications that a service sends to systemd, received on a test socket in place of systemd's.
 
 use crate::support::dev;
-use std::io::Write;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -26,18 +25,14 @@ fn the_remote_gateway_reports_readiness_and_watchdog() {
 }
 
 /// Starts a service, and waits for its readiness, several watchdog pings and the `expected` line.
-#[expect(clippy::explicit_write, reason = "the test harness would hide the output of `eprintln!`")]
 fn expect_notifications(service: &str, expected: &str) {
     const TIMEOUT: Duration = Duration::from_secs(60);
     let program = dev::program();
     let library = b"libsystemd.so";
-    if !std::fs::read(&program).unwrap().windows(library.len()).any(|part| part == library) {
-        return writeln!(
-            std::io::stderr(),
-            "skipped: the program was built without --features elpis/systemd"
-        )
-        .unwrap();
-    }
+    assert!(
+        std::fs::read(&program).unwrap().windows(library.len()).any(|part| part == library),
+        "the program has no systemd support; build it with --features elpis/systemd"
+    );
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();

@@ -13,15 +13,9 @@ const PARALLEL_GROUPS: usize = 3;
 
 #[test]
 fn model_matches_real_servers() {
-    let first = match real::RealServers::new() {
-        Ok(real) => real,
-        Err(why) => {
-            println!("SKIPPED model_matches_real_servers: {why}");
-            return;
-        }
-    };
-    let others = (1..PARALLEL_GROUPS).map(|_| real::RealServers::new().unwrap());
-    let groups: Vec<real::RealServers> = std::iter::once(first).chain(others).collect();
+    let groups: Vec<real::RealServers> = (0..PARALLEL_GROUPS)
+        .map(|_| real::RealServers::new().expect("run `make setup` to install MariaDB"))
+        .collect();
     std::thread::scope(|scope| {
         for (index, mut real) in groups.into_iter().enumerate() {
             scope.spawn(move || {

@@ -114,9 +114,7 @@ fn arrives_by_tentacle_once_its_files_are_intact() {
 
 #[test]
 fn root_neither_owns_the_keys_nor_runs_another_users_configuration() {
-    if !nix::unistd::geteuid().is_root() {
-        return eprintln!("skipped: this test needs root");
-    }
+    assert!(nix::unistd::geteuid().is_root(), "this test switches users; run it as root");
     let site = Site::new();
     site.configure("pandora_user nobody");
     site.enroll(true, "Enrolled");

@@ -1,7 +1,6 @@
 //! Checks every page in a real browser, in the light and dark themes and at desktop and phone sizes, for
 //! accessibility violations and horizontal overflow.
 
-use crate::browser::start_browser;
 use crate::support::driver::Driver;
 use crate::support::fixtures;
 use crate::support::node::World;
@@ -191,16 +190,10 @@ const PAGES: &[&str] = &[
     "/cluster/update",
 ];
 
-/// Returns the source of axe-core. Without it, pages are still checked for overflow.
+/// Returns the source of axe-core.
 pub(crate) fn load_axe() -> String {
-    match (std::fs::read_to_string(AXE_PATH), std::env::var("ELPIS_NO_WEB")) {
-        (Ok(axe), _) => axe,
-        (Err(_), Ok(reason)) => {
-            println!("SKIPPED: accessibility ({reason})");
-            "window.axe = { run: async () => ({ violations: [] }) }".to_owned()
-        }
-        (Err(error), Err(_)) => panic!("{AXE_PATH}: {error}; run scripts/web to install it"),
-    }
+    std::fs::read_to_string(AXE_PATH)
+        .unwrap_or_else(|error| panic!("{AXE_PATH}: {error}; run scripts/web to install it"))
 }
 
 /// Returns the accessibility violations and the overflow of the current page, each prefixed with `label`.
@@ -231,7 +224,7 @@ async fn run_axe(driver: &Driver, axe: &str, options: &str, label: &str) -> Vec<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_page_is_accessible_and_fits_the_viewport() {
-    let Some(driver) = start_browser("looks").await else { return };
+    let driver = Driver::start("looks").await;
     let axe = load_axe();
     let world = World::start().await;
     fixtures::fill(&world, 60).await;
@@ -306,5 +299,4 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     let errors: Vec<String> =
         driver.console_errors().await.into_iter().filter(|line| !line.contains("favicon")).collect();
     assert_eq!(json!(errors), json!([]), "the browser logged errors (check the content security policy)");
-    driver.quit().await;
 }

@@ -1,8 +1,8 @@
 //! Tests of remote configurations and collections: what users can do, and what agents then receive.
 
 use crate::alerts::sign_in_viewer;
-use crate::browser::start_browser;
 use crate::downtimes::{call, input_value, ok};
+use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::{Response, WebClient};
 use base64::Engine;
@@ -387,7 +387,7 @@ async fn a_confirmation_is_stale_while_the_agent_has_no_contact() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tab_updates_its_status_without_touching_the_editor() {
-    let Some(driver) = start_browser("agent-config").await else { return };
+    let driver = Driver::start("agent-config").await;
     let world = World::start().await;
     add_agent(&world, "web").await;
     let agent = Agent::enroll(&world, "web").await;
@@ -417,5 +417,4 @@ async fn the_tab_updates_its_status_without_touching_the_editor() {
     driver.wait_in("#config-versions", "Version 2").await;
     let form = "return [...document.querySelectorAll('#config-text, [name=base_version]')].map(field => field.value)";
     assert_eq!(driver.run(form).await, json!(["1", expected]));
-    driver.quit().await;
 }

@@ -1,6 +1,6 @@
 //! Tests for the lists of agents, modules and groups, the agent page, search and bulk editing.
 
-use crate::browser::start_browser;
+use crate::support::driver::Driver;
 use crate::support::fixtures;
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -196,7 +196,7 @@ async fn deleting_a_group_asks_first_and_is_audited_as_a_deletion() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edits_all_matching_agents_in_a_browser() {
-    let Some(driver) = start_browser("agents").await else { return };
+    let driver = Driver::start("agents").await;
     let world = start_site().await;
     let base = format!("https://{}", world.listen);
     driver.goto(&base).await;
@@ -224,5 +224,4 @@ async fn edits_all_matching_agents_in_a_browser() {
     driver.screenshot("bulk-edit").await;
     driver.click(".bulk-edit .main").await;
     driver.wait_text("60 items updated").await;
-    driver.quit().await;
 }

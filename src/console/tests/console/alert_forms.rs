@@ -1,6 +1,5 @@
 //! Tests for the forms of rules, channels, compound alerts and delivery settings, and for their lists.
 
-use crate::browser::start_browser;
 use crate::support::driver::Driver;
 use crate::support::fixtures;
 use crate::support::node::{World, socket_request};
@@ -57,7 +56,7 @@ async fn check_layout(driver: &Driver, name: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn creates_a_channel_and_a_rule_without_typing_syntax() {
-    let Some(driver) = start_browser("alert-forms").await else { return };
+    let driver = Driver::start("alert-forms").await;
     let world = World::start().await;
     fixtures::fill(&world, 12).await;
     sign_in(&driver, &world).await;
@@ -152,12 +151,11 @@ async fn creates_a_channel_and_a_rule_without_typing_syntax() {
         ["Critical", "Silent"]
     );
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn untouched_forms_change_nothing_and_contain_no_secrets() {
-    let Some(driver) = start_browser("alert-forms").await else { return };
+    let driver = Driver::start("alert-forms").await;
     let world = World::start().await;
     fixtures::fill(&world, 2).await;
     fixtures::add_alerts(&world).await;
@@ -209,7 +207,6 @@ async fn untouched_forms_change_nothing_and_contain_no_secrets() {
         (stored.target.as_str(), stored.secret.expose(), stored.disabled),
         ("snmp://elpis@nms.example.org?auth=sha512&priv=aes256", "s3cret-one s3cret-two", true)
     );
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,13 +1,13 @@
 //! Sets up backups in a real browser, without a shell.
 
-use crate::browser::start_browser;
+use crate::support::driver::Driver;
 use crate::support::node::World;
 use elpis_age::{Decryptor, Encryptor, Recipient, SecretKey};
 use std::io::{Read, Write};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sets_up_the_key_and_the_destination() {
-    let Some(driver) = start_browser("backup-setup").await else { return };
+    let driver = Driver::start("backup-setup").await;
     let world = World::start().await;
     let setting = async |name: &str| {
         world.db.rows(&format!("SELECT value FROM tconfig WHERE token='{name}'")).await.unwrap().concat()
@@ -53,5 +53,4 @@ async fn sets_up_the_key_and_the_destination() {
     driver.wait_text("no verified backup yet").await;
     driver.screenshot("3-tested").await;
     assert_eq!(driver.run("return document.documentElement.outerHTML.includes('hunter2')").await, false);
-    driver.quit().await;
 }

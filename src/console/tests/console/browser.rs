@@ -7,24 +7,11 @@ use crate::support::node;
 use driver::Driver;
 use node::World;
 use serde_json::json;
-use std::io::Write;
 use std::time::Duration;
-
-pub(crate) async fn start_browser(name: &str) -> Option<Driver> {
-    let driver = Driver::start(name).await;
-    if driver.is_none() {
-        // Write to stderr directly, because the test harness captures the printed output of passing tests.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: chromium or chromedriver is not installed; run `make setup` to install them"
-        );
-    }
-    driver
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_sign_in_forces_a_password_change() {
-    let Some(driver) = start_browser("first-password").await else { return };
+    let driver = Driver::start("first-password").await;
     let world = World::start_first_boot().await;
     let password = world.password().await;
     let base = format!("https://{}", world.listen);
@@ -50,12 +37,11 @@ async fn first_sign_in_forces_a_password_change() {
         Vec::<String>::new(),
         "the browser logged errors (check the content security policy)"
     );
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn signed_in_user_sees_a_node_failure_live() {
-    let Some(driver) = start_browser("console").await else { return };
+    let driver = Driver::start("console").await;
     let world = World::start().await;
     fixtures::fill(&world, 60).await;
     let password = world.password().await;
@@ -147,5 +133,4 @@ async fn signed_in_user_sees_a_node_failure_live() {
         Vec::<String>::new(),
         "the browser logged errors (check the content security policy)"
     );
-    driver.quit().await;
 }

@@ -1,5 +1,6 @@
 //! Tests for adding a check and for its test run, against listeners on the loopback interface.
 
+use crate::support::driver::Driver;
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
 use serde_json::{Value, json};
@@ -108,7 +109,7 @@ async fn mistyped_agent_is_never_created_silently() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tests_and_adds_a_check_in_the_browser() {
-    let Some(driver) = crate::browser::start_browser("check-form").await else { return };
+    let driver = Driver::start("check-form").await;
     let world = World::start().await;
     let server = start_server("220 ready\n").await;
     let base = format!("https://{}", world.listen);
@@ -124,5 +125,4 @@ async fn tests_and_adds_a_check_in_the_browser() {
     crate::graph_layers::take_screenshots(&driver, "tested").await;
     driver.click("form[data-live-preview] .main").await;
     driver.wait_in("h1", "mail-1").await;
-    driver.quit().await;
 }

@@ -1,6 +1,5 @@
 //! Tests for the Cluster page, the actions on its node cards, and what every page shows during an outage.
 
-use crate::browser::start_browser;
 use crate::support::driver::Driver;
 use crate::support::node::{World, healthy_status};
 use crate::support::web::WebClient;
@@ -109,7 +108,7 @@ async fn error_pages_do_not_quote_the_database_driver() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_cards_offer_actions_and_outages_appear_live() {
-    let Some(driver) = start_browser("cluster-page").await else { return };
+    let driver = Driver::start("cluster-page").await;
     let world = World::start().await;
     let mut status = managed_status();
     status["warnings"] = json!([format!("n1 {SLOW_WARNING}"), format!("n3 {SLOW_WARNING}")]);
@@ -185,5 +184,4 @@ async fn node_cards_offer_actions_and_outages_appear_live() {
         .await;
     driver.wait_in("#disconnected time", ":").await;
     capture(&driver, "disconnected").await;
-    driver.quit().await;
 }

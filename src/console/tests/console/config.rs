@@ -1,6 +1,6 @@
 //! Tests for exporting and applying the whole configuration, via the API and its page.
 
-use crate::browser::start_browser;
+use crate::support::driver::Driver;
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
 use elpis_console::config_file::{from_yaml, to_yaml};
@@ -268,7 +268,7 @@ async fn file_that_needs_batches_is_validated_before_the_first_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn page_previews_and_applies_an_uploaded_file() {
-    let Some(driver) = start_browser("config").await else { return };
+    let driver = Driver::start("config").await;
     let world = start().await;
     let path = world.dir.path().join("upload.yaml");
     std::fs::write(&path, FULL).unwrap();
@@ -292,7 +292,7 @@ async fn page_previews_and_applies_an_uploaded_file() {
     assert_eq!(world.db.rows("SELECT COUNT(*) FROM tagent").await.unwrap(), ["0"]);
     driver.click("button[value=apply]").await;
     driver.wait_text("Configuration applied").await;
-    driver.quit().await;
+    drop(driver);
     let mut web = WebClient::open(&world).await;
     web.post("/sign-in", "name=kim&password=hush-correct-horse").await;
     assert!(!web.get("/settings/config").await.text.contains("<textarea"), "viewers cannot import");

@@ -1,6 +1,5 @@
 //! Tests of dashboards. Agent 1 (db-001) is in the group Databases and has the modules 20 to 39.
 
-use crate::browser::start_browser;
 use crate::downtimes::{input_value, ok};
 use crate::news_and_links::{assert_contains, assert_refused};
 use crate::support::driver::Driver;
@@ -109,7 +108,7 @@ async fn widgets_show_their_data_or_their_own_error() {
         "UPDATE tdashboard SET widgets=REPLACE(widgets, 'status_summary', 'future')",
         "DROP TABLE tstatus_change",
     ] {
-        world.db.execute(sql).await.unwrap();
+        world.db.undo_migration(sql).await.unwrap();
     }
     let page = admin.get("/dashboards/1?screen=full").await.text;
     assert_widgets(
@@ -145,7 +144,7 @@ async fn widgets_show_their_data_or_their_own_error() {
     ok(&world, "PATCH", "dashboards/1", json!({ "group": "Shop" })).await;
     assert_refused(&world, "DELETE groups/Shop", Value::Null, 409, "dashboard Operations").await;
 
-    world.db.execute("DROP TABLE tdashboard").await.unwrap();
+    world.db.undo_migration("DROP TABLE tdashboard").await.unwrap();
     assert_contains(&admin.get("/dashboards").await.text, &["Only the overview is available"]);
     assert_widgets(&admin.get("/dashboards/overview").await.text, &[(2, "Databases"), (4, "store-004")]);
     assert_refused(&world, "POST dashboards", json!({ "name": "a" }), 409, "schema has not been updated")
@@ -296,7 +295,7 @@ async fn drag(driver: &Driver, from: &str, to: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn widgets_are_moved_and_resized_by_keyboard_and_pointer() {
-    let Some(driver) = start_browser("dashboards").await else { return };
+    let driver = Driver::start("dashboards").await;
     let world = start().await;
     add_dashboard(&world).await;
     let base = format!("https://{}", world.listen);
@@ -324,5 +323,4 @@ async fn widgets_are_moved_and_resized_by_keyboard_and_pointer() {
     driver.run(expire).await;
     driver.wait_text("Stale data").await;
     assert_eq!(driver.console_errors().await, [""; 0]);
-    driver.quit().await;
 }

@@ -1,6 +1,5 @@
 //! Tests of downtimes: the API, the forms, and the whole workflow in a real browser.
 
-use crate::browser::start_browser;
 use crate::support::driver::Driver;
 use crate::support::fixtures;
 use crate::support::node::{World, socket_request};
@@ -166,7 +165,7 @@ async fn one_occurrence_is_extended_or_ended_without_changing_the_next() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schedules_extends_and_ends_downtimes_in_a_browser() {
-    let Some(driver) = start_browser("downtimes").await else { return };
+    let driver = Driver::start("downtimes").await;
     let world = World::start().await;
     fixtures::fill(&world, 40).await;
     let (series, end) = add_active_series(&world).await;
@@ -220,5 +219,4 @@ async fn schedules_extends_and_ends_downtimes_in_a_browser() {
     driver.click("dialog button.danger").await;
     driver.wait_text("Downtime ended.").await;
     assert_eq!(ok(&world, "GET", "downtimes", Value::Null).await.as_array().unwrap().len(), 3);
-    driver.quit().await;
 }

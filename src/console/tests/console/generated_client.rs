@@ -2,7 +2,6 @@
 
 use crate::support::node::{World, socket_request};
 use serde_json::{Value, json};
-use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
@@ -20,13 +19,10 @@ fn node(dir: &Path, arguments: &str, environment: &[(&str, &str)]) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn generated_client_lists_agents_adds_checks_and_applies_a_configuration() {
-    if !Path::new(WEB_DIR).join("node_modules/openapi-typescript").exists() {
-        let reason = std::env::var("ELPIS_NO_WEB")
-            .expect("openapi-typescript is missing; run scripts/web to install it");
-        // Write to stderr directly, because the test harness captures the printed output of passing tests.
-        writeln!(std::io::stderr(), "SKIPPED: generated client ({reason})").unwrap();
-        return;
-    }
+    assert!(
+        Path::new(WEB_DIR).join("node_modules/openapi-typescript").exists(),
+        "openapi-typescript is missing; run scripts/web to install it"
+    );
     let world = World::start().await;
     let dir = tempfile::tempdir_in(WEB_DIR).unwrap();
     let (_, document) = socket_request(&world.api_socket(), "GET", "/api/v1/openapi.json", "").await;

@@ -160,7 +160,7 @@ async fn threshold_form_previews_saves_and_passes_its_values_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn picks_and_removes_a_module_in_the_browser() {
-    let Some(driver) = crate::browser::start_browser("graph-layers").await else { return };
+    let driver = Driver::start("graph-layers").await;
     let (world, _) = start_with_outage().await;
     let base = format!("https://{}", world.listen);
     driver.goto(&format!("{base}/agents/id:1/graphs")).await;
@@ -183,5 +183,4 @@ async fn picks_and_removes_a_module_in_the_browser() {
         .wait_until("the right axis is gone", std::time::Duration::from_secs(9), axes, |count| count == 0)
         .await;
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
-    driver.quit().await;
 }

@@ -2,6 +2,7 @@
 
 use crate::downtimes::{input_value, ok};
 use crate::news_and_links::{assert_contains, assert_refused};
+use crate::support::driver::Driver;
 use crate::support::fixtures::fill;
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -128,7 +129,7 @@ async fn a_map_is_edited_within_its_limits_and_shows_deleted_objects() {
     let audit = world.db.rows("SELECT detail FROM taudit ORDER BY id_audit DESC LIMIT 1").await.unwrap();
     assert_contains(&audit.concat(), &["item 1", "agent 1 at 200,200"]);
 
-    world.db.execute("DROP TABLE tlayout, tlayout_data").await.unwrap();
+    world.db.undo_migration("DROP TABLE tlayout, tlayout_data").await.unwrap();
     for path in ["/maps", "/maps/2", "/maps/new"] {
         assert_contains(&admin.get(path).await.text, &["until all nodes are updated"]);
     }
@@ -206,7 +207,7 @@ async fn the_network_map_of_5000_agents_is_bounded_and_keeps_the_worst_status() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn moves_an_item_and_its_line_by_keyboard_and_pointer() {
-    let Some(driver) = crate::browser::start_browser("maps").await else { return };
+    let driver = Driver::start("maps").await;
     let world = start().await;
     add_map(&world).await;
     driver.set_viewport(1400, 900).await;
@@ -249,5 +250,4 @@ async fn moves_an_item_and_its_line_by_keyboard_and_pointer() {
     driver.run("getSelection().removeAllRanges(); const form = document.querySelector('form[action=\"/sign-out\"]'); \
         fetch(form.action, { method: 'POST', body: new URLSearchParams(new FormData(form)) })").await;
     wait("return document.querySelector('input[type=password]') != null").await;
-    driver.quit().await;
 }

@@ -1,5 +1,6 @@
 //! Tests for a module's history: the time series API and the graph page.
 
+use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
 use serde_json::Value;
@@ -197,7 +198,7 @@ async fn graph_page_shows_all_selected_layers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dragging_zooms_the_graph_and_keeps_its_layers() {
-    let Some(driver) = crate::browser::start_browser("past").await else { return };
+    let driver = Driver::start("past").await;
     let (world, now) = start_with_history().await;
     let events = format!(
         "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \
@@ -275,5 +276,4 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
         Vec::<String>::new(),
         "the browser logged errors (check the content security policy)"
     );
-    driver.quit().await;
 }

@@ -1,7 +1,7 @@
 //! Tests of on-call rotations and overrides: the API, the forms, and the calendar in a real browser.
 
-use crate::browser::start_browser;
 use crate::downtimes::{call, input_value, ok, pick, screenshots};
+use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
 use serde_json::{Value, json};
@@ -88,7 +88,7 @@ async fn an_override_applies_everywhere_and_protects_its_channel() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotations_work_before_the_migration() {
     let world = start_with_channels().await;
-    world.db.execute("DROP TABLE ton_call_override").await.unwrap();
+    world.db.undo_migration("DROP TABLE ton_call_override").await.unwrap();
     ok(&world, "PUT", "alerts/channels/Ops", json!({ "to": "weekly: Kim" })).await;
     assert_eq!(on_call(&world).await["on_call"], "Kim");
     let request = json!({ "rotation": "Ops", "channel": "Alex", "for": "1h" });
@@ -122,7 +122,7 @@ async fn the_rotation_form_never_overwrites_another_channel() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn creates_a_rotation_and_an_override_in_a_browser() {
-    let Some(driver) = start_browser("on-call").await else { return };
+    let driver = Driver::start("on-call").await;
     let world = start_with_channels().await;
     let password = world.password().await;
     world.db.execute("UPDATE tuser SET timezone='Asia/Kolkata'").await.unwrap();
@@ -156,5 +156,4 @@ async fn creates_a_rotation_and_an_override_in_a_browser() {
     driver.click("dialog button.danger").await;
     driver.wait_text("Deleted.").await;
     assert_eq!(on_call(&world).await["on_call"], "Robin");
-    driver.quit().await;
 }

@@ -1,7 +1,6 @@
 //! The Problems page and API: filters, acknowledgements, notified channels, and the setup checklist.
 
 use crate::alerts::sign_in_viewer;
-use crate::browser::start_browser;
 use crate::support::driver::Driver;
 use crate::support::fixtures;
 use crate::support::node::{World, socket_request};
@@ -166,7 +165,7 @@ async fn bulk_acknowledgement_skips_resolved_acknowledged_and_unseen_problems() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledges_with_a_note_in_a_browser() {
-    let Some(driver) = start_browser("problems").await else { return };
+    let driver = Driver::start("problems").await;
     let world = world_with_problems().await;
     let base = format!("https://{}", world.listen);
     driver.goto(&base).await;
@@ -215,7 +214,6 @@ async fn acknowledges_with_a_note_in_a_browser() {
         .wait_until("the checklist is dismissed", Duration::from_secs(30), script, |gone| gone == true)
         .await;
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

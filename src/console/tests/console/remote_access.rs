@@ -1,8 +1,8 @@
 //! Tests of the Connect tab, remote targets, the session list and recording. `remote_sessions` tests the sessions.
 
-use crate::browser::start_browser;
 use crate::downtimes::{call, input_value, ok, screenshots};
 use crate::roles::{Client, PASSWORD, add_user, expect};
+use crate::support::driver::Driver;
 use crate::support::fixtures::fill;
 use crate::support::node::World;
 use crate::support::remote::Gateway;
@@ -370,7 +370,7 @@ async fn the_gateway_is_shown_as_up_only_while_it_responds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_test_in_the_browser_leads_to_a_target_and_explains_a_failure() {
-    let Some(driver) = start_browser("remote-access").await else { return };
+    let driver = Driver::start("remote-access").await;
     let (world, mut admin) = start().await;
     let (_gateway, port) = (Gateway::start(world.dir.path()), serve_greeting().await);
     report_address(&world, "127.0.0.1").await;
@@ -431,5 +431,4 @@ async fn a_test_in_the_browser_leads_to_a_target_and_explains_a_failure() {
     driver.wait_in("dialog", "End the VNC session of admin?").await;
     driver.click("dialog .danger").await;
     driver.wait_text("will end within a few seconds").await;
-    driver.quit().await;
 }

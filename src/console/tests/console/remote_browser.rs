@@ -6,13 +6,11 @@ mod terminal;
 mod vnc;
 
 use crate::accessibility::{check_page, load_axe};
-use crate::browser::start_browser;
 use crate::support::driver::Driver;
 use crate::support::remote::RemoteSite;
 use crate::support::web::WebClient;
 use elpis_test_devices::Telnetd;
 use serde_json::{Value, json};
-use std::io::Write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -25,6 +23,12 @@ const F6: &str = "\u{e036}";
 const TIMEOUT: Duration = Duration::from_secs(60);
 const DESKTOP: (u32, u32) = (1280, 800);
 
+fn require_libraries() {
+    if let Err(reason) = &elpis_browser_libraries::LIBRARIES {
+        panic!("the build has no browser libraries: {reason}; build again where npm can download them");
+    }
+}
+
 /// A browser that is signed in to a site with remote access.
 struct Viewer {
     driver: Driver,
@@ -32,24 +36,16 @@ struct Viewer {
 }
 
 impl Viewer {
-    /// Returns `None`, and says why, if this machine has no browser or the build has no libraries.
-    async fn start(name: &str) -> Option<Viewer> {
-        if let Err(reason) = &elpis_browser_libraries::LIBRARIES {
-            assert!(
-                std::env::var_os("ELPIS_NO_WEB").is_some(),
-                "the build has no browser libraries: {reason}"
-            );
-            let _ = writeln!(std::io::stderr(), "SKIPPED: the build has no browser libraries ({reason})");
-            return None;
-        }
-        let driver = start_browser(&format!("remote-{name}")).await?;
+    async fn start(name: &str) -> Viewer {
+        require_libraries();
+        let driver = Driver::start(&format!("remote-{name}")).await;
         let site = RemoteSite::start().await;
         driver.set_viewport(DESKTOP.0, DESKTOP.1).await;
         driver.allow_clipboard().await;
         driver.goto(&format!("https://{}/keys", site.world.listen)).await;
         driver.sign_in(&site.world.password().await).await;
         driver.wait_text("Times are in").await;
-        Some(Viewer { driver, site })
+        Viewer { driver, site }
     }
 
     async fn open(&self, protocol: &str) {
@@ -143,7 +139,6 @@ impl Viewer {
     /// Closes the browser, which must not have logged an error or a violation of the content security policy.
     async fn finish(self) {
         assert_eq!(self.driver.console_errors().await, Vec::<String>::new());
-        self.driver.quit().await;
     }
 }
 
@@ -173,9 +168,7 @@ async fn only_the_viewer_loads_the_libraries_and_its_policy_stays_strict() {
         assert_eq!(web.get(path).await.status, 404, "{path}");
     }
 
-    if elpis_browser_libraries::LIBRARIES.is_err() {
-        return assert!(ssh.text.contains("built without xterm.js and noVNC"), "{}", ssh.text);
-    }
+    require_libraries();
     let licences = web.get(ssh.text.split('"').find(|part| part.ends_with("/licences.txt")).unwrap()).await;
     assert!(licences.text.contains("@novnc/novnc") && licences.text.contains("@xterm/xterm"));
     assert!(licences.header("cache-control").contains("immutable"));

@@ -1,6 +1,5 @@
 //! Tests for second factors: authenticator apps, recovery codes, and passkeys in a real browser.
 
-use crate::browser::start_browser;
 use crate::sign_in::{PASSWORD, advance_clock, api, audit_log, between, sign_in, signed_in, start, submit};
 use crate::support::console_process::{ConsoleProcess, elpis, wait_until};
 use crate::support::driver::Driver;
@@ -253,7 +252,7 @@ async fn check_appearance(driver: &Driver, name: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn passkey_is_added_and_used_in_a_browser() {
-    let Some(driver) = start_browser("second-factor").await else { return };
+    let driver = Driver::start("second-factor").await;
     let world = World::start().await;
     let password = world.password().await;
     api(
@@ -325,5 +324,4 @@ async fn passkey_is_added_and_used_in_a_browser() {
     check_appearance(&driver, "sessions").await;
     driver.click(".item-list button").await;
     driver.wait_text("None at the moment").await;
-    driver.quit().await;
 }

@@ -1,11 +1,11 @@
 //! Tests of share links. Agent 1 (db-001) is in the group Databases, and agent 2 is in Web and is called zqx.
 
 use crate::api_tokens::{create_token, with_token};
-use crate::browser::start_browser;
 use crate::dashboards::add_dashboard;
 use crate::downtimes::{input_value, ok};
 use crate::maps::{add_map, png};
 use crate::news_and_links::{assert_contains, assert_refused};
+use crate::support::driver::Driver;
 use crate::support::fixtures::fill;
 use crate::support::node::World;
 use crate::support::web::{Response, WebClient};
@@ -145,7 +145,7 @@ async fn a_link_shows_one_object_and_nothing_else_until_it_is_revoked() {
     assert_eq!(states(&world).await, "");
     visit(&mut visitor, &map_link, INVALID).await;
 
-    world.db.execute("DROP TABLE tshare_link").await.unwrap();
+    world.db.undo_migration("DROP TABLE tshare_link").await.unwrap();
     ok(&world, "PATCH", "dashboards/1", json!({ "range": "1h" })).await;
     let request = json!({ "label": "a", "dashboard": 1, "user": "wall" });
     assert_refused(&world, "POST share-links", request, 409, "schema has not been updated").await;
@@ -241,7 +241,7 @@ async fn a_link_has_no_more_access_than_its_user_its_api_token_and_later_editors
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_page_updates_warns_of_stale_data_and_is_emptied_by_a_revocation() {
-    let Some(driver) = start_browser("share-links").await else { return };
+    let driver = Driver::start("share-links").await;
     let world = start().await;
     add_user(&world, "wall", "viewer").await;
     let link = share(&world, "map", "wall").await;
@@ -269,5 +269,4 @@ async fn an_open_page_updates_warns_of_stale_data_and_is_emptied_by_a_revocation
     ok(&world, "DELETE", "share-links/1", Value::Null).await;
     driver.wait_text(INVALID).await;
     assert_eq!(driver.run("return document.documentElement.outerHTML.includes('db-001')").await, false);
-    driver.quit().await;
 }

@@ -1,9 +1,9 @@
 //! Tests of browsing a device and of SNMPv3 checks, against Net-SNMP's agent.
 
 use crate::alerts::sign_in_viewer;
-use crate::browser::start_browser;
 use crate::downtimes::{call, input_value, ok};
 use crate::snmpd::Snmpd;
+use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
 use serde_json::{Value, json};
@@ -106,7 +106,7 @@ async fn the_page_adds_the_selected_checks_and_never_shows_a_password() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn checks_can_be_selected_on_a_phone() {
-    let Some(driver) = start_browser("snmp-phone").await else { return };
+    let driver = Driver::start("snmp-phone").await;
     let (world, agent) = (World::start().await, Snmpd::start("rocommunity public 127.0.0.1"));
     driver.set_viewport(390, 800).await;
     driver.goto(&format!("https://{}/snmp/browse", world.listen)).await;
@@ -124,7 +124,6 @@ async fn checks_can_be_selected_on_a_phone() {
     assert_eq!(driver.run(faults).await, json!([0, 0]), "hidden checkboxes and clipped tables");
     driver.click("input[name=c0]").await;
     assert_eq!(driver.run("return document.querySelector('input[name=c0]').checked").await, false);
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,6 +3,7 @@
 use crate::alerts::sign_in_viewer;
 use crate::downtimes::{call, input_value, ok};
 use crate::support::console_process::{ConsoleProcess, elpis};
+use crate::support::driver::Driver;
 use crate::support::fixtures;
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -421,7 +422,7 @@ async fn clearing_a_trap_alert_needs_permission_and_is_audited() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clears_a_trap_alert_in_a_browser() {
-    let Some(driver) = crate::browser::start_browser("trap-alert").await else { return };
+    let driver = Driver::start("trap-alert").await;
     let world = start().await;
     add_alert(&world).await;
     driver.goto(&format!("https://{}", world.listen)).await;

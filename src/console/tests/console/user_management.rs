@@ -1,11 +1,11 @@
 //! Tests of what the pages and commands for users show: sessions, second factors, warnings and the offered actions.
 
-use crate::browser::start_browser;
 use crate::downtimes::ok;
 use crate::roles::{Client, PASSWORD, add_user, start};
 use crate::second_factor::{add_app, run_cli};
 use crate::sign_in::{between, sign_in, signed_in, submit};
 use crate::support::console_process::{ConsoleProcess, elpis};
+use crate::support::driver::Driver;
 use crate::support::web::WebClient;
 use serde_json::{Value, json};
 
@@ -185,7 +185,7 @@ async fn panels_do_not_touch_and_names_do_not_wrap() {
         one.getBoundingClientRect()); return boxes.slice(1).map((box, at) => Math.round(box.top - boxes[at].bottom))";
     const LINES: &str = "return [...document.querySelectorAll('td.name a')].map(link => { const range = new Range(); \
         range.selectNodeContents(link); return range.getClientRects().length })";
-    let Some(driver) = start_browser("user-management").await else { return };
+    let driver = Driver::start("user-management").await;
     let world = start().await;
     let password = world.password().await;
     crate::providers::add_proxy(&world).await;
@@ -221,5 +221,4 @@ async fn panels_do_not_touch_and_names_do_not_wrap() {
         driver.wait_text("The test ").await;
         assert_eq!(driver.run(GAPS).await, json!([gap]), "the provider test at {width} px");
     }
-    driver.quit().await;
 }

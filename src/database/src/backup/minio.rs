@@ -33,17 +33,12 @@ fn find_binary() -> PathBuf {
 }
 
 impl Minio {
-    /// Starts a server. Returns `None` if `ELPIS_NO_STORE` is set, which means that the test is to be
-    /// skipped.
-    pub(crate) fn start(address: SocketAddr, folder: &Path) -> Option<Minio> {
-        if let Ok(why) = std::env::var("ELPIS_NO_STORE") {
-            eprintln!("skipped: {why}");
-            return None;
-        }
+    /// Starts a server.
+    pub(crate) fn start(address: SocketAddr, folder: &Path) -> Minio {
         std::fs::create_dir_all(folder.join(BUCKET)).unwrap();
         let mut minio = Minio { process: spawn(address, folder), address, folder: folder.to_owned() };
         minio.wait_until_ready();
-        Some(minio)
+        minio
     }
 
     pub(crate) fn url(&self) -> String {

@@ -469,7 +469,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn stores_files_and_resumes_interrupted_upload() {
-        let Some(mut server) = Sshd::start(free_address()) else { return };
+        let mut server = Sshd::start(free_address());
         let access = RemoteConfig {
             sftp_key: std::fs::read_to_string(server.key_file()).unwrap(),
             sftp_host_key: format!(

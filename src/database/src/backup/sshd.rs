@@ -47,12 +47,8 @@ impl Sshd {
         generate_key(&tempfile::tempdir().unwrap().path().join("key"))
     }
 
-    /// Starts a server. Returns `None` if `ELPIS_NO_SSHD` is set, which means that the test is to be skipped.
-    pub(crate) fn start(address: SocketAddr) -> Option<Sshd> {
-        if let Ok(why) = std::env::var("ELPIS_NO_SSHD") {
-            eprintln!("skipped: {why}");
-            return None;
-        }
+    /// Starts a server.
+    pub(crate) fn start(address: SocketAddr) -> Sshd {
         let folder = tempfile::Builder::new().prefix("elpis-sshd").tempdir().unwrap();
         let path = folder.path().display();
         generate_key(&folder.path().join("host"));
@@ -77,7 +73,7 @@ impl Sshd {
         let mut sshd = Sshd { process: Command::new("true").spawn().unwrap(), address, folder, user };
         sshd.fix_ownership();
         sshd.restart();
-        Some(sshd)
+        sshd
     }
 
     fn fix_ownership(&self) {

@@ -227,13 +227,9 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
-    /// Maps names to IDs that no account uses. Without root, which is needed to change owners, returns the
-    /// current user's IDs.
+    /// Maps names to IDs that no account uses.
     fn fake_ids(user: &str, group: &str) -> Result<Owner> {
-        let current = (nix::unistd::geteuid(), nix::unistd::getegid());
-        if !current.0.is_root() {
-            return Ok(current);
-        }
+        assert!(nix::unistd::geteuid().is_root(), "this test changes owners; run it as root");
         let number = |name: &str| 90_000 + name.bytes().map(u32::from).sum::<u32>();
         Ok((Uid::from_raw(number(user)), Gid::from_raw(number(group))))
     }

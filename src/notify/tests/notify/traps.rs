@@ -3,12 +3,12 @@
 use crate::support::{channel, item, notification, sent};
 use async_snmp::{AuthProtocol, AuthoritativeEngine, Notification, NotificationReceiver, PrivProtocol};
 use elpis_notify::{Cause, Sender, Settings};
-use elpis_test_devices::free_address;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use elpis_test_devices::{free_address, unpacked_tool};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
 use tokio::time::timeout;
 
 const RESPONSE: Duration = Duration::from_secs(20);
@@ -92,7 +92,6 @@ async fn a_trap_is_signed_and_encrypted_and_one_of_the_past_is_refused() {
 
 /// The same at `snmptrapd`, with the lines of `docs/how-to/notifications.md`.
 #[tokio::test]
-#[ignore = "needs snmptrapd (Debian: snmptrapd) in PATH"]
 async fn net_snmp_takes_them() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("snmptrapd.conf");
@@ -100,7 +99,10 @@ async fn net_snmp_takes_them() {
                  authUser log elpis priv\n";
     std::fs::write(&file, lines).unwrap();
     let port = free_address().port();
-    let mut server = Command::new("snmptrapd")
+    let libraries = unpacked_tool(&format!("snmptrapd/usr/lib/{}-linux-gnu", std::env::consts::ARCH));
+    let mut server = Command::new(unpacked_tool("snmptrapd/usr/sbin/snmptrapd"))
+        .env("LD_LIBRARY_PATH", libraries)
+        .kill_on_drop(true)
         .args(["-f", "-n", "-Lo", "-On", "-m", "", "-C", "-c"])
         .arg(&file)
         .arg(format!("udp:127.0.0.1:{port}"))
@@ -108,13 +110,9 @@ async fn net_snmp_takes_them() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let (says, mut said) = mpsc::channel(100);
-    let output = server.stdout.take().unwrap();
-    std::thread::spawn(move || {
-        BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| says.blocking_send(line))
-    });
+    let mut output = BufReader::new(server.stdout.take().unwrap()).lines();
     let mut until = async |part: &str| loop {
-        let line = timeout(RESPONSE, said.recv()).await.unwrap().unwrap();
+        let line = timeout(RESPONSE, output.next_line()).await.unwrap().unwrap().expect("snmptrapd exited");
         assert!(!line.contains("past on db-2"), "{line}");
         if line.contains(part) {
             break;
@@ -127,6 +125,5 @@ async fn net_snmp_takes_them() {
             until(&format!("{module} on db-2")).await;
         }
     }
-    server.kill().unwrap();
-    server.wait().unwrap();
+    server.kill().await.unwrap();
 }

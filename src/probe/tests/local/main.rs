@@ -188,7 +188,7 @@ async fn udp_handles_responses_and_timeouts() {
 }
 
 #[tokio::test]
-async fn icmp_pings_two_thousand_local_addresses_or_reports_missing_capability() {
+async fn icmp_pings_two_thousand_local_addresses() {
     let prober = Arc::new(prober());
     let start = Instant::now();
     let tasks: Vec<_> = (0..2000_u32)
@@ -204,10 +204,7 @@ async fn icmp_pings_two_thousand_local_addresses_or_reports_missing_capability()
     for task in tasks {
         match task.await.unwrap() {
             Outcome::Data(text) => answered += usize::from(text == "1"),
-            Outcome::Error(text) => {
-                assert!(text.contains("CAP_NET_RAW") && text.contains("setcap"), "{text}");
-                return;
-            }
+            Outcome::Error(text) => panic!("{text}"),
             Outcome::Cancelled => panic!("the lease is valid, so the probe must not be cancelled"),
         }
     }

@@ -188,7 +188,7 @@ impl Client {
 
     /// Returns the data up to and including `text`.
     pub(crate) async fn read_until(&mut self, text: &str) -> String {
-        let mut searched = 0;
+        let (mut searched, started) = (0, std::time::Instant::now());
         loop {
             let found =
                 self.unread[searched..].windows(text.len()).position(|window| window == text.as_bytes());
@@ -196,6 +196,7 @@ impl Client {
                 let rest = self.unread.split_off(searched + offset + text.len());
                 return String::from_utf8_lossy(&std::mem::replace(&mut self.unread, rest)).into_owned();
             }
+            assert!(started.elapsed() < WAIT_LIMIT, "data keeps arriving, but not {text:?}");
             searched = self.unread.len().saturating_sub(text.len());
             self.receive_data().await;
         }

@@ -22,14 +22,14 @@ fn builds_with_a_hardened_unit_and_no_database() {
     server.connect().upload("a.conf", "1").upload("a-conf", "2");
     assert_eq!([sandbox.read("store/conf/a.conf"), sandbox.read("store/a-conf")], ["1", "2"]);
 
-    if sandbox.command("systemd-analyze --version").output().is_ok() {
-        let unit = sandbox.read("root/usr/lib/systemd/system/elpis-tentacle.service");
-        sandbox.write("elpis-tentacle.service", unit.replace("/usr/bin/elpis-tentacle", PROGRAM));
-        let verified = sandbox.run("systemd-analyze verify --man=no %/elpis-tentacle.service");
-        assert!(!String::from_utf8_lossy(&verified.stderr).contains("elpis-tentacle"), "{verified:?}");
-        succeeds(verified);
-        succeeds(
-            sandbox.run("systemd-analyze security --offline=true --threshold=16 %/elpis-tentacle.service"),
-        );
-    }
+    sandbox
+        .command("systemd-analyze --version")
+        .output()
+        .expect("run `make setup` to install systemd-analyze");
+    let unit = sandbox.read("root/usr/lib/systemd/system/elpis-tentacle.service");
+    sandbox.write("elpis-tentacle.service", unit.replace("/usr/bin/elpis-tentacle", PROGRAM));
+    let verified = sandbox.run("systemd-analyze verify --man=no %/elpis-tentacle.service");
+    assert!(!String::from_utf8_lossy(&verified.stderr).contains("elpis-tentacle"), "{verified:?}");
+    succeeds(verified);
+    succeeds(sandbox.run("systemd-analyze security --offline=true --threshold=16 %/elpis-tentacle.service"));
 }

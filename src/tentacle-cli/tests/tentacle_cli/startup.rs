@@ -122,9 +122,15 @@ fn listens_on_all_addresses_and_closes_idle_connections() {
     let sandbox = Sandbox::new();
     let server = sandbox.server("-a 0,0.0.0.0 -t 1 -r 0");
     server.connect().is_closed();
-    if std::net::TcpListener::bind("[::1]:0").is_ok() {
-        succeeds(sandbox.client(server.port, "-a ::1 -g"));
-    }
+}
+
+#[test]
+fn all_addresses_include_ipv6() {
+    std::net::TcpListener::bind("[::1]:0")
+        .expect("this test needs IPv6; enable it on the loopback interface");
+    let sandbox = Sandbox::new();
+    let server = sandbox.server("-a 0,0.0.0.0");
+    succeeds(sandbox.client(server.port, "-a ::1 -g"));
 }
 
 #[test]

@@ -229,7 +229,7 @@ async fn check_remote_backup(
 async fn backs_up_to_s3() {
     let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
-    let Some(store) = Minio::start(free_address(), &backups.temp_dir.path().join("store")) else { return };
+    let store = Minio::start(free_address(), &backups.temp_dir.path().join("store"));
     let [right, wrong] = [minio::PASSWORD, "another-key"].map(|secret| {
         let file = backups.temp_dir.path().join(secret);
         fs::write(&file, secret).unwrap();
@@ -251,7 +251,7 @@ async fn backs_up_to_s3() {
 async fn backs_up_to_sftp() {
     let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
-    let Some(server) = Sshd::start(free_address()) else { return };
+    let server = Sshd::start(free_address());
     server.create_dir("backups");
     let (key, host_key, other) =
         (server.key_file().display().to_string(), server.host_key(), Sshd::new_key().1);

@@ -134,12 +134,9 @@ async fn full_disk_fails_over_and_nearly_full_disk_switches_over() {
     cluster.wait_until_healthy().await.unwrap();
     let node = cluster.ack_set().await.unwrap().pop().unwrap();
     cluster.run(&["dev", "kill", &node]).unwrap();
-    if let Err(error) =
-        small_disk.mount(&scratch.path().join("image"), &cluster.dir().join(&node).join("database"))
-    {
-        println!("skipped: cannot mount a file system on this machine: {error:#}");
-        return;
-    }
+    small_disk
+        .mount(&scratch.path().join("image"), &cluster.dir().join(&node).join("database"))
+        .expect("cannot mount a file system; run this test as root on a machine with loop devices");
     cluster.run(&["dev", "start", &node]).unwrap();
     // A loop-mounted file system is slow on a busy machine.
     cluster.wait_for_status("one primary and two replicas", LONG_TIMEOUT, is_database_healthy).await.unwrap();

@@ -2,7 +2,6 @@
 
 use crate::support::lock_exclusive;
 use std::ffi::OsStr;
-use std::io::Write;
 use std::process::Command;
 
 pub(crate) const CENTRAL_ADDRESS: &str = "10.140.70.1";
@@ -79,11 +78,7 @@ pub(crate) fn run_in_central_network(body: impl FnOnce(&IsolatedNetwork)) {
         return body(&IsolatedNetwork(namespace));
     }
     let test = std::thread::current().name().unwrap().to_owned();
-    if !nix::unistd::geteuid().is_root() {
-        // Unlike `println!`, this is not captured by the test harness.
-        let mut stderr = std::io::stderr();
-        return writeln!(stderr, "SKIPPED {test}: creating network namespaces requires root").unwrap();
-    }
+    assert!(nix::unistd::geteuid().is_root(), "this test creates network namespaces; run it as root");
     let _lock = lock_exclusive();
     let (central, isolated) = (Namespace::create("central"), Namespace::create("isolated"));
     ip(&format!("-n {} link add v0 type veth peer name v0 netns {}", central.0, isolated.0));

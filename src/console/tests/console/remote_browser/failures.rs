@@ -31,7 +31,7 @@ async fn start_proxy(console: SocketAddr, freeze: CancellationToken) -> SocketAd
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failure_names_the_node_the_cause_and_the_next_step() {
-    let Some(viewer) = Viewer::start("failure").await else { return };
+    let viewer = Viewer::start("failure").await;
     let (driver, port) = (&viewer.driver, free_port());
     viewer.open("ssh").await;
     driver.wait_in("#ending-title", "Cannot connect").await;
@@ -49,7 +49,7 @@ async fn a_failure_names_the_node_the_cause_and_the_next_step() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_continues_through_another_node_after_one_is_lost() {
-    let Some(mut viewer) = Viewer::start("lost-node").await else { return };
+    let mut viewer = Viewer::start("lost-node").await;
     let telnetd = Telnetd::start();
     viewer.site.set_target("telnet", telnetd.port(), json!({})).await;
     let second = viewer.site.world.start_second_node().await;

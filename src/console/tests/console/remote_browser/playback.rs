@@ -15,7 +15,7 @@ async fn seek(viewer: &Viewer, position: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recorded_session_is_announced_and_can_be_played() {
-    let Some(viewer) = Viewer::start("playback").await else { return };
+    let viewer = Viewer::start("playback").await;
     let (driver, world) = (&viewer.driver, &viewer.site.world);
     viewer.site.api("PUT", &format!("/groups/{GROUP}/remote-recording"), json!({ "enabled": true })).await;
     let _telnetd = viewer.open_shell().await;

@@ -22,7 +22,7 @@ async fn click_cell(viewer: &Viewer, text: &str, count: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ssh_prompts_for_the_login_and_stops_at_a_changed_host_key() {
-    let Some(viewer) = Viewer::start("ssh").await else { return };
+    let viewer = Viewer::start("ssh").await;
     let banner = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&banner, "<b>Authorized use only</b>\n").unwrap();
     // The server runs as another user.
@@ -57,7 +57,7 @@ async fn ssh_prompts_for_the_login_and_stops_at_a_changed_host_key() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ssh_logs_in_with_a_key_from_a_file_or_pasted() {
-    let Some(viewer) = Viewer::start("key").await else { return };
+    let viewer = Viewer::start("key").await;
     // This server never prompts, so the form for a key follows a failure.
     let sshd = Sshd::start_with(&["ed25519"], "PasswordAuthentication no\nKbdInteractiveAuthentication no");
     let driver = &viewer.driver;
@@ -94,7 +94,7 @@ async fn ssh_logs_in_with_a_key_from_a_file_or_pasted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn telnet_shows_colours_wide_characters_and_full_screen_programs() {
-    let Some(viewer) = Viewer::start("telnet").await else { return };
+    let viewer = Viewer::start("telnet").await;
     let (_telnetd, driver) = (viewer.open_shell().await, &viewer.driver);
     driver.wait_in("#unencrypted", "including passwords").await;
     viewer.assert_shell_responds(41).await;
@@ -141,7 +141,7 @@ async fn telnet_shows_colours_wide_characters_and_full_screen_programs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_user_controls_the_clipboard_and_links() {
-    let Some(viewer) = Viewer::start("clipboard").await else { return };
+    let viewer = Viewer::start("clipboard").await;
     let (_telnetd, driver) = (viewer.open_shell().await, &viewer.driver);
     viewer.enter(r"printf '\033[1mfirst\033[0m\n\033[1msecond\033[0m\n\033[1mthird\033[0m\n'").await;
     click_cell(&viewer, "first", 2).await;

@@ -28,7 +28,7 @@ async fn assert_desktop_works(viewer: &Viewer, desktop: &Desktop) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn direct_session_has_scaling_a_clipboard_and_view_only_mode() {
-    let Some(viewer) = Viewer::start("vnc").await else { return };
+    let viewer = Viewer::start("vnc").await;
     let server = TigerVnc::start();
     let (driver, desktop) = (&viewer.driver, server.desktop());
     viewer.site.set_target("vnc", server.port(), json!({})).await;
@@ -93,7 +93,7 @@ async fn direct_session_has_scaling_a_clipboard_and_view_only_mode() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeater_in_mode_one_reaches_a_server_with_tls() {
-    let Some(viewer) = Viewer::start("repeater-1").await else { return };
+    let viewer = Viewer::start("repeater-1").await;
     let (repeater, server) = (Repeater::start(), TigerVnc::with_tls());
     let settings =
         json!({ "method": "repeater", "repeater_host": "127.0.0.1", "repeater_port": repeater.port() });
@@ -106,7 +106,7 @@ async fn repeater_in_mode_one_reaches_a_server_with_tls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeater_in_mode_two_reaches_x11vnc() {
-    let Some(viewer) = Viewer::start("repeater-2").await else { return };
+    let viewer = Viewer::start("repeater-2").await;
     let repeater = Repeater::start();
     let server = X11vnc::behind_repeater(&repeater, 1234);
     let settings = json!({

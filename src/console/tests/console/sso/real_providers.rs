@@ -107,7 +107,7 @@ async fn identity_saml_with_simplesamlphp() {
     let steps = test_provider(&world, "corp").await;
     assert!(steps.len() >= 3 && steps.iter().all(|step| step.ok), "{steps:#?}");
 
-    let driver = Driver::start("saml").await.expect("Chromium is required; run make setup");
+    let driver = Driver::start("saml").await;
     driver.goto(&format!("{console}/agents")).await;
     driver.click("a[href^='/sso/corp/start']").await;
     wait_for_element(&driver, "#username").await;
@@ -128,7 +128,6 @@ async fn identity_saml_with_simplesamlphp() {
         driver.wait_text("response was rejected").await;
         assert_audited(&world, cause).await;
     }
-    driver.quit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,7 +151,7 @@ async fn identity_oidc_with_oidc_provider() {
     }
     use_real_time(&world).await;
 
-    let driver = Driver::start("oidc").await.expect("Chromium is required; run make setup");
+    let driver = Driver::start("oidc").await;
     // The user starts at another address than the console's URL.
     driver.goto(&format!("https://localhost:{}/agents", world.listen.port())).await;
     driver.click("a[href^='/sso/corp/start']").await;
@@ -160,5 +159,4 @@ async fn identity_oidc_with_oidc_provider() {
     driver.click("#submit_button").await;
     // This provider sends the name and the groups only from its userinfo endpoint.
     assert_signed_in(&driver, &format!("{console}/agents"), "ana").await;
-    driver.quit().await;
 }

@@ -3,53 +3,27 @@
 #![allow(dead_code)] // each test binary uses only some of the methods
 
 use bytes::Bytes;
+use elpis_test_devices::Chromedriver;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::Instant;
 
-/// Maximum wait for chromedriver to respond or for a page to show the expected text.
+/// Maximum wait for a page to show the expected text.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Driver {
-    _child: Child,
-    /// Standard output of chromedriver, which exits if this pipe is closed.
-    _output: Lines<BufReader<ChildStdout>>,
-    port: u16,
+    chromedriver: Chromedriver,
     session: String,
     artefacts: PathBuf,
-    _profile: tempfile::TempDir,
 }
 
 impl Driver {
-    /// Starts a browser that saves screenshots in `target/artefacts/<name>`. Returns `None` if no browser is
-    /// available on this machine.
-    pub(crate) async fn start(name: &str) -> Option<Driver> {
-        let mut child = Command::new("chromedriver")
-            .arg("--port=0")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .ok()?;
-        let mut lines = BufReader::new(child.stdout.take()?).lines();
-        let port = tokio::time::timeout(TIMEOUT, async {
-            while let Ok(Some(line)) = lines.next_line().await {
-                if let Some(port) = line.split("successfully on port ").nth(1) {
-                    return port.trim_end_matches('.').parse::<u16>().ok();
-                }
-            }
-            None
-        });
-        let port = port.await.ok()??;
-        let profile = tempfile::tempdir().unwrap();
+    /// Starts a browser that saves screenshots in `target/artefacts/<name>`.
+    pub(crate) async fn start(name: &str) -> Driver {
+        let chromedriver = tokio::task::spawn_blocking(Chromedriver::start).await.unwrap();
         let arguments = [
             "--headless=new".to_owned(),
             "--no-sandbox".to_owned(),
@@ -57,7 +31,7 @@ impl Driver {
             "--disable-dev-shm-usage".to_owned(),
             "--hide-scrollbars".to_owned(),
             "--window-size=1360,900".to_owned(),
-            format!("--user-data-dir={}", profile.path().display()),
+            format!("--user-data-dir={}", chromedriver.profile().display()),
         ];
         let capabilities = json!({"capabilities": {"alwaysMatch": {
             "acceptInsecureCerts": true,
@@ -67,21 +41,17 @@ impl Driver {
         let artefacts = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("../artefacts").join(name);
         std::fs::create_dir_all(&artefacts).unwrap();
         let artefacts = artefacts.canonicalize().unwrap();
-        let mut driver = Driver {
-            _child: child,
-            _output: lines,
-            port,
-            session: String::new(),
-            artefacts,
-            _profile: profile,
-        };
+        let mut driver = Driver { chromedriver, session: String::new(), artefacts };
         let response = driver.call("POST", "/session", Some(capabilities)).await;
-        driver.session = response["sessionId"].as_str()?.to_owned();
-        Some(driver)
+        let Some(session) = response["sessionId"].as_str() else {
+            panic!("Chromium did not start; run `make setup` to install it: {response}")
+        };
+        session.clone_into(&mut driver.session);
+        driver
     }
 
     async fn call(&self, method: &str, path: &str, body: Option<Value>) -> Value {
-        let stream = tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
+        let stream = tokio::net::TcpStream::connect(("127.0.0.1", self.chromedriver.port())).await.unwrap();
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
         tokio::spawn(connection);
@@ -289,23 +259,6 @@ impl Driver {
         let log = self.session_call("POST", "/se/log", Some(json!({"type": "browser"}))).await;
         let severe = log.as_array().unwrap().iter().filter(|entry| entry["level"] == "SEVERE");
         severe.map(|entry| entry["message"].as_str().unwrap_or("").to_owned()).collect()
-    }
-
-    pub(crate) async fn quit(&self) {
-        self.session_call("DELETE", "", None).await;
-    }
-}
-
-impl Drop for Driver {
-    /// Closes the browser if the test is failing, so that no process is left running.
-    fn drop(&mut self) {
-        if std::thread::panicking()
-            && let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", self.port))
-        {
-            let request = format!("DELETE /session/{} HTTP/1.1\r\nHost: localhost\r\n\r\n", self.session);
-            let _ = stream.set_read_timeout(Some(TIMEOUT));
-            let _ = stream.write_all(request.as_bytes()).and_then(|()| stream.read(&mut [0; 1]));
-        }
     }
 }
 

@@ -264,29 +264,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn works_with_every_type_of_destination() {
+    async fn works_with_a_directory() {
         let temp = tempfile::tempdir().unwrap();
         let temp = temp.path();
         Box::pin(stores_checks_and_deletes_chunks(&Destination::Local(temp.to_owned()), temp)).await;
-        if let Some(server) = Sshd::start(free_address()) {
-            server.create_dir("backups");
-            let config = RemoteConfig {
-                sftp_key: std::fs::read_to_string(server.key_file()).unwrap(),
-                sftp_host_key: server.host_key(),
-                ..RemoteConfig::default()
-            };
-            let destination = Destination::parse(Path::new(&server.address("backups")), &config).unwrap();
-            Box::pin(stores_checks_and_deletes_chunks(&destination, temp)).await;
-        }
-        if let Some(store) = Minio::start(free_address(), &temp.join("store")) {
-            let config = RemoteConfig {
-                endpoint: store.url(),
-                access_key: minio::USER.to_owned(),
-                secret_key: minio::PASSWORD.to_owned(),
-                ..RemoteConfig::default()
-            };
-            let destination = Destination::parse(Path::new("s3://site/elpis"), &config).unwrap();
-            Box::pin(stores_checks_and_deletes_chunks(&destination, temp)).await;
-        }
+    }
+
+    #[tokio::test]
+    async fn works_with_sftp() {
+        let temp = tempfile::tempdir().unwrap();
+        let temp = temp.path();
+        let server = Sshd::start(free_address());
+        server.create_dir("backups");
+        let config = RemoteConfig {
+            sftp_key: std::fs::read_to_string(server.key_file()).unwrap(),
+            sftp_host_key: server.host_key(),
+            ..RemoteConfig::default()
+        };
+        let destination = Destination::parse(Path::new(&server.address("backups")), &config).unwrap();
+        Box::pin(stores_checks_and_deletes_chunks(&destination, temp)).await;
+    }
+
+    #[tokio::test]
+    async fn works_with_s3() {
+        let temp = tempfile::tempdir().unwrap();
+        let temp = temp.path();
+        let store = Minio::start(free_address(), &temp.join("store"));
+        let config = RemoteConfig {
+            endpoint: store.url(),
+            access_key: minio::USER.to_owned(),
+            secret_key: minio::PASSWORD.to_owned(),
+            ..RemoteConfig::default()
+        };
+        let destination = Destination::parse(Path::new("s3://site/elpis"), &config).unwrap();
+        Box::pin(stores_checks_and_deletes_chunks(&destination, temp)).await;
     }
 }

@@ -19,7 +19,7 @@ async fn download_all(bucket: &Bucket, name: &str, size: u64) -> std::io::Result
 async fn upload_is_atomic_and_survives_brief_outage() {
     let folder = tempfile::tempdir().unwrap();
     let store_address = free_address();
-    let Some(mut store) = Minio::start(store_address, &folder.path().join("store")) else { return };
+    let mut store = Minio::start(store_address, &folder.path().join("store"));
     let url = store.url();
     let access = |secret: &str| RemoteConfig {
         endpoint: url.clone(),
