@@ -5,6 +5,8 @@ use super::routes::{Place, Route};
 use crate::support::web::Response;
 use elpis_console::operations::ParamLocation;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
+use std::process::Command;
 
 /// Query parameters that select objects, each with a value that matches only outside the group and one that matches
 /// nothing.
@@ -51,12 +53,23 @@ const FURTHER_URLS: &[&str] = &[
     "/live/notice",
 ];
 
-/// The number of times that two pages are compared, because a page may change when a second passes.
+/// The number of times that two pages are compared. Background tasks can change a page, and the frozen clock advances
+/// while the machine stalls.
 const ATTEMPTS: usize = 4;
 
-/// Removes what may depend on the time from a response: digits, and the compressed content of a PDF file.
-fn without_times(text: &str) -> String {
-    text.split("%PDF-").next().unwrap().replace(|c: char| c.is_ascii_digit(), "")
+/// Returns the text of a PDF file, which is compressed, and a hash that also covers its charts.
+fn pdf_content(pdf: &[u8]) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, pdf).unwrap();
+    let output = Command::new("pdftotext")
+        .arg(file.path())
+        .arg("-")
+        .output()
+        .expect("run `make setup` to install pdftotext");
+    assert!(output.status.success(), "{output:?}");
+    let mut hasher = DefaultHasher::new();
+    hasher.write(pdf);
+    format!("{} {}", String::from_utf8_lossy(&output.stdout), hasher.finish())
 }
 
 struct Crawler {
@@ -69,7 +82,10 @@ struct Crawler {
 impl Crawler {
     /// Requests a URL, and checks that the response has no marker other than in `keys`, which it may repeat.
     async fn get(&mut self, url: &str, keys: &[&str]) -> Response {
-        let response = self.user.web.get(url).await;
+        let mut response = self.user.web.get(url).await;
+        if response.bytes.starts_with(b"%PDF-") {
+            response.text = pdf_content(&response.bytes);
+        }
         let text = normalize(&response, keys).to_lowercase();
         if let Some(at) = text.find(MARKER) {
             let excerpt = &text[text.floor_char_boundary(at.saturating_sub(80))..];
@@ -91,9 +107,7 @@ impl Crawler {
                 return;
             }
             let repeated = normalize(&self.get(outside, &keys).await, &keys);
-            // On a busy machine, every request may see a different time.
-            let differs_by_time = repeated != a && without_times(&a) == without_times(&b);
-            if repeated == b || (attempt == ATTEMPTS && differs_by_time) {
+            if repeated == b {
                 return;
             }
             if attempt == ATTEMPTS {
@@ -149,6 +163,7 @@ impl Crawler {
 async fn assert_nothing_is_revealed(role: &str) {
     let world = fixture::start().await;
     let user = User::new(&world, "kim", &[(role, Some(GROUP))]).await;
+    world.freeze_clock().await;
     let mut crawler = Crawler { user, failures: Vec::new(), links: [].into() };
     for route in Route::all().iter().filter(|route| route.method == "GET") {
         crawler.visit(route).await;

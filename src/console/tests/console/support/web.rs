@@ -25,6 +25,7 @@ pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) text: String,
+    pub(crate) bytes: bytes::Bytes,
 }
 
 impl Response {
@@ -131,8 +132,9 @@ impl WebClient {
                 pair.clone_into(&mut self.cookie);
             }
         }
-        let text = String::from_utf8_lossy(&body.collect().await.unwrap().to_bytes()).into_owned();
+        let bytes = body.collect().await.unwrap().to_bytes();
+        let text = String::from_utf8_lossy(&bytes).into_owned();
         super::schema::assert_matches_schema(method, path, parts.status.as_u16(), &parts.headers, &text);
-        Response { status: parts.status.as_u16(), headers: parts.headers, text }
+        Response { status: parts.status.as_u16(), headers: parts.headers, text, bytes }
     }
 }
