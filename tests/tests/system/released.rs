@@ -1,6 +1,7 @@
 //! Compatibility with released versions: the current version must open their data and keep their API fields.
 
 mod format_2;
+mod format_3;
 #[path = "../../releases/held.rs"]
 mod held;
 
@@ -47,13 +48,7 @@ fn released_data_opens_and_responses_keep_their_fields() {
     dev.run(&["dev", "up", "--detach"]);
     // Disable retention, because the purge that starts a minute later would delete data that is old by now.
     dev.run(&["database", "keep", "--samples", "0", "--texts", "0", "--events", "0"]);
-    for (table, columns, condition, released) in TABLE_CHECKSUMS {
-        assert_eq!(
-            run_sql(&dev, "gate", &checksum_query("elpis", table, columns, condition)),
-            released,
-            "{table}"
-        );
-    }
+    assert_checksums(&dev, &TABLE_CHECKSUMS);
     // An existing installation gets the built-in agent.
     dev.wait_for_json(
         "its 73 agents and the built-in one are listed",
@@ -143,6 +138,33 @@ fn check_archiving(dev: &DevCluster) {
             api_get(dev, &path)
         );
         std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+fn assert_checksums(dev: &DevCluster, tables: &[(&str, &str, &str, &str)]) {
+    for &(table, columns, condition, released) in tables {
+        assert_eq!(
+            run_sql(dev, "gate", &checksum_query("elpis", table, columns, condition)),
+            released,
+            "{table}"
+        );
+    }
+}
+
+/// Requests each path in a list of released fields. To record a further path, add a line with only that path.
+fn assert_fields_remain(dev: &DevCluster, list: &str) {
+    let released = std::fs::read_to_string(list).unwrap();
+    let paths: BTreeSet<&str> = released.lines().filter_map(|line| line.split(' ').next()).collect();
+    let missing = || {
+        let mut current: BTreeSet<String> = paths.iter().map(|&path| path.to_owned()).collect();
+        paths.iter().for_each(|path| collect_fields(&api_get(dev, path), path, &mut current));
+        held::gone(list, &current)
+    };
+    // Some fields appear only once the node has measured something.
+    let deadline = Instant::now() + TIMEOUT;
+    while let fields @ [_, ..] = &missing()[..] {
+        assert!(Instant::now() < deadline, "released fields are missing:\n{}", fields.join("\n"));
+        std::thread::sleep(Duration::from_millis(500));
     }
 }
 

@@ -1,8 +1,7 @@
 //! The data folder of release d4d7e8b opens with every row, and the API's responses still have that release's fields.
 
-use super::{TIMEOUT, api_get, checksum_query, collect_fields, held, run_sql};
+use super::{TIMEOUT, assert_checksums, assert_fields_remain, checksum_query, run_sql};
 use crate::support::dev::DevCluster;
-use std::collections::BTreeSet;
 
 const FIELDS_FILE: &str = "releases/fields-d4d7e8b.txt";
 const ENCRYPTED: &str = "$elpis1$";
@@ -62,32 +61,14 @@ const TABLE_CHECKSUMS: [(&str, &str, &str, &str); 14] = [
 fn released_data_opens_and_responses_keep_their_fields() {
     let dev = DevCluster::from_release("d4d7e8b");
     dev.run(&["dev", "up", "--detach"]);
-    for (table, columns, condition, released) in TABLE_CHECKSUMS {
-        assert_eq!(
-            run_sql(&dev, "gate", &checksum_query("elpis", table, columns, condition)),
-            released,
-            "{table}"
-        );
-    }
+    assert_checksums(&dev, &TABLE_CHECKSUMS);
     dev.wait_for_json("the history database is reachable", TIMEOUT * 2, &["history", "status"], |status| {
         status["reachable"] == true
     });
     let archived = checksum_query("history", "tagent_data", TABLE_CHECKSUMS[2].1, "utimestamp < 1795657629");
     assert_eq!(run_sql(&dev, "history/gate", &archived), "2420 5155681155122");
 
-    let released = std::fs::read_to_string(FIELDS_FILE).unwrap();
-    let paths: BTreeSet<&str> = released.lines().filter_map(|line| line.split(' ').next()).collect();
-    let missing = || {
-        let mut current = BTreeSet::new();
-        paths.iter().for_each(|path| collect_fields(&api_get(&dev, path), path, &mut current));
-        held::gone(FIELDS_FILE, &current)
-    };
-    // Some fields appear only once the node has measured something.
-    let deadline = std::time::Instant::now() + TIMEOUT;
-    while let fields @ [_, ..] = &missing()[..] {
-        assert!(std::time::Instant::now() < deadline, "released fields are missing:\n{}", fields.join("\n"));
-        std::thread::sleep(std::time::Duration::from_millis(500));
-    }
+    assert_fields_remain(&dev, FIELDS_FILE);
     check_credentials(&dev);
 }
 
