@@ -5,7 +5,6 @@ use crate::support::debian;
 use crate::support::dev;
 use crate::support::root;
 use debian::{base_archive, run, run_checked};
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -48,15 +47,8 @@ impl DebianRoot {
 
 #[test]
 fn package_installs_sets_up_a_node_and_purges() {
-    let why = match base_archive() {
-        Some(_) if nix::unistd::geteuid().is_root() => "",
-        Some(_) => "only root can unpack a Debian root file system",
-        None => "no packages in target/iso; make iso-test fetches them",
-    };
-    let Some(base) = base_archive().filter(|_| why.is_empty()) else {
-        // Not println, because the output of a passing test is not shown.
-        return writeln!(std::io::stderr(), "skipped: {why}").unwrap();
-    };
+    assert!(nix::unistd::geteuid().is_root(), "unpacking a Debian root file system requires root");
+    let base = base_archive();
     let folder = tempfile::tempdir().unwrap();
     let (package, rebuilt) = (folder.path().join("elpis.deb"), folder.path().join("again.deb"));
     for file in [&package, &rebuilt] {

@@ -422,14 +422,11 @@ fn unit_exposure_is_within_limits() {
     for (name, text) in sandboxed_units() {
         let path = folder.path().join(name.replace('@', "@x"));
         std::fs::write(&path, &text).unwrap();
-        let Ok(output) = Command::new("systemd-analyze")
+        let output = Command::new("systemd-analyze")
             .args(["security", "--offline=true", "--no-pager"])
             .arg(&path)
             .output()
-        else {
-            println!("skipped: systemd-analyze is not installed");
-            return;
-        };
+            .expect("make setup installs systemd-analyze");
         let report = String::from_utf8_lossy(&output.stdout).into_owned();
         let rating = report.rsplit("exposure level for ").next().and_then(|tail| tail.split(": ").nth(1));
         let rating = rating.and_then(|tail| tail.split_whitespace().next());

@@ -17,13 +17,9 @@ pub(crate) fn run_checked(command: &mut Command) -> String {
     text
 }
 
-/// Returns the newest Debian base archive, which contains all dependencies of our package. `make iso-test`
-/// downloads it.
-pub(crate) fn base_archive() -> Option<PathBuf> {
-    let folder = super::root().join("target/iso");
-    let bases = std::fs::read_dir(folder).ok()?.map(|file| file.unwrap().path()).filter(|path| {
-        let name = path.file_name().unwrap().to_string_lossy();
-        name.starts_with("base-") && name.ends_with(".tar")
-    });
-    bases.max_by_key(|path| path.metadata().unwrap().modified().unwrap())
+/// Returns the Debian base archive, which contains all dependencies of our package. The first call downloads it.
+pub(crate) fn base_archive() -> PathBuf {
+    // The path is the standard output, which comes first.
+    let output = run_checked(&mut Command::new(super::root().join("iso/cached-base")));
+    output.lines().next().unwrap().into()
 }
