@@ -6,7 +6,6 @@ mod advisories;
 mod agent_delivery;
 mod alerts;
 mod architecture;
-mod boot;
 mod browser;
 mod bundle;
 mod database;

@@ -1,11 +1,14 @@
 //! Builds the QEMU command line.
 
-use super::{Firmware, Guest, SwitchPort, build_path};
-use crate::boot::disk::Disk;
-use crate::boot::logs::LogServer;
-use crate::boot::secure_boot;
-use crate::boot::tpm::Tpm;
-use elpis_test_devices::free_port;
+use super::{Firmware, Guest};
+use crate::support::disk::Disk;
+use crate::support::lan::Port;
+use crate::support::logs::LogServer;
+use crate::support::paths::build_path;
+use crate::support::sandbox::free_port;
+use crate::support::secure_boot;
+use crate::support::tpm::Tpm;
+use std::cell::RefCell;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -22,18 +25,13 @@ pub(super) struct MachineConfig<'a> {
     pub(super) usb_drive: Option<&'a Disk>,
     /// The device that the firmware tries first.
     pub(super) boot_device: BootDevice,
-    pub(super) switch_port: Option<&'a SwitchPort>,
+    pub(super) port: Option<Port>,
     /// Last byte of the address that DHCP assigns.
     pub(super) lease: u8,
     pub(super) logs: Option<&'a LogServer>,
     pub(super) tpm: Option<&'a Tpm>,
     /// Extra kernel options. If set, the kernel is started without a boot loader.
     pub(super) options: Option<&'a str>,
-    /// Directory with the kernel and initrd of another operating system, which locate their own root file
-    /// system.
-    pub(super) kernel_dir: Option<&'a Path>,
-    pub(super) memory_mib: u32,
-    pub(super) processors: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,14 +46,11 @@ pub(super) const DEFAULT_CONFIG: MachineConfig<'static> = MachineConfig {
     disk: None,
     usb_drive: None,
     boot_device: BootDevice::Medium,
-    switch_port: None,
+    port: None,
     lease: 15,
     logs: None,
     tpm: None,
     options: None,
-    kernel_dir: None,
-    memory_mib: 2048,
-    processors: 2,
 };
 
 impl Guest {
@@ -74,10 +69,10 @@ impl Guest {
                 "-cpu",
                 CPU,
             ])
-            .args(["-smp", &machine.processors.to_string(), "-m", &machine.memory_mib.to_string()])
+            .args(["-smp", "2", "-m", "2048"])
             .args(["-display", "none", "-serial", "chardev:s"])
             .args(["-monitor", &format!("unix:{},server=on,wait=off", path("monitor")), "-chardev"])
-            .arg(format!("socket,id=s,path={},server=on,wait=off,logfile={}", path("keys"), path("serial")));
+            .arg(format!("socket,id=s,path={},server=on,wait=off,logfile={}", path("keys"), path("screen")));
         let (medium_index, disk_index) =
             if machine.boot_device == BootDevice::Medium { (1, 2) } else { (2, 1) };
         if let Some(medium) = machine.medium {
@@ -116,24 +111,11 @@ impl Guest {
                 .args(["-kernel", &path("live/vmlinuz"), "-initrd", &path("live/initrd.img"), "-append"])
                 .arg(format!("{loader} {options}"));
         }
-        if let Some(folder) = machine.kernel_dir {
-            command.arg("-kernel").arg(folder.join("vmlinuz")).arg("-initrd").arg(folder.join("initrd.img"));
-            command.args(["-append", "console=ttyS0 panic=10"]);
-            command.args(["-serial", &format!("unix:{},server=on,wait=off", path("shell"))]);
-        }
-        if let Some(switch_port) = machine.switch_port {
-            command
-                .arg("-netdev")
-                .arg(format!(
-                    "dgram,id=w,local.type=unix,local.path={},remote.type=unix,remote.path={}",
-                    switch_port.guest_socket.display(),
-                    switch_port.switch.display()
-                ))
-                .arg("-device")
-                .arg(format!(
-                    "virtio-net-pci,netdev=w,romfile=,mac=52:54:00:09:00:{:02x}",
-                    switch_port.number
-                ));
+        if let Some(port) = machine.port {
+            port.add_tap();
+            command.args(["-netdev", &format!("tap,id=lan,ifname={},script=no,downscript=no", port.name())]);
+            let mac = format!("52:54:00:09:00:{:02x}", port.number);
+            command.args(["-device", &format!("virtio-net-pci,netdev=lan,romfile=,mac={mac}")]);
         }
         let address = format!("10.0.2.{}", machine.lease);
         command
@@ -176,10 +158,12 @@ impl Guest {
             command.arg("-chardev").arg(format!("socket,id=tpm,path={}", path("tpm")));
             command.args(["-tpmdev", "emulator,id=tpm0,chardev=tpm", "-device", "tpm-tis,tpmdev=tpm0"]);
         }
+        std::fs::write(path("screen"), "").unwrap();
         let errors = std::fs::File::create(path("errors")).unwrap();
         let qemu = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors).spawn();
         let qemu = qemu.expect("qemu-system-x86 is installed by make setup");
-        Guest { qemu, tpm, folder, started: Instant::now(), console, tentacle, ssh }
+        let (command, qemu) = (RefCell::new(command), RefCell::new(qemu));
+        Guest { command, qemu, tpm, folder, started: Instant::now(), console, tentacle, ssh }
     }
 }
 

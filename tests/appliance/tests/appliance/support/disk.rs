@@ -1,7 +1,6 @@
 //! Disk and USB drive images for guests, which tests inspect and corrupt from the host.
 
-use crate::boot::guest::image;
-use std::path::Path;
+use crate::support::paths::image;
 use std::process::Command;
 
 /// A guest's disk image, which outlives the guest.
@@ -32,13 +31,8 @@ impl Disk {
 
     /// Returns a sparse copy of the disk.
     pub(crate) fn copy(&self) -> Disk {
-        Disk::from_file(self.0.path())
-    }
-
-    /// Creates a disk with the contents of a file.
-    pub(crate) fn from_file(file: &Path) -> Disk {
         let copy = Disk::new();
-        let result = Command::new("cp").arg("--sparse=always").args([file, copy.0.path()]).status();
+        let result = Command::new("cp").arg("--sparse=always").args([self.0.path(), copy.0.path()]).status();
         assert!(result.unwrap().success(), "cannot copy the disk");
         copy
     }

@@ -1,11 +1,10 @@
-//! Client for a guest's console and API.
+//! Client for a machine's console and API.
 
-use crate::boot::TIMEOUT;
-use crate::boot::guest::Guest;
+use super::machine::{Machine, Observe, Service, TIMEOUT};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Sign-in timeout. Hashing a password takes seconds under emulation.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -14,24 +13,24 @@ pub(crate) const NEW_PASSWORD: &str = "correct-horse-battery";
 
 /// A console session, stored in curl's cookie jar.
 pub(crate) struct Api<'a> {
-    guest: &'a Guest,
+    pub(super) machine: &'a dyn Machine,
     csrf: String,
 }
 
 impl Api<'_> {
-    /// Signs in on `guest` with the initial password shown on the screen of `screen_guest`. Checks that the
+    /// Signs in on `machine` with the initial password shown on the screen of `screen_machine`. Checks that the
     /// password must be changed first, and that the screen then stops showing it.
-    pub(crate) fn first_sign_in<'a>(screen_guest: &Guest, guest: &'a Guest) -> Api<'a> {
-        let password = screen_guest.wait_for_word("admin, password ", TIMEOUT);
-        let api = Api::sign_in(guest, &password);
+    pub(crate) fn first_sign_in<'a>(screen_machine: &dyn Machine, machine: &'a dyn Machine) -> Api<'a> {
+        let password = screen_machine.wait_for_word("admin, password ", TIMEOUT);
+        let api = Api::sign_in(machine, &password);
         let response = api.get("/api/v1/modules");
         assert!(
             response["error"].as_str().is_some_and(|text| text.contains("must be changed")),
             "{response}"
         );
         api.change_password(&password);
-        screen_guest.wait_until("the initial password disappears from the screen", TIMEOUT, || {
-            !screen_guest.screen().contains("admin, password ")
+        screen_machine.wait_until("the initial password disappears from the screen", TIMEOUT, || {
+            !screen_machine.screen().contains("admin, password ")
         });
         api.add_test_agent();
         api
@@ -39,7 +38,7 @@ impl Api<'_> {
 
     /// Adds the agent that `send_report` reports as, because a new appliance holds the reports of unknown agents.
     fn add_test_agent(&self) {
-        self.guest.wait_until("the test agent exists", SIGN_IN_TIMEOUT, || {
+        self.machine.wait_until("the test agent exists", SIGN_IN_TIMEOUT, || {
             self.post_once("/api/v1/agents", &json!({ "name": "probe" }));
             self.get("/api/v1/agents")
                 .as_array()
@@ -50,13 +49,13 @@ impl Api<'_> {
     /// Changes the initial password to [`NEW_PASSWORD`].
     pub(crate) fn change_password(&self, current: &str) {
         let body = json!({ "current": current, "new": NEW_PASSWORD });
-        self.guest.wait_until("the initial password is changed", SIGN_IN_TIMEOUT, || {
+        self.machine.wait_until("the initial password is changed", SIGN_IN_TIMEOUT, || {
             self.post_once("/api/v1/password", &body);
             self.get("/api/v1/session")["must_change_password"] == false
         });
     }
 
-    pub(crate) fn sign_in<'a>(guest: &'a Guest, password: &str) -> Api<'a> {
+    pub(crate) fn sign_in<'a>(machine: &'a dyn Machine, password: &str) -> Api<'a> {
         let form = [
             "--show-error",
             "--include",
@@ -65,23 +64,24 @@ impl Api<'_> {
             "--data-urlencode",
             &format!("password={password}"),
         ];
-        let mut api = Api { guest, csrf: String::new() };
+        let mut api = Api { machine, csrf: String::new() };
         // A console that has just started may ask the client to retry.
-        let mut output = String::new();
-        let started = Instant::now();
-        while !api.get("/api/v1/session")["csrf"].is_string() {
-            assert!(started.elapsed() < SIGN_IN_TIMEOUT, "no session; the console responded {}", output);
-            output = api.curl("/sign-in", &form);
-        }
-        api.csrf = api.get("/api/v1/session")["csrf"].as_str().unwrap().to_owned();
+        machine.wait_until("the console grants a session", SIGN_IN_TIMEOUT, || {
+            if let Some(csrf) = api.get("/api/v1/session")["csrf"].as_str() {
+                api.csrf = csrf.to_owned();
+                return true;
+            }
+            println!("sign-in: {}", api.curl("/sign-in", &form).lines().next().unwrap_or("no response"));
+            false
+        });
         api
     }
 
     /// Returns the SHA-256 fingerprint of the certificate that clients receive, in OpenSSL's format.
     pub(crate) fn certificate_fingerprint(&self) -> String {
-        let port = self.guest.console;
+        let console = self.machine.endpoint(Service::Console);
         let script = format!(
-            "openssl s_client -connect 127.0.0.1:{port} </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256"
+            "openssl s_client -connect {console} </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256"
         );
         let result = Command::new("sh").args(["-c", &script]).output().unwrap();
         let output = String::from_utf8_lossy(&result.stdout).into_owned();
@@ -130,9 +130,12 @@ impl Api<'_> {
     /// Retries a POST request until it succeeds. Under emulation, a console's first requests may time out.
     pub(crate) fn post(&self, path: &str, body: &Value) -> Value {
         let mut response = Value::Null;
-        self.guest.wait_until(&format!("POST {path} succeeds"), TIMEOUT, || {
+        self.machine.wait_until(&format!("POST {path} succeeds"), TIMEOUT, || {
             let output = serde_json::from_str::<Value>(&self.post_once(path, body));
             response = output.unwrap_or_else(|_| json!({ "error": "no response" }));
+            if let Some(error) = response["error"].as_str() {
+                println!("POST {path}: {error}");
+            }
             response["error"].is_null()
         });
         response
@@ -151,10 +154,10 @@ impl Api<'_> {
     }
 
     pub(crate) fn curl(&self, path: &str, extra_args: &[&str]) -> String {
-        let jar = self.guest.folder().join("cookies");
-        let url = format!("https://127.0.0.1:{}{path}", self.guest.console);
+        let jar = self.machine.folder().join("cookies");
+        let url = format!("https://{}{path}", self.machine.endpoint(Service::Console));
         let result = Command::new("curl")
-            .args(["--silent", "--insecure", "--max-time", "20", "--cookie-jar"])
+            .args(["--silent", "--insecure", "--noproxy", "*", "--max-time", "20", "--cookie-jar"])
             .arg(&jar)
             .arg("--cookie")
             .arg(&jar)

@@ -1,34 +1,35 @@
 //! Updating and rolling back a single machine.
 
-use crate::boot::api::{Api, NEW_PASSWORD};
-use crate::boot::disk::Disk;
-use crate::boot::guest::{Firmware, Guest};
-use crate::boot::{BOOT_TIMEOUT, TIMEOUT, print_boot_time, send_report};
-use crate::support::lock_exclusive;
+use crate::support::api::{Api, NEW_PASSWORD};
+use crate::support::disk::Disk;
+use crate::support::guest::{Firmware, Guest, print_boot_time};
+use crate::support::machine::{BOOT_TIMEOUT, Machine, Observe, RUNNING_ALONE, TIMEOUT};
+use crate::support::paths::{NEXT_VERSION, image};
+use crate::support::report::send_report;
+use crate::support::sandbox::in_sandbox;
 use serde_json::json;
 use std::time::Instant;
 
 #[test]
 #[ignore = "8 minutes of emulation: make test-iso"]
 fn uefi_boots_an_update_and_rolls_back_a_broken_one() {
-    check_update(Firmware::Uefi);
+    in_sandbox(|| check_update(Firmware::Uefi));
 }
 
 #[test]
 #[ignore = "8 minutes of emulation: make test-iso"]
 fn bios_boots_an_update_and_rolls_back_a_broken_one() {
-    check_update(Firmware::Bios);
+    in_sandbox(|| check_update(Firmware::Bios));
 }
 
 fn check_update(firmware: Firmware) {
-    let _lock = lock_exclusive();
     let disk = Disk::new();
     let started = Instant::now();
     Guest::with_options("elpis.name=north elpis.install=auto", &disk).wait_for_power_off(BOOT_TIMEOUT);
     println!("unattended installation finished {:.0} s after power-on", started.elapsed().as_secs_f64());
 
     let guest = Guest::with_next_image(firmware, &disk);
-    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
     Api::first_sign_in(&guest, &guest);
     let old = guest.wait_for_word("Elpis ", TIMEOUT);
     send_report(&guest, "0.25");
@@ -46,7 +47,7 @@ fn check_update(firmware: Firmware) {
 
     let guest = Guest::from_disk(firmware, &disk);
     guest.wait_for_text(&format!("Elpis {old}.1"), BOOT_TIMEOUT);
-    let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
+    let elapsed = guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
     print_boot_time(&guest, &format!("{firmware:?}, the new version"), elapsed);
     let api = Api::sign_in(&guest, NEW_PASSWORD);
     assert!(api.has_value("load", "0.25"), "data of the old version is missing");
@@ -64,7 +65,7 @@ fn check_update(firmware: Firmware) {
         &format!("{firmware:?}, three boots of a broken version, then the old one"),
         elapsed,
     );
-    guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
+    guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
     let api = Api::sign_in(&guest, NEW_PASSWORD);
     assert!(api.has_value("load", "0.25"), "data of the old version is missing");
     guest.wait_until("the broken version is removed", TIMEOUT, || {
@@ -86,7 +87,7 @@ fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
         guest.wait_for_power_off(TIMEOUT);
     };
     let assert_runs = |guest: &Guest, version: &str| {
-        let elapsed = guest.wait_for_text("Running, tolerates 0 failed nodes: add two more", BOOT_TIMEOUT);
+        let elapsed = guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
         assert!(!guest.screen().contains("Problem"), "{}", guest.screen());
         assert_eq!(guest.wait_for_word("Elpis ", TIMEOUT), version);
         print_boot_time(guest, &format!("{firmware:?}, version {version}"), elapsed);
@@ -125,69 +126,64 @@ fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
     assert!(has_images(&good_image, &format!("elpis_{old}.1.efi")), "{}", disk.kernel_images());
 }
 
-/// Checks compatibility with the files and file owners of an earlier version, whose image is
-/// `target/iso/elpis-before.iso`.
+/// Checks compatibility with the files and file owners of the previous release.
 #[test]
-#[ignore = "8 minutes of emulation, and an image of an earlier version"]
+#[ignore = "8 minutes of emulation: make test-iso"]
 fn disk_of_earlier_version_is_upgraded_and_rolled_back() {
-    // The screen texts in this test must match the wording of both versions.
-    const RUNNING_TEXT: &str = " nodes: add two more";
-    let _lock = lock_exclusive();
-    let disk = Disk::new();
-    let Some(guest) = Guest::from_previous_image("elpis.name=north elpis.install=auto", &disk) else {
-        println!("skipped: target/iso/elpis-before.iso does not exist");
-        return;
-    };
-    guest.wait_for_power_off(BOOT_TIMEOUT);
-    let guest = Guest::with_next_image(Firmware::Uefi, &disk);
-    guest.wait_for_text(RUNNING_TEXT, BOOT_TIMEOUT);
-    let password = guest.wait_for_word("admin, password ", TIMEOUT);
-    let old = guest.wait_for_word("Elpis ", TIMEOUT);
-    let api = Api::sign_in(&guest, &password);
-    send_report(&guest, "1");
-    api.post("/api/v1/checks", &json!({ "check": "ping 127.0.0.1", "name": "loopback", "interval_s": 5 }));
-    guest.wait_until("the agent's sample and the check's result are stored", TIMEOUT, || {
-        api.has_value("load", "1") && api.has_value("loopback", "1")
-    });
-    let certificate = guest.certificate();
-    guest.press("u", "u again ");
-    guest.press("u", "the medium");
-    guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
-    // Each version accepts a report just before the power cut, so the report stays in the spool with that
-    // version's file owner.
-    send_report(&guest, "2");
-    drop(guest);
+    in_sandbox(|| {
+        let disk = Disk::new();
+        let settings = Disk::usb_drive("name = north\ninstall = auto\n");
+        Guest::from_image(&image("elpis-before.iso"), &settings, &disk).wait_for_power_off(BOOT_TIMEOUT);
+        let guest = Guest::with_next_image(Firmware::Uefi, &disk);
+        guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
+        let old = guest.wait_for_word("Elpis ", TIMEOUT);
+        let api = Api::first_sign_in(&guest, &guest);
+        send_report(&guest, "1");
+        api.post(
+            "/api/v1/checks",
+            &json!({ "check": "ping 127.0.0.1", "name": "loopback", "interval_s": 5 }),
+        );
+        guest.wait_until("the agent's sample and the check's result are stored", TIMEOUT, || {
+            api.has_value("load", "1") && api.has_value("loopback", "1")
+        });
+        let certificate = guest.certificate();
+        guest.press("u", "u again ");
+        guest.press("u", "the medium");
+        guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
+        // Each version accepts a report just before the power cut, so the report stays in the spool with that
+        // version's file owner.
+        send_report(&guest, "2");
+        drop(guest);
 
-    let boot_and_check = |version: &str, load: u32, audit: bool| {
-        let guest = Guest::from_disk(Firmware::Uefi, &disk);
-        guest.wait_for_text(&format!("Elpis {version} "), BOOT_TIMEOUT);
-        let elapsed = guest.wait_for_text(RUNNING_TEXT, BOOT_TIMEOUT);
-        print_boot_time(&guest, &format!("version {version}"), elapsed);
-        let screen = guest.screen();
-        assert!(!screen.contains("Problem"), "{screen}");
-        let api = Api::sign_in(&guest, &password);
-        guest.wait_until("the report accepted by the previous version is stored", TIMEOUT * 2, || {
-            api.integer_value("load") == load
-        });
-        let newest = api.last_run("loopback");
-        guest.wait_until("checks resume", TIMEOUT * 2, || api.last_run("loopback") > newest);
-        send_report(&guest, &(load + 1).to_string());
-        guest.wait_until("a new report is stored", TIMEOUT, || api.integer_value("load") == load + 1);
-        assert_eq!(guest.certificate(), certificate, "the console's certificate");
-        if audit {
-            guest.wait_for_text("Audit     15 checks passed", BOOT_TIMEOUT);
-            assert_eq!(guest.wait_for_word("admin, password ", TIMEOUT), password);
-        }
-        guest.wait_until("the version is marked as good", TIMEOUT, || {
-            disk.kernel_images().contains(&format!("elpis_{version}.efi"))
-        });
-        send_report(&guest, &(load + 2).to_string());
-    };
-    let new = format!("{old}.1");
-    boot_and_check(&new, 2, true);
-    let entry = format!("elpis_{new}.efi");
-    let restore = disk.remove_kernel_image(&entry);
-    boot_and_check(&old, 4, false);
-    restore();
-    boot_and_check(&new, 6, true);
+        let boot_and_check = |version: &str, load: u32, audit: bool| {
+            let guest = Guest::from_disk(Firmware::Uefi, &disk);
+            guest.wait_for_text(&format!("Elpis {version} "), BOOT_TIMEOUT);
+            let elapsed = guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
+            print_boot_time(&guest, &format!("version {version}"), elapsed);
+            let screen = guest.screen();
+            assert!(!screen.contains("Problem"), "{screen}");
+            let api = Api::sign_in(&guest, NEW_PASSWORD);
+            guest.wait_until("the report accepted by the previous version is stored", TIMEOUT * 2, || {
+                api.integer_value("load") == load
+            });
+            let newest = api.last_run("loopback");
+            guest.wait_until("checks resume", TIMEOUT * 2, || api.last_run("loopback") > newest);
+            send_report(&guest, &(load + 1).to_string());
+            guest.wait_until("a new report is stored", TIMEOUT, || api.integer_value("load") == load + 1);
+            assert_eq!(guest.certificate(), certificate, "the console's certificate");
+            if audit {
+                guest.wait_for_text("Audit     15 checks passed", BOOT_TIMEOUT);
+            }
+            guest.wait_until("the version is marked as good", TIMEOUT, || {
+                disk.kernel_images().contains(&format!("elpis_{version}.efi"))
+            });
+            send_report(&guest, &(load + 2).to_string());
+        };
+        boot_and_check(NEXT_VERSION, 2, true);
+        let entry = format!("elpis_{NEXT_VERSION}.efi");
+        let restore = disk.remove_kernel_image(&entry);
+        boot_and_check(&old, 4, false);
+        restore();
+        boot_and_check(NEXT_VERSION, 6, true);
+    });
 }

@@ -1,6 +1,6 @@
 //! An SSH key pair, and the client commands that use it.
 
-use crate::boot::guest::Guest;
+use crate::support::guest::Guest;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 

@@ -1,7 +1,7 @@
 //! A log server for a guest: `openssl s_server` with a self-signed certificate.
 
-use super::guest::build_path;
-use elpis_test_devices::free_port;
+use super::paths::saved_journal;
+use super::sandbox::free_port;
 use std::fs::{File, read_to_string};
 use std::process::{Child, Command, Stdio};
 
@@ -61,9 +61,8 @@ impl LogServer {
     /// Saves the received journal for inspection, and prints the kernel's errors and warnings.
     fn save_journal(&self) {
         let records = self.records();
-        let folder = build_path("journals");
-        let file = folder.join(&self.name);
-        let saved = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(&file, &records));
+        let file = saved_journal(&self.name);
+        let saved = std::fs::write(&file, &records);
         println!("journal of {}: {} {saved:?}", self.name, file.display());
         // Kernel messages (facility 0) with priorities from emergency to warning.
         let kernel_errors =

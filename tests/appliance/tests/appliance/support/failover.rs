@@ -1,0 +1,51 @@
+//! The product's main scenario, which runs on both the test build and the release image.
+
+use super::agent::Agent;
+use super::api::{Api, NEW_PASSWORD};
+use super::checks;
+use super::cluster::Cluster;
+use super::machine::{Observe, TIMEOUT};
+use super::report::send_report;
+use super::webhook::Webhook;
+use serde_json::json;
+
+/// Sets up an agent, checks and the default alert rules, and cuts the master's power. Monitoring must continue, and
+/// the failure must be notified.
+pub(crate) fn assert_survives_losing_the_master(cluster: &Cluster<'_>) {
+    let api = Api::first_sign_in(cluster.first, cluster.node(2));
+    let webhook = Webhook::start();
+    api.post("/api/v1/alerts/setup", &json!({ "webhook": webhook.url }));
+    cluster.containers[0].run("elpis alert rule set Critical --group-wait 0");
+    let agent = Agent::enroll(&api, &cluster.lan.port(cluster.holder("master")).address());
+    checks::add(&api);
+    agent.report(&api, 1);
+    cluster.log("the agent reports and the checks run");
+
+    cluster.wait_until_healthy();
+    let master = cluster.holder("master");
+    let module = format!("Node {}", cluster.lan.port(master).name());
+    let survivor = cluster.witness(master);
+    let api = Api::sign_in(survivor, NEW_PASSWORD);
+    survivor.wait_until("self-monitoring sees the master", TIMEOUT * 2, || api.has_value(&module, "1"));
+    for notification in webhook.notifications.try_iter() {
+        cluster.log(&format!("notified before the failure: {}", notification["title"]));
+    }
+    cluster.node(master).cut_power();
+    cluster.log(&format!("the master, node {master}, has lost power"));
+
+    cluster.wait_until_down(master);
+    checks::wait_for_new_results(&api);
+    cluster.log("every check has run again");
+    send_report(survivor, "2");
+    agent.report(&api, 2);
+    survivor.wait_until("the Tentacle report is stored", TIMEOUT, || api.integer_value("load") == 2);
+    cluster.log("reports are stored again");
+    survivor.wait_until("the node failure is notified", TIMEOUT * 2, || {
+        webhook.notifications.try_iter().any(|notification| {
+            cluster.log(&format!("notified: {}", notification["title"]));
+            let problems = notification["problems"].as_array().unwrap();
+            problems.iter().any(|problem| problem["module"] == module && problem["resolved"] == false)
+        })
+    });
+    checks::assert_none_ran_twice(&api);
+}

@@ -1,0 +1,58 @@
+//! The machines' network: a bridge in the sandbox, without a route to anywhere else.
+
+use super::command::run;
+use std::process::Command;
+
+/// The test's own addresses. Checks ping all of them.
+pub(crate) const HOST_ADDRESSES: [&str; 6] =
+    ["10.9.0.201", "10.9.0.202", "10.9.0.203", "10.9.0.204", "10.9.0.205", "10.9.0.206"];
+
+pub(crate) struct Lan(());
+
+impl Lan {
+    pub(crate) fn new() -> Lan {
+        assert!(super::sandbox::is_inside(), "the test must call in_sandbox");
+        // A bridge without a fixed MAC address borrows that of a port, and changes it when the port is removed.
+        ip("link add lan address 52:54:00:09:00:fe up type bridge mcast_snooping 0");
+        for address in HOST_ADDRESSES {
+            ip(&format!("address add {address}/24 dev lan"));
+        }
+        Lan(())
+    }
+
+    pub(crate) fn port(&self, number: usize) -> Port {
+        Port { number }
+    }
+}
+
+/// A machine's place on the network, which determines its name and address.
+#[derive(Clone, Copy)]
+pub(crate) struct Port {
+    pub(super) number: usize,
+}
+
+impl Port {
+    /// Returns the name of the machine, and of its interface on the bridge.
+    pub(crate) fn name(self) -> String {
+        format!("node-{}", self.number)
+    }
+
+    pub(crate) fn address(self) -> String {
+        format!("10.9.0.{}", self.number)
+    }
+
+    /// Connects or disconnects the machine. Its network interface does not notice.
+    pub(crate) fn set_connected(self, is_connected: bool) {
+        ip(&format!("link set {} up {}", self.name(), if is_connected { "master lan" } else { "nomaster" }));
+    }
+
+    /// Creates the interface for an emulated machine.
+    pub(super) fn add_tap(self) {
+        ip(&format!("tuntap add {} mode tap", self.name()));
+        self.set_connected(true);
+    }
+}
+
+fn ip(arguments: &str) {
+    run(Command::new("ip").args(arguments.split(' ')));
+}
