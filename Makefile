@@ -1,4 +1,6 @@
-.PHONY: setup build run clean-run demo test test-boot cases test-faults test-identity test-mysql test-iso bench proof faults-db fuzz sim mutants iso iso-test deb agent test-agent bench-agent check-advisories iso-manifest help
+.PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent \
+  test-appliance test-boot test-iso test-faults test-identity test-mysql test-agent test-other release-check release-status \
+  bench bench-agent proof faults-db fuzz sim mutants check-advisories
 DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
 ARCH = amd64
@@ -10,19 +12,30 @@ VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 PROGRAM := cargo build --release -p elpis --bin elpis --features systemd
 # Builds a benchmark or proof. Including the elpis package lets it share the binary's compiled dependencies.
 TOOL := cargo build --release -p elpis -p elpis-data-server -p elpis-system-tests --features elpis/systemd --example
+# Packages the agent in a directory of binaries, where a development cluster's console looks for it.
+HOST_ARCH := $(shell uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
+package_agent = packaging/agent/build $(1)/elpis-agent $(HOST_ARCH) $(1)/agent-packages/elpis-agent-$(HOST_ARCH).tar.gz
+# The commit of version 0.3.0, from which the update tests start.
+PREVIOUS_RELEASE := f7624652
 help:
 	@echo "make setup         install build and test dependencies, and create the shared target directory"
 	@echo "make build         build the optimised binaries: target/release/elpis, and elpis-agent beside it"
+	@echo "make dev-build     build the unoptimised binaries that run, demo and the tests use, in target/debug"
 	@echo "make run           build, then run a three-node cluster with demo data in .elpis-dev until Ctrl-C (DIR=directory)"
 	@echo "make clean-run     stop that cluster and delete its directory; never deletes any other (DIR=directory)"
 	@echo "make demo          build, kill nodes of a development cluster, and verify that checks fail over and none runs twice"
+	@echo "make check         run the formatter, the linters and the tests that need no database"
 	@echo "make test          run setup, then the linters and tests that every change must pass"
 	@echo "make cases         run the test cases for the monitoring rules (ELPIS_CASES=directory uses other cases)"
+	@echo "make test-appliance  install the image of make iso in an emulated machine, join two containers, and kill the master (requires root)"
 	@echo "make test-boot     build the image and boot it once in an emulated machine (10 min after a release build; requires root)"
 	@echo "make test-faults   inject database, network and disk faults into clusters of real processes (20 min)"
 	@echo "make test-identity sign in with Samba's Active Directory and real SAML and OpenID Connect providers (requires root)"
 	@echo "make test-mysql    run the store tests, the field cases and failover tests on MySQL 8.4 and 9 (MYSQL=8.4 tests one)"
-	@echo "make test-iso      build the image twice, then test booting, disks, encryption, updates and a three-node cluster (90 min)"
+	@echo "make test-iso      build the image twice, then test booting, disks, encryption, clusters and the update from the last release (90 min)"
+	@echo "make test-other    run the ignored tests that belong to no other suite"
+	@echo "make release-check run every slow suite, resuming after the tests that passed on this commit (SUITES='iso deb' runs some)"
+	@echo "make release-status  print the commit on which each slow suite last passed"
 	@echo "make bench         measure samples and check results stored per second, and memory, against targets (20 min; ARGS=--help)"
 	@echo "                   AGAINST=REV: alternate with that commit's binary and print the results relative to it"
 	@echo "                   ARGS=\"--against zabbix\": alternate with Debian's Zabbix server (20 min)"
@@ -31,6 +44,7 @@ help:
 	@echo "make sim           run the cluster simulator with 20,000 seeds (SEEDS=20000)"
 	@echo "make mutants       verify that the simulator catches each injected bug within 500 seeds (ONLY=name tests one)"
 	@echo "make iso           build target/iso/elpis-VERSION.iso, bootable from CD, USB drive or disk with BIOS or UEFI (requires root)"
+	@echo "                   PINNED=1: require the Debian packages of iso/manifest and every agent package, as for a release"
 	@echo "make iso-test      build the image with faster compression: target/iso/elpis-test.iso"
 	@echo "make deb           build the Debian packages in target/deb: elpis, elpis-tentacle and elpis-agent"
 	@echo "make agent         build the static agent and its .deb, .rpm and .tar.gz in target/agent/dist (ARCH=arm64; ARCH=windows for a .zip)"
@@ -41,38 +55,46 @@ help:
 	@echo "make fuzz          fuzz the report parser and the Tentacle session, coverage-guided, for 5 minutes each (SECONDS_EACH=300)"
 setup:
 	@scripts/setup
-build: setup
+setup-build:
+	@scripts/setup build
+setup-image:
+	@scripts/setup image
+build: setup-build
 	$(PROGRAM) -p elpis-agent --bin elpis-agent
-	@arch=$$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/') && \
-	  packaging/agent/build target/release/elpis-agent $$arch target/release/agent-packages/elpis-agent-$$arch.tar.gz
-run: build
-	@exec target/release/elpis dev up --demo --agent --dir $(DIR)
+	@$(call package_agent,target/release)
+dev-build: setup-build
+	cargo build --workspace --bins --features elpis/systemd
+	@$(call package_agent,target/debug)
+run: dev-build
+	@exec target/debug/elpis dev up --demo --agent --dir $(DIR)
 clean-run:
-	@test -x target/release/elpis || $(MAKE) build
-	@target/release/elpis dev remove --dir $(DIR)
-demo: build
-	@exec target/release/elpis dev demo --dir $(DIR)
-test:
-	@scripts/setup image
+	@test -x target/debug/elpis || $(MAKE) dev-build
+	@target/debug/elpis dev remove --dir $(DIR)
+demo: dev-build
+	@exec target/debug/elpis dev demo --dir $(DIR)
+check: setup
+	@scripts/test quick
+test: setup
 	@scripts/test
-cases: setup
+cases: setup-build
 	@cargo run -q -p elpis-monitor --example cases
-iso:
-	@scripts/setup image
+iso: setup-image
+ifeq ($(PINNED),1)
+	@iso/cached-base pinned >/dev/null
+endif
 	$(PROGRAM)
 	@packaging/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/build target/release/elpis target/iso/elpis-$(VERSION).iso release
-iso-test:
-	@scripts/setup image
+iso-test: setup-image
 	$(PROGRAM)
 	@iso/test-image
-deb: setup
+deb: setup-build
 	$(PROGRAM) -p elpis-tentacle-cli --bin elpis-tentacle
 	@packaging/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) deb/build target/release/elpis target/deb/elpis_$(VERSION)_amd64.deb
 	@deb/tentacle/build target/release/elpis-tentacle target/deb/elpis-tentacle_$(VERSION)_amd64.deb
 	cp $(AGENT_BUNDLE)/elpis-agent-amd64.deb target/deb/elpis-agent_$(VERSION)_amd64.deb
-agent: setup
+agent: setup-build
 	@packaging/agent/compile $(ARCH)
 ifeq ($(ARCH),windows)
 	@packaging/agent/build $(AGENT_DIST)/elpis-agent.exe windows $(AGENT_DIST)/elpis-agent-$(VERSION)-windows-amd64.zip
@@ -81,16 +103,14 @@ else
 	  $(AGENT_DIST)/elpis-agent-$(VERSION)-1.$(if $(filter arm64,$(ARCH)),aarch64,x86_64).rpm \
 	  $(AGENT_DIST)/elpis-agent-$(VERSION)-linux-$(ARCH).tar.gz
 endif
-test-agent:
+test-agent: dev-build
 	@$(MAKE) --no-print-directory agent ARCH=amd64
 	@$(MAKE) --no-print-directory agent ARCH=arm64
 	@$(MAKE) --no-print-directory agent ARCH=windows
 	packaging/agent/compile windows clippy -p elpis-agent -p elpis-agent-collector -p elpis-agent-system -- -D warnings
-	cargo build --workspace --bins --test system --features elpis/systemd
-	@scripts/timed test-agent scripts/test-agent
-bench-agent: setup
+	@for arch in amd64 arm64 windows; do scripts/resumable $$arch scripts/test-agent $$arch || exit; done
+bench-agent: dev-build
 	@packaging/agent/compile amd64
-	cargo build --workspace --bins --test system --features elpis/systemd
 	@scripts/install-packages openssl:openssl
 	@scripts/bench-agent
 # The default is the bill of materials of the image that was built last.
@@ -98,49 +118,51 @@ SBOM ?= $(shell ls -t target/iso/*.spdx.json 2>/dev/null | head -n 1)
 check-advisories:
 	@test -n "$(SBOM)" || { echo "no bill of materials; run make iso, or set SBOM=FILE" >&2; exit 2; }
 	@/usr/bin/python3 -B iso/advisories.py $(SBOM) $(DATABASE)
-iso-manifest:
-	@scripts/setup image
+iso-manifest: setup-image
 	@base=$$(iso/cached-base anew) && iso/differing iso/manifest "$$base.manifest" && cp "$$base.manifest" iso/manifest
-test-boot: iso-test
-	cargo build --workspace --bins --test system --features elpis/systemd
-	@scripts/timed test-boot cargo test --workspace --test system -- --include-ignored --exact \
-	  boot::a_machine_works_after_its_first_boot boot::a_root_file_system_with_tampered_blocks_does_not_boot \
-	  deb::package_installs_sets_up_a_node_and_purges
+test-appliance: setup
+	@scripts/slow-tests appliance
+test-boot: setup iso-test
+	@scripts/slow-tests boot
 test-faults: setup
-	cargo build --workspace --bins --test system --features elpis/systemd
-	@scripts/timed test-faults cargo test --workspace --test system -- --include-ignored --nocapture database:: export_failover:: faults:: history:: operating:: self_monitoring:: sql::managed
+	@scripts/slow-tests faults
 test-identity:
 	@scripts/setup identity
-	@scripts/timed test-identity cargo test --workspace --test console -- --ignored ::identity_
+	@scripts/slow-tests identity
 test-mysql:
 	@scripts/setup mysql
-	cargo build --workspace --bins --test system --features elpis/systemd
-	@scripts/timed test-mysql scripts/test-mysql $(or $(MYSQL),8.4 9)
+	@scripts/test-mysql $(or $(MYSQL),8.4 9)
 test-iso: export ELPIS_AGENT_PACKAGES = $(CURDIR)/$(AGENT_BUNDLE)
 test-iso: setup
 	@packaging/agent/bundle $(AGENT_BUNDLE) amd64
 	@$(MAKE) --no-print-directory iso-test
-	@scripts/same-image target/iso/elpis-test.iso
+	@scripts/resumable same-image scripts/same-image target/iso/elpis-test.iso
 	@ELPIS_VERSION=$(VERSION).1 iso/build target/release/elpis target/iso/elpis-next.iso test
-	cargo build --workspace --bins --test system --features elpis/systemd
-	@scripts/timed test-iso cargo test --workspace --test system -- --include-ignored --nocapture boot::
+	@iso/image-at $(PREVIOUS_RELEASE) target/iso/elpis-before.iso
+	@scripts/slow-tests iso
+test-other: setup
+	@scripts/slow-tests other
+release-check: setup
+	@scripts/release-check $(SUITES)
+release-status:
+	@scripts/release-check --status
 bench:
 	@scripts/setup bench
 	$(PROGRAM)
 	$(TOOL) bench
 	@against=$(if $(AGAINST),$$(scripts/built-at $(AGAINST))) && \
 	  TZ=UTC target/release/examples/bench $${against:+--against "$$against"} $(ARGS)
-proof: setup
+proof: setup-build
 	$(PROGRAM)
 	$(TOOL) proof
 	@TZ=UTC target/release/examples/proof $(ARGS)
-faults-db: setup
+faults-db: setup-build
 	$(PROGRAM)
 	$(TOOL) faults_db
 	@TZ=UTC target/release/examples/faults_db $(ARGS)
-fuzz: setup
+fuzz: setup-build
 	@scripts/fuzz
-sim: setup
+sim: setup-build
 	cargo run --release -p elpis-sim --example sim -- --seeds 1..$(or $(SEEDS),20000)
-mutants: setup
+mutants: setup-build
 	@scripts/mutants $(ONLY)
